@@ -6,8 +6,9 @@ they are copied, and parsed together.
 """
 
 from abc import abstractmethod
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import cached_property
+from itertools import repeat
 from typing import NamedTuple
 
 import numpy as np
@@ -31,8 +32,8 @@ _FEW_LINES = 250
 
 class _CopiedRow(NamedTuple):
     offset: int
-    sort_ms: int
-    time_ms: int
+    #: The time for sorting and the timestamp, if the collector needs them.
+    times_ms: tuple[int, ...]
     record: Fields
 
 
@@ -43,8 +44,16 @@ class BlockPortion:
         self._rows = rows
         self.lines = rows.lines
         self.offsets = rows.offsets
-        self.sort_ms = rows.sort_ms
-        self.times_ms = rows.times_ms
+
+    @property
+    def sort_ms(self) -> Integers:
+        """The timestamp by which each row sorts."""
+        return self._rows.sort_ms
+
+    @property
+    def times_ms(self) -> Integers:
+        """The timestamp that consumers receive for each row."""
+        return self._rows.times_ms
 
     @cached_property
     def keys(self) -> Sequence[bytes | None]:
@@ -65,12 +74,13 @@ class CopiedPortion:
     """Rows of several blocks, with the same attributes as a ``BlockPortion``."""
 
     def __init__(self, rows: Sequence[_CopiedRow]) -> None:
-        offsets, sort_ms, times_ms, records = zip(*sorted(rows), strict=True)
+        offsets, times_ms, records = zip(*sorted(rows), strict=True)
         _, _, keys, values, headers = zip(*records, strict=True)
         self.lines = ParsedLines(RawLines.of(values, headers))
         self.offsets: Integers = np.array(offsets)
-        self.sort_ms: Integers = np.array(sort_ms)
-        self.times_ms: Integers = np.array(times_ms)
+        pairs_ms: Integers = np.array(times_ms, np.int64).reshape(-1, 2)
+        self.sort_ms = pairs_ms[:, 0]
+        self.times_ms = pairs_ms[:, 1]
         self.keys: Sequence[bytes | None] = keys
 
     def stored_cells(self, name: str) -> Cells | None:
@@ -91,6 +101,9 @@ Portion = BlockPortion | CopiedPortion
 
 class PortionCollector(LineCollector):
     """Takes the matching rows in portions. It receives none after it has become full."""
+
+    #: If False, the times of a ``CopiedPortion`` are empty, which saves reading their columns.
+    needs_times = True
 
     def __init__(self, term: Term | None, *, lines_max: int, bytes_max: int) -> None:
         super().__init__(term)
@@ -114,8 +127,11 @@ class PortionCollector(LineCollector):
             return self.add_portion(BlockPortion(_nearest(rows, self._lines_max, self._bytes_max)))
         free_lines = COPIED_LINES_MAX - len(self._copied)
         copied = _nearest(rows, min(free_lines, _FEW_LINES), _COPIED_BYTES_MAX - self._copied_bytes)
-        numbers = copied.offsets.tolist(), copied.sort_ms.tolist(), copied.times_ms.tolist()
-        self._copied += map(_CopiedRow, *numbers, map(copied.record, range(len(copied))))
+        times_ms: Iterable[tuple[int, ...]] = repeat(())
+        if self.needs_times:
+            times_ms = zip(copied.sort_ms.tolist(), copied.times_ms.tolist(), strict=True)
+        records = map(copied.record, range(len(copied)))
+        self._copied += map(_CopiedRow, copied.offsets.tolist(), times_ms, records)
         self._copied_bytes += int(_sizes(copied).sum())
         is_complete = len(copied) == free_lines or self._copied_bytes >= _COPIED_BYTES_MAX
         if is_complete or len(copied) < len(rows):

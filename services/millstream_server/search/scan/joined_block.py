@@ -34,6 +34,7 @@ class JoinedBlock(RecordBlock):
         # The number of the first row of each part.
         self._starts = [0, *accumulate(map(len, parts[:-1]))]
         self.is_sealed = parts[0].block.is_sealed
+        self.has_headers = any(part.block.has_headers for part in parts)
 
     @cached_property
     def offsets(self) -> Integers:
@@ -63,6 +64,8 @@ class JoinedBlock(RecordBlock):
 
     @cached_property
     def headers(self) -> HeaderSets:
+        if not self.has_headers:
+            return HeaderSets.none(self.row_count)
         return HeaderSets.concatenated([part.headers for part in self._parts])
 
     def stored_fields(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
@@ -79,6 +82,10 @@ class JoinedBlock(RecordBlock):
                 )
         return FieldTable(self.row_count, columns, numbers)
 
+    def stored_row(self, row: int, names: Collection[str]) -> FieldTable:
+        block, own_row = self._origin_of(row)
+        return block.stored_row(own_row, names)
+
     def stored_nanos(self) -> Integers | None:
         if any(part.block.stored_nanos() is None for part in self._parts):
             return None
@@ -88,8 +95,8 @@ class JoinedBlock(RecordBlock):
         return any(part.block.may_have_escapes() for part in self._parts)
 
     def record(self, row: int) -> Fields:
-        number = bisect_right(self._starts, row) - 1
-        return self._parts[number].record(row - self._starts[number])
+        block, own_row = self._origin_of(row)
+        return block.record(own_row)
 
     def keep(self) -> None:
         for part in self._parts:
@@ -101,6 +108,12 @@ class JoinedBlock(RecordBlock):
             own = part.block.verdict(term)
             own.certain[part.rows] = certain[start : start + len(part)]
             own.possible[part.rows] = possible[start : start + len(part)]
+
+    def _origin_of(self, row: int) -> tuple[RecordBlock, int]:
+        """Return the block from which a row comes, and its number there."""
+        number = bisect_right(self._starts, row) - 1
+        part = self._parts[number]
+        return part.block, part.rows.item(row - self._starts[number])
 
     def _first_verdict(self, term: Term) -> MatchVerdict:
         return MatchVerdict(

@@ -48,7 +48,9 @@ def rows_with_literals(prefilter: Prefilter, block: RecordBlock, rows: Integers)
 
 def _has_literal(literals: LiteralSet, block: RecordBlock, rows: Integers) -> Mask:
     values = block.value_strings  # An archive downloads the other columns together with this one.
-    found = _in_headers(literals, block.headers)[rows]
+    found = np.zeros(len(rows), bool)
+    if block.has_headers:
+        found |= _in_headers(literals, block.headers)[rows]
     if block.keys is not None:
         found |= _in_short_items(literals, [block.keys])[rows]
     others = rows[~found]

@@ -14,6 +14,7 @@ from itertools import chain, islice
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.search.language.numbers import number_in
+from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.literal_rows import rows_with_literals
 from millstream_server.search.scan.messages import ScanFilter, filter_of
@@ -59,8 +60,7 @@ class Probes:
             return
         rows = rows.within(rows.context.for_side_work(self._is_late))
         for text, term in list(self.pending.items()):
-            certain, possible = term.decide(rows.stored_table(fields_named_by(term)))
-            if certain.any() or _has_match(ScanFilter(text), rows.take(possible)):
+            if _first_row_matches(term, rows) or _has_match(ScanFilter(text), rows):
                 del self.pending[text]
 
     def finish(self, source: RecordSource, results: pb.ProbeResults) -> None:
@@ -162,10 +162,22 @@ def _candidates(wanted: ScanFilter, rows: SelectedRows) -> SelectedRows:
     )
 
 
+def _first_row_matches(term: Term, rows: SelectedRows) -> bool:
+    """True if the first row is found to match, as it usually does. No value is decompressed."""
+    if not rows.block.is_sealed:
+        return term.matches(rows.line(0))
+    first = rows.block.stored_row(rows.rows.item(0), fields_named_by(term))
+    return bool(term.decide(first).certain[0])
+
+
 def _has_match(probe: ScanFilter, rows: SelectedRows) -> bool:
-    """True if one of some rows is found to match. Usually the first one does."""
+    """True if one of some rows is found to match."""
     term, prefilter = compiled(probe)
     assert term is not None
+    certain, possible = term.decide(rows.stored_table(fields_named_by(term)))
+    if certain.any():
+        return True
+    rows = rows.take(possible)
     if not len(rows):
         return False
     return term.matches(rows.line(0)) or len(RowFilter(term, prefilter).matches(rows).rows) > 0

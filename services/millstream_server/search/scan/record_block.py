@@ -40,6 +40,8 @@ class RecordBlock(ABC):
     is_sealed = False
     #: True if the rows may have been chosen by a literal, so that they are not typical.
     is_preselected = False
+    #: False if no row has a header, which saves building ``headers``.
+    has_headers = True
 
     def __init__(self, row_count: int, memory: BlockMemory) -> None:
         self.row_count = row_count
@@ -94,6 +96,10 @@ class RecordBlock(ABC):
     def stored_fields(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
         """Return the cells that are known without parsing. All other cells are irregular."""
 
+    def stored_row(self, row: int, names: Collection[str]) -> FieldTable:
+        """Like ``stored_fields``, for a single row."""
+        return single_row(self.stored_fields(names), row)
+
     def stored_nanos(self) -> Integers | None:
         """Return ``record_nanos`` for each row, if that is known without parsing."""
         return None
@@ -133,7 +139,8 @@ class RecordBlock(ABC):
     def record(self, row: int) -> Fields:
         """Return the key, the value and the headers of one row. Its deltas are zero."""
         value = _item_of(self.value_strings, row)
-        return 0, 0, _item_of(self.keys, row), value, self.headers.at(row)
+        headers = self.headers.at(row) if self.has_headers else ()
+        return 0, 0, _item_of(self.keys, row), value, headers
 
     def verdict(self, term: Term) -> MatchVerdict:
         """Return what is known about the rows that match. The stored fields give the first verdict,
@@ -192,6 +199,15 @@ def fields_named_by(term: Term | None) -> list[str]:
     """Return the fields and labels on which a filter has conditions."""
     conditions = () if term is None else term.conditions()
     return list(dict.fromkeys(condition.field.name for condition in conditions))
+
+
+def single_row(table: FieldTable, row: int) -> FieldTable:
+    """Return one row of a table, without the distinct cells of the other rows."""
+    columns = {
+        name: Cells.of([distinct[codes.item(row)]])
+        for name, (codes, distinct) in table.columns.items()
+    }
+    return FieldTable(1, columns)
 
 
 def within(numbers: Integers, wanted: range) -> Mask:

@@ -88,6 +88,8 @@ class _Tally:
 class FieldCollector(PortionCollector):
     """Counts exactly, and drops rare values only from its response."""
 
+    needs_times = False
+
     def __init__(self, request: pb.SearchSpanRequest, term: Term | None) -> None:
         super().__init__(term, lines_max=_PORTION_LINES, bytes_max=_PORTION_BYTES)
         self._topic = request.topic

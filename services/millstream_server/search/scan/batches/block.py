@@ -34,9 +34,11 @@ class BatchColumns:
         keys = rows[schema.KEY]
         self.keys = None if keys.null_count == len(keys) else strings_of(keys)
         self.values = rows[schema.VALUE]
+        self.has_headers = len(rows[schema.HEADERS].values) > 0
         self.headers = HeaderSets.from_arrow(rows[schema.HEADERS])
-        self.size_bytes: int = _HEADER_GROWTH * self.headers.distinct.array.nbytes
-        self.size_bytes += sum(rows[name].nbytes for name in (*_NUMBERS, schema.KEY, schema.VALUE))
+        kept = [rows[name] for name in (*_NUMBERS, schema.KEY, schema.VALUE)]
+        self.size_bytes: int = sum(column.get_total_buffer_size() for column in kept)
+        self.size_bytes += _HEADER_GROWTH * self.headers.distinct.array.get_total_buffer_size()
 
     @cached_property
     def origins(self) -> RowOrigins:
@@ -65,6 +67,7 @@ class BatchBlock(UnsealedBlock):
     def __init__(self, columns: BatchColumns, memory: BlockMemory) -> None:
         super().__init__(len(columns.values), memory)
         self._columns = columns
+        self.has_headers = columns.has_headers
 
     @property
     def offsets(self) -> Integers:

@@ -18,9 +18,11 @@ import pyarrow as pa
 from millstream.record import BatchHeader
 from millstream.v1.record_pb2 import HeaderColumns, Records
 from millstream_server.logs.columns.buffers import Strings, binary_array, strings_of
+from millstream_server.logs.columns.cells import MatchVerdict
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.columns.table import FieldTable, Integers
 from millstream_server.sealing.rows.decoding import DecodedBatch, PackedStrings
+from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.batches.block import UnsealedBlock
 from millstream_server.search.scan.batches.payload_layout import decode_columns, places_in
 from millstream_server.search.scan.block_cache import BlockMemory
@@ -50,6 +52,7 @@ class FewRecordsBlock(UnsealedBlock):
         *numbers, self._fields = zip(*records, strict=True)
         columns: list[Integers] = list(np.array(numbers, np.int64))
         self._offsets, self._sort_ms, self._times_ms, self._epochs = columns
+        self.has_headers = any(headers for _, _, _, _, headers in self._fields)
 
     @property
     def offsets(self) -> Integers:
@@ -79,7 +82,7 @@ class FewRecordsBlock(UnsealedBlock):
     @cached_property
     def headers(self) -> HeaderSets:
         rows = [headers for _, _, _, _, headers in self._fields]
-        return HeaderSets.of(rows) if any(rows) else HeaderSets.none(len(rows))
+        return HeaderSets.of(rows) if self.has_headers else HeaderSets.none(len(rows))
 
     def value_bytes(self, rows: Integers) -> int:
         return sum(len(value or b"") for _, _, _, value, _ in map(self.record, rows.tolist()))
@@ -87,6 +90,10 @@ class FewRecordsBlock(UnsealedBlock):
     def record(self, row: int) -> Fields:
         record: Fields = self._fields[row]
         return record
+
+    def _first_verdict(self, term: Term) -> MatchVerdict:
+        """Copied records have no stored fields, and their labels would need arrays."""
+        return FieldTable(self.row_count, {}).undecided()
 
 
 def records_at(

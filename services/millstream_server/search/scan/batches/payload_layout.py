@@ -50,6 +50,7 @@ def _divided(payload: memoryview, count: int) -> tuple[PackedStrings, bytes] | N
         places = places_in(payload, range(len(payload)))
     except ValueError:
         return None
+    present = list(places.values())
     ends = places[Records.VALUE_ENDS_FIELD_NUMBER]
     data = places[Records.VALUES_FIELD_NUMBER]
     if len(ends) != 4 * count or not data or places[Records.NULL_VALUES_FIELD_NUMBER]:
@@ -59,9 +60,9 @@ def _divided(payload: memoryview, count: int) -> tuple[PackedStrings, bytes] | N
         return None
     others = []
     start = 0
-    for _, begin, end in fields(payload):
-        if begin not in (ends.start, data.start):
-            others.append(payload[start:end])
-        start = end
+    for place in present:
+        if place.start not in (ends.start, data.start):
+            others.append(payload[start : place.stop])
+        start = place.stop
     view = cast(bytes, payload[data.start : data.stop])
     return PackedStrings(count, numbers.tobytes(), view, b""), b"".join(others)

@@ -49,6 +49,8 @@ _BLOCK_BYTES_MAX = 8 * 1024 * 1024
 # a look at their bytes.
 _SPARSE_LITERALS_MAX = 512
 _UNSCREENED_PARTS = 3
+# Copying more headers one by one takes longer than building the columns of the whole part.
+_COPIED_HEADERS_MAX = 512
 # The prefilter passes over its data several times, so that data should fit in the cache.
 _SCREENED_BYTES = 1024 * 1024
 # The memory for the position and the mark of one batch.
@@ -154,6 +156,8 @@ class BatchSource:
                 continue
             records = None if literals is None else self._copied(literals)
             if records is None:
+                if literals is not None:
+                    unscreened_left = _UNSCREENED_PARTS
                 yield from self._decoded(part, backwards=selection.backwards)
             else:
                 yield self._step(part, FewRecordsBlock(records) if records else None)
@@ -256,6 +260,7 @@ class BatchSource:
         invalid, which decoding will report."""
         records: list[CopiedRecord] = []
         size_bytes = 0
+        header_count = 0
         for index, positions in sorted(literals.items()):
             header = self._header(index)
             if not self._has_lines(header):
@@ -263,12 +268,14 @@ class BatchSource:
             by_append = has_append_time(header, self._log_append_time)
             try:
                 payload = self._payload(index)
-                records += records_at(payload, header, positions, by_append=by_append)
+                copied = records_at(payload, header, positions, by_append=by_append)
             except ValueError:
                 return None
             size_bytes += len(payload)
-            if size_bytes > _BLOCK_BYTES_MAX:
+            header_count += sum(len(record.fields[-1]) for record in copied)
+            if size_bytes > _BLOCK_BYTES_MAX or header_count > _COPIED_HEADERS_MAX:
                 return None
+            records += copied
         return records
 
     def _decoded(self, part: range, *, backwards: bool) -> Iterator[SourceStep]:

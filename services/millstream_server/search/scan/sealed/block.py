@@ -20,7 +20,7 @@ from millstream_server.search.scan.block_cache import (
     table_bytes,
 )
 from millstream_server.search.scan.messages import ScanFilter
-from millstream_server.search.scan.record_block import RecordBlock, within
+from millstream_server.search.scan.record_block import RecordBlock, single_row, within
 from millstream_server.search.scan.sealed.segment import SearchedSegment
 
 
@@ -51,6 +51,18 @@ class _ReadColumns(BlockMemory):
         self.nanos: Integers | None = None
         self.fields: list[_ReadFields] = []
 
+    def known_fields(
+        self, names: Collection[str], as_numbers: Collection[str] = ()
+    ) -> FieldTable | None:
+        """Return some fields if an earlier read included them."""
+        as_cells = set(names).difference(as_numbers)
+        for read_names, table in self.fields:
+            if read_names.issuperset(names) and as_cells.isdisjoint(table.numbers):
+                columns = {name: table.columns[name] for name in names if name in table.columns}
+                numbers = {name: table.numbers[name] for name in names if name in table.numbers}
+                return FieldTable(table.row_count, columns, numbers)
+        return None
+
 
 class SealedBlock(RecordBlock):
     """One row group, or several whose lines a count does not need."""
@@ -64,6 +76,7 @@ class SealedBlock(RecordBlock):
         self.numbers = numbers
         self._segment = segment
         self._groups = [segment.groups[number] for number in numbers]
+        self.has_headers = any(group.has_headers for group in self._groups)
         self._cache = cache
         # The id is a digest of the file's content.
         self._key = segment.file_id, topic, tuple(numbers)
@@ -111,11 +124,7 @@ class SealedBlock(RecordBlock):
 
     @cached_property
     def origins(self) -> RowOrigins:
-        """The origins from the stream summaries, if the index has them."""
-        has_headers = any(group.has_headers for group in self._groups)
-        summaries = self._segment.stream_summaries() if has_headers else None
-        origins = None if summaries is None else summaries.origins(self.numbers)
-        return RowOrigins.of(self.headers) if origins is None else origins
+        return self._segment.origins(self.numbers, lambda: self.headers)
 
     @cached_property
     def value_sizes(self) -> Integers:
@@ -123,16 +132,20 @@ class SealedBlock(RecordBlock):
 
     def stored_fields(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
         """Return the field columns and the labels. One read serves later calls for its fields."""
-        as_cells = set(names).difference(as_numbers)
-        for read_names, table in self._columns.fields:
-            if read_names.issuperset(names) and as_cells.isdisjoint(table.numbers):
-                columns = {name: table.columns[name] for name in names if name in table.columns}
-                numbers = {name: table.numbers[name] for name in names if name in table.numbers}
-                return FieldTable(self.row_count, columns, numbers)
+        table = self._columns.known_fields(names, as_numbers)
+        if table is not None:
+            return table
         table = self._segment.fields(self.numbers, names, as_numbers)
         self._columns.fields.append(_ReadFields(frozenset(names), table))
         self._columns.column_bytes += table_bytes(table)
         return table
+
+    def stored_row(self, row: int, names: Collection[str]) -> FieldTable:
+        """Read at most the first row group for a row that lies in it."""
+        is_in_first = row < self._groups[0].row_count < self.row_count
+        if is_in_first and self._columns.known_fields(names) is None:
+            return single_row(self._segment.fields(self.numbers[:1], names), row)
+        return super().stored_row(row, names)
 
     def stored_nanos(self) -> Integers | None:
         columns = self._columns
