@@ -10,7 +10,7 @@ from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream_metadata.metadata_version import SEALING_VERSION
 from millstream_server.broker.replicas.writer_jobs import run_on_writer
 from millstream_server.search.gather import leaders
-from millstream_server.search.worker import run_task
+from millstream_server.search.tasks import run_task
 from millstream_server.search.workers import Workers
 from tests.fakes.broker_node import with_config
 from tests.fakes.kafka_batches import NOW_MS
