@@ -79,9 +79,12 @@ def extract(fields, records):
 
 def check_extraction(fields, lines):
     parsed = [lines.line(row) for row in range(len(lines.values))]
+    rows = np.arange(len(parsed))
+    to_store = lines.parsed()
     for name, cells in extract(fields, lines).columns.items():
         field = LineField(name)
-        for line, cell in zip(parsed, cells.at(np.arange(len(parsed))), strict=True):
+        assert to_store.table_to_store([name], [name]).cells(name).at(rows) == cells.at(rows), name
+        for line, cell in zip(parsed, cells.at(rows), strict=True):
             assert cell == cell_of(field, line), (name, line.text, line.headers, cell)
             if cell is IRREGULAR:
                 continue

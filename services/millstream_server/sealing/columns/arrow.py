@@ -63,9 +63,10 @@ def to_arrow(
         cells = table.columns[column.field]
         values, note_codes, notes = split_cells(cells.distinct, column.kind)
         codes = cells.codes
-        if column.field in FIXED_KINDS and (is_irregular := cells.irregular()).any():
-            main = lines().main_values(column.field)
-            codes = np.where(is_irregular, len(values) + main.codes, codes)
+        if column.field in FIXED_KINDS and len(irregular := np.flatnonzero(cells.irregular())):
+            main = ParsedLines(lines().raw.take(irregular)).main_values(column.field)
+            codes = codes.astype(np.intp)
+            codes[irregular] = len(values) + main.codes
             values = np.append(values, split_cells(main.distinct, column.kind).values)
         arrays.append(taken(_typed_array(values, column.kind), codes))
         if notes != [NO_NOTE]:
@@ -162,7 +163,7 @@ def converted(
     cells = dict(from_arrow(kept, stored).columns)
     row_count = stored.num_rows
     if missing := [field for field in kinds if field not in cells]:
-        added = lines().table(missing)
+        added = lines().table_to_store(missing, FIXED_KINDS)
         row_count = added.row_count
         cells |= added.columns
     return to_arrow(new, FieldTable(row_count, cells), lines)

@@ -1,6 +1,8 @@
 """Chooses the fields that get a column: the frequent ones that are numbers or have few values.
 
-Ids, times and messages get none, because a column would store them a second time.
+Ids, times and messages get none, because a column would store them a second time. Nor do
+most pairs in long sentences, such as the objects that Java programs print. Extracting them can
+take as long as the rest of sealing, and a search finds their lines by the field's name.
 
 For example, a sample of access logs may give ``method`` a text column and ``bytes`` an integer
 column, but ``request_id`` none.
@@ -16,6 +18,8 @@ from millstream_server.logs.columns.cells import IRREGULAR, as_readings
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells
+from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.line.formats.pairs import WHOLE_LOGFMT
 from millstream_server.logs.line.formats.table import ALIASES
 from millstream_server.sealing.columns.notes import kind_of
 from millstream_server.sealing.columns.schema import FIXED_KINDS, FieldColumn, Kind, columns_for
@@ -25,6 +29,9 @@ _VALUE_SAMPLE_LINES = 1024
 _CANDIDATES_MAX = 64
 _NAME_LENGTH_MAX = 64
 _SHARE_OF_LINES_MIN = 0.05
+# A field that is mostly a pair in a longer sentence must be on this larger share of the lines.
+_SENTENCE_LENGTH_MAX = 160
+_SHARE_OF_LONG_SENTENCES_MIN = 0.6
 _SHARE_OF_NUMBERS_MIN = 0.9
 # A field has few values if each occurs this often in the sample, on average. The lines of one
 # request share their ids, so an id must be more frequent, as that of a tenant is.
@@ -43,7 +50,7 @@ _GOLDEN_RATIO = (5**0.5 - 1) / 2
 def choose_columns(lines: RawLines, reserved: Collection[str]) -> list[FieldColumn]:
     """Return the columns for lines like these. No column gets one of the ``reserved`` names."""
     candidates = _frequent_names(_sample(lines, _NAME_SAMPLE_LINES))
-    table = ParsedLines(_sample(lines, _VALUE_SAMPLE_LINES)).table(candidates)
+    table = ParsedLines(_sample(lines, _VALUE_SAMPLE_LINES)).table_to_store(candidates, exact=())
     values = {field: _value_counts(cells) for field, cells in table.columns.items()}
     kinds: dict[str, Kind] = {}
     # Senders add many constant fields, which must not displace those that tell lines apart.
@@ -64,6 +71,7 @@ def _sample(lines: RawLines, size: int) -> RawLines:
 
 def _frequent_names(lines: RawLines) -> list[str]:
     counts: Counter[str] = Counter()
+    in_long_sentences: Counter[str] = Counter()
     for line in map(lines.line, np.flatnonzero(~lines.is_huge).tolist()):
         names = line.names()
         for layer in line.layers:
@@ -71,8 +79,21 @@ def _frequent_names(lines: RawLines) -> list[str]:
             for key in layer.lifted_keys:
                 names = {name for name in names if name.partition(".")[0] != key}
         counts.update({_CORE_NAMES.get(name, name) for name in names} - _NO_CANDIDATES)
+        in_long_sentences.update(_names_only_in_long_sentence(line))
+    for name, count in in_long_sentences.items():
+        if counts[name] < min(2 * count, _SHARE_OF_LONG_SENTENCES_MIN * len(lines)):
+            del counts[name]
     usable = [name for name in counts if 0 < len(name) <= _NAME_LENGTH_MAX and name.isprintable()]
     return sorted(usable, key=lambda name: (-counts[name], name))[:_CANDIDATES_MAX]
+
+
+def _names_only_in_long_sentence(line: ParsedLine) -> set[str]:
+    """Return the names of a line's pairs, if its message is long and is not logfmt."""
+    message = next(iter(line.messages()), "")
+    if len(message) <= _SENTENCE_LENGTH_MAX or WHOLE_LOGFMT.fullmatch(message):
+        return set()
+    pairs, _ = line.pairs()
+    return set(pairs).difference(dict(line.headers), *(layer.fields for layer in line.layers))
 
 
 def _value_counts(cells: Cells) -> Counter[str]:

@@ -61,7 +61,7 @@ def revised_columns(established: Sequence[FieldColumn], sample: RawLines) -> lis
         return chosen
     old = {column.field: column.kind for column in established}
     new = {column.field: column.kind for column in chosen}
-    cells = ParsedLines(sample).table(sorted(old.keys() ^ new.keys())).columns
+    cells = ParsedLines(sample).table_to_store(sorted(old.keys() ^ new.keys()), exact=()).columns
     counts = {field: _count_lines(cells[field]) for field in cells}
     added = [field for field in new if field not in old]
     displacing = [field for field in added if counts[field] >= _DISPLACING_SHARE_MIN * len(sample)]

@@ -21,7 +21,7 @@ from millstream_server.sealing.columns.arrow import (
     to_arrow,
 )
 from millstream_server.sealing.columns.nanos import line_nanos, with_pushed_nanos
-from millstream_server.sealing.columns.schema import FieldColumn
+from millstream_server.sealing.columns.schema import FIXED_KINDS, FieldColumn
 from millstream_server.sealing.columns.streams.summaries import summarize_streams
 from millstream_server.sealing.columns.summaries import summarize_counts, summarize_values
 from millstream_server.sealing.format.manifest import (
@@ -131,7 +131,7 @@ def _derive(
     names = stored_names(columns)
     sort_ms = numbers_of(rows[schema.SORT_TIME])
     if reusable.columns is None:
-        table = lines().table([column.field for column in columns])
+        table = lines().table_to_store([column.field for column in columns], FIXED_KINDS)
         derived = dict(zip(names, to_arrow(columns, table, lines), strict=True))
         derived[schema.NANOS] = number_array(line_nanos(lines(), sort_ms), pa.int32())
     else:

@@ -57,6 +57,22 @@ def test_only_a_frequent_field_displaces_an_established_column():
     assert "new" in fields_of(revised_columns(established, RawLines.of(lines(**old, new=50))))
 
 
+@pytest.mark.parametrize(
+    ("template", "percentage", "has_column"),
+    [
+        ("INFO sent Request(epoch=3, text={long})", 20, False),
+        ("INFO sent Request(epoch=3, text={long})", 90, True),
+        ("INFO sent Request(epoch=3)", 20, True),
+        ("epoch=3 text={long}", 20, True),
+        ('{{"epoch":3,"message":"sent epoch=3 {long}"}}', 20, True),
+    ],
+)
+def test_a_pair_in_a_long_sentence_needs_most_lines_for_a_column(template, percentage, has_column):
+    values = [template.format(long="x" * 200).encode()] * percentage
+    values += [b"INFO idle"] * (100 - percentage)
+    assert ("epoch" in fields_of(revised_columns([], RawLines.of(values)))) == has_column
+
+
 def test_a_sample_of_long_lines_is_bounded_and_still_covers_all_sources(monkeypatch):
     monkeypatch.setattr(sampling, "_BYTES_MAX", 20_000)
     disk = Disk()

@@ -6,7 +6,7 @@ line can have the field: its layers, the pairs in its text, and its headers. Fin
 asks the parser about a few typical lines, and derives the other cells from its results.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import cached_property
 from itertools import repeat
 
@@ -36,7 +36,7 @@ from millstream_server.logs.columns.origins import (
 from millstream_server.logs.columns.parsing.layers.chains import LayerChains
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup
 from millstream_server.logs.columns.parsing.members.flat import MISSING
-from millstream_server.logs.columns.parsing.members.pairs import TextPairs
+from millstream_server.logs.columns.parsing.members.pairs import TextPairs, may_name
 from millstream_server.logs.columns.parsing.members.places import FieldInputs, Place
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
@@ -71,6 +71,19 @@ class ParsedLines:
         labels = label_fields(fields)
         return with_labels(table, labels, self.origins.cells) if labels else table
 
+    def table_to_store(self, names: Sequence[str], exact: Collection[str]) -> FieldTable:
+        """Like ``table``, but cheaper if no further fields will be needed. A line with very many
+        values for a field has an irregular cell, unless the field is one of ``exact``."""
+        fields = list(map(LineField, filter(has_cells, names)))
+        rows, texts = self._pair_texts()
+        is_needed = may_name(texts.tolist(), [name for field in fields for name in field.names])
+        pairs = TextPairs(rows[is_needed], texts[is_needed].tolist())
+        columns = {
+            field.name: self._extract(field, cell_of, pairs, reads_crowded=field.name in exact)
+            for field in fields
+        }
+        return FieldTable(len(self), columns)
+
     def cells(self, name: str) -> Cells:
         """Return ``cell_of`` for each line, for a field that ``has_cells``. The cells of a huge
         line are irregular. The name may also be a ``counted_field``."""
@@ -81,18 +94,18 @@ class ParsedLines:
         elif name.startswith(_COUNTED_PREFIX):
             cells = self.counted_cells(name.removeprefix(_COUNTED_PREFIX))
         else:
-            cells = self._extract(LineField(name), cell_of)
+            cells = self._extract(LineField(name), cell_of, self.pairs)
         self._cells[name] = cells
         return cells
 
     def counted_cells(self, name: str, further_places: Iterable[Place] = ()) -> Cells:
         """Return ``counted_cell`` for each line. A field that is not only found by its name needs
         the places of its other values."""
-        return self._extract(LineField(name), counted_cell, further_places)
+        return self._extract(LineField(name), counted_cell, self.pairs, further_places)
 
     def main_values(self, name: str) -> Cells:
         """Return ``main_value`` for each line, like ``cells``."""
-        return self._extract(LineField(name), main_value)
+        return self._extract(LineField(name), main_value, self.pairs)
 
     def line(self, row: int) -> ParsedLine:
         """Return one line, without its topic and key."""
@@ -121,6 +134,11 @@ class ParsedLines:
     @cached_property
     def pairs(self) -> TextPairs:
         """``ParsedLine.pairs`` of each line."""
+        rows, texts = self._pair_texts()
+        return TextPairs(rows, texts.tolist())
+
+    def _pair_texts(self) -> tuple[Integers, Objects]:
+        """Return the rows that have a text in which the parser looks for pairs, and those texts."""
         texts = self.free_texts.copy()
         for groups in self.layers.depths[1:]:
             for group in filter(is_json, groups):
@@ -129,7 +147,7 @@ class ParsedLines:
                 is_seen = (lines == "") | containing(lines.tolist(), "{")
                 texts[group.rows[is_seen]] = group.inner[is_seen]
         rows = np.flatnonzero(mask_of(texts))
-        return TextPairs(rows, texts[rows].tolist())
+        return rows, texts[rows]
 
     @cached_property
     def _chains(self) -> Integers:
@@ -163,7 +181,13 @@ class ParsedLines:
         return stated.replaced(open_rows, others.counted_cells(LEVEL.name))
 
     def _extract(
-        self, field: LineField, read: _CellReader, further_places: Iterable[Place] = ()
+        self,
+        field: LineField,
+        read: _CellReader,
+        pairs: TextPairs,
+        further_places: Iterable[Place] = (),
+        *,
+        reads_crowded: bool = True,
     ) -> Cells:
         inputs = FieldInputs(field, len(self), has_any_text=read is counted_cell)
         chains = np.zeros(len(self), np.intp)
@@ -176,7 +200,7 @@ class ParsedLines:
                     has_own_member[rows] |= depth == 0 and group.format is JSON
                     is_implied[rows] |= not group.spells_names
         for place in (
-            *self.pairs.places(field.names),
+            *pairs.places(field.names),
             *self._header_places(field),
             *further_places,
         ):
@@ -188,10 +212,10 @@ class ParsedLines:
             may_skip = may_skip[containing(self.free_texts[may_skip].tolist(), FIELD_SIGNS)]
             is_named[may_skip] = containing(self.free_texts[may_skip].tolist(), field.naming_texts)
         unsure = np.flatnonzero(self.layers.is_unsure)
-        is_huge = self.raw.is_huge
+        is_skipped = self.raw.is_huge if reads_crowded else self.raw.is_huge | inputs.is_crowded
 
         def cell_at(row: int) -> Cell:
-            return IRREGULAR if is_huge[row] else read(field, self.line(row))
+            return IRREGULAR if is_skipped[row] else read(field, self.line(row))
 
         return inputs.cells([chains, is_named], unsure, cell_at)
 

@@ -22,7 +22,7 @@ from millstream_server.logs.columns.parsing.members.json_objects import JsonObje
 from millstream_server.logs.columns.parsing.members.pair_tokens import PairNames, PairTokens
 from millstream_server.logs.columns.parsing.members.places import Place
 from millstream_server.logs.columns.table import Integers, occurrence_numbers
-from millstream_server.logs.columns.texts import CharacterClass, Texts
+from millstream_server.logs.columns.texts import CharacterClass, Texts, matching
 from millstream_server.logs.line.formats.pairs import (
     OPENING_BRACKETS,
     PAIR_SEPARATOR,
@@ -162,6 +162,19 @@ class TokenPieces:
         self.is_unsure: Mask = is_inner & tokens.is_quoted[owners]
         self.is_unsure |= tokens.is_token & tokens.is_double_quoted & tokens.containing("\\")
         self.is_unsure |= tokens.is_unsure_row[names.rows]
+
+
+def may_name(texts: Sequence[str], names: Sequence[str]) -> Mask:
+    """Return the texts whose pairs or readings may have one of the names. Such a text has an
+    escape, or the name's last part before an equals sign or before the quote of a JSON key."""
+    last_parts = sorted({name.rpartition(".")[2] for name in names})
+    literals = "|".join(map(_literal_regex, last_parts))
+    return matching(Texts(texts).array, rf'(?:{literals})[="]|\\')
+
+
+def _literal_regex(text: str) -> str:
+    """Return the RE2 pattern that finds a text in ``Texts.array``."""
+    return "".join(rf"\x{code:02x}" for code in Texts([text]).codes[:-1].tolist())
 
 
 def _parsed_places(

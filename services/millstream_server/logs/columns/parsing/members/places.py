@@ -41,6 +41,7 @@ from millstream_server.logs.line.formats.stack_traces import STACK_KEY, stack_tr
 
 # The parser reads each line that has more values for a field.
 _VALUES_PER_LINE_MAX = 8
+_FURTHER_VALUES = object()
 _SCALARS = frozenset((str, int, JsonNumber))
 # These texts may equal a JSON constant beside them.
 _CONSTANTS = ("null", "true", "false")
@@ -62,10 +63,14 @@ class Place(NamedTuple):
     def by_occurrence(
         cls, rows: Integers, occurrences: Integers, values: Objects
     ) -> Iterator["Place"]:
-        """Divide values into the first of each row, the second of each row, and so on."""
-        for occurrence in range(min(occurrences.max(initial=-1), _VALUES_PER_LINE_MAX) + 1):
+        """Divide values into the first of each row, the second of each row, and so on. If a row
+        has too many values, one input that is not a text stands for the remaining ones."""
+        for occurrence in range(min(occurrences.max(initial=-1) + 1, _VALUES_PER_LINE_MAX)):
             is_own = occurrences == occurrence
             yield cls(rows[is_own], values[is_own].tolist())
+        crowded = rows[occurrences == _VALUES_PER_LINE_MAX]
+        if len(crowded):
+            yield cls(crowded, [_FURTHER_VALUES] * len(crowded))
 
 
 class FieldInputs:
@@ -92,6 +97,11 @@ class FieldInputs:
             self._value_counts[rows] += 1
         return rows
 
+    @property
+    def is_crowded(self) -> Mask:
+        """The lines with so many values that only the parser can determine their cells."""
+        return self._value_counts > _VALUES_PER_LINE_MAX
+
     def cells(
         self, contexts: Sequence[Integers], unsure: Integers, cell_at: Callable[[int], Cell]
     ) -> Cells:
@@ -99,7 +109,7 @@ class FieldInputs:
         ``contexts``. ``cell_at`` asks the parser, which reads all ``unsure`` rows."""
         cells = _CellNumbers()
         codes = np.full(len(self._value_counts), cells[None], np.intp)
-        is_decided = self._value_counts <= _VALUES_PER_LINE_MAX
+        is_decided = ~self.is_crowded
         is_decided[unsure] = False
         rows = np.flatnonzero(is_decided & (self._value_counts > 0))
         if len(rows):
