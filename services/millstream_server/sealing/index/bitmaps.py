@@ -13,11 +13,13 @@ import numpy as np
 import pyarrow as pa
 import stringzilla
 
+from millstream_server.logs.columns.buffers import listed, slice_codes
 from millstream_server.logs.line.folding import FOLDS_TO_ASCII
 from millstream_server.sealing.index.decoding import BOUNDARY, UncertainTextError, decoded_texts
 from millstream_server.sealing.index.layout import STRIPES, Bitmap
 from millstream_server.sealing.index.windows import (
     THINNINGS,
+    WINDOW_BYTES,
     Fingerprints,
     bits_in_slice,
     count_hashes,
@@ -36,6 +38,9 @@ _BITS_PER_TEXT_BYTE_MAX = 1
 _SHARE_OF_TEXT_MAX = 1 / 40
 _SHARE_OF_COMPRESSED_MAX = 1 / 5
 _THINNED_BYTES_MIN = 8 * 1024
+# Removing repeated phrases saves time only if the values compress at least this well.
+_REPETITIVE_RATIO_MIN = 10
+_PHRASE_BYTES_MIN = 16
 _WINDOWS_PER_STEP = 1 << 13
 _ANY_TEXT = Bitmap(b"\xff" * STRIPES, has_escapes=True)
 
@@ -57,14 +62,35 @@ def build_bitmap(texts: Iterable[bytes | None], compressed_bytes: int | None = N
         others = BOUNDARY.join(non_ascii)
         has_escapes |= any(stringzilla.contains(others, each.encode()) for each in FOLDS_TO_ASCII)
         data = BOUNDARY.join([*filter(bytes.isascii, present), folded(others)])
-    windows = distinct_windows(BOUNDARY.join([_without_repetitions(data), *map(folded, decoded)]))
+    if compressed_bytes is not None and text_bytes >= _REPETITIVE_RATIO_MIN * compressed_bytes:
+        data = _without_repeated_phrases(data)
+    else:
+        data = _without_repeated_members(data)
+    windows = distinct_windows(BOUNDARY.join([data, *map(folded, decoded)]))
     thinning = 0
     if compressed_bytes is not None:
         thinning = _thinning_for(windows, text_bytes, compressed_bytes)
     return Bitmap(_bits_for(windows, thinning, text_bytes), has_escapes, thinning)
 
 
-def _without_repetitions(data: bytes) -> bytes:
+def _without_repeated_phrases(data: bytes) -> bytes:
+    """Return a text with the same windows, which has each phrase and each gap between phrases once.
+    A *phrase* is a long run of digits, or of other bytes. A gap includes the ends of the phrases
+    beside it, so that the windows across their borders remain."""
+    is_digit = np.frombuffer(data, np.uint8) - np.uint8(ord("0")) < 10
+    borders = np.flatnonzero(is_digit[:-1] != is_digit[1:]) + 1
+    long_runs = np.flatnonzero(np.diff(borders) >= _PHRASE_BYTES_MIN)
+    starts = borders[long_runs]
+    ends = borders[long_runs + 1]
+    _, phrases = slice_codes(memoryview(data), starts, ends)
+    overlap = WINDOW_BYTES - 1
+    gap_starts = np.append(0, ends - overlap)
+    gap_ends = np.append(starts + overlap, len(data))
+    _, gaps = slice_codes(memoryview(data), gap_starts, gap_ends)
+    return b'"'.join([*listed(phrases, b""), *listed(gaps, b"")])
+
+
+def _without_repeated_members(data: bytes) -> bytes:
     """Return a shorter text with the same windows. No window has a quote, so the data can be
     divided at the end of each JSON key. Most of these parts occur in many lines."""
     codes = np.frombuffer(data, np.uint8)

@@ -45,7 +45,7 @@ _QUARTER_BITS = np.array(
 )
 THINNINGS = range(len(_QUARTER_BITS))
 
-_WINDOW_BYTES = 6
+WINDOW_BYTES = 6
 # No window has a character that JSON must escape, so wrapping a line in JSON keeps its windows.
 # The question mark also stands for invalid UTF-8 and for lone surrogates.
 _SEPARATORS = bytes(range(0x20)) + b'"\\?'
@@ -121,7 +121,7 @@ def windows_in(data: bytes) -> Windows:
 
 def _at_every_byte(data: bytes) -> Windows:
     """Return the window that begins at each byte, including those with a separator."""
-    if len(data) < _WINDOW_BYTES:
+    if len(data) < WINDOW_BYTES:
         return Windows(np.empty(0, np.uint32), np.empty(0, np.uint8))
     classes = np.frombuffer(stringzilla.translate(data, _BYTE_CLASSES), np.uint8)
     pairs = classes[:-1] | classes[1:]
@@ -140,7 +140,7 @@ def distinct_windows(data: bytes) -> list[Fingerprints]:
     """Return each window of ASCII or folded data once, by kind."""
     pieces = [[np.empty(0, np.uint32)] for _ in _KINDS]
     for start in range(0, len(data), _PIECE_BYTES):
-        fingerprints, kinds = _at_every_byte(data[start : start + _PIECE_BYTES + _WINDOW_BYTES - 1])
+        fingerprints, kinds = _at_every_byte(data[start : start + _PIECE_BYTES + WINDOW_BYTES - 1])
         for kind in _KINDS:
             pieces[kind].append(fingerprints[kinds == kind])
     return [_distinct(np.concatenate(own)) for own in pieces]

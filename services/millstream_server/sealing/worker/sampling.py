@@ -31,6 +31,9 @@ from millstream_server.sealing.worker.files.sources import source_batches
 from millstream_server.storage.batches.aborted_batches import AbortedBatches
 
 _LINES_MAX = 1024
+# Decoding a batch for each line would take a tenth of the job, so the lines come in clusters. Those
+# of a cluster are not adjacent, because adjacent lines often belong to the same request.
+_CLUSTER_DISTANCES = (0, 13, 30, 47)
 # A sample of long lines has fewer of them.
 _BYTES_MAX = 4 * 1024 * 1024
 _GOLDEN_RATIO = (5**0.5 - 1) / 2
@@ -52,8 +55,10 @@ def _spread_offsets(job: RewriteJob) -> list[int]:
     offsets = range(max(job.start_offset, job.sources[0].base_offset), job.sources[-1].end_offset)
     chosen = set(offsets[:_LINES_MAX])
     if len(offsets) > _LINES_MAX:
-        shares = (step * _GOLDEN_RATIO % 1 for step in range(_LINES_MAX))
-        chosen = {offsets[int(share * len(offsets))] for share in shares}
+        cluster_count = _LINES_MAX // len(_CLUSTER_DISTANCES)
+        starts = (int(step * _GOLDEN_RATIO % 1 * len(offsets)) for step in range(cluster_count))
+        indexes = (start + distance for start in starts for distance in _CLUSTER_DISTANCES)
+        chosen = {offsets[index % len(offsets)] for index in indexes}
     if job.erased:
         chosen = {offset for offset in chosen if not job.erased.overlapping(offset, offset + 1)}
     return sorted(chosen)

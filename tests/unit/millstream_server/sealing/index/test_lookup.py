@@ -206,3 +206,13 @@ def test_the_bitmap_of_random_text_is_bounded():
 def test_candidates_keep_the_order_of_the_given_row_groups():
     index = opened(encoded([[b"deadlock"], UNRELATED] * 3))
     assert TextLookup([["deadlock"]]).candidates(index, [4, 3, 2]) == [4, 2]
+
+
+def test_text_that_compresses_well_has_the_same_bitmap_as_any_other():
+    random = Random(1)
+    phrases = ("7", "2026", "1234567890123456", "sixteen letters,", "completed the request ")
+    for count in range(100):
+        values = [
+            raw("".join(random.choices((*phrases * 9, *PARTS), k=6))) for _ in range(count % 9)
+        ]
+        assert build_bitmap(values, compressed_bytes=0) == build_bitmap(values)
