@@ -19,11 +19,11 @@ from millstream_server.sealing.format.jobs import SealedPaths, SealedSource, Ver
 from millstream_server.sealing.format_changes import suspects
 from millstream_server.sealing.format_changes.recording import current_recording, recorded_table
 from millstream_server.sealing.parquet.derived import field_columns
-from millstream_server.sealing.parquet.reader import LruCache, SealedFile
+from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.parquet.writer import SealedFileWriter
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.scan import selected_rows
-from millstream_server.search.scan.sealed.segment import SearchedSegment
+from millstream_server.search.scan.sealed.segment import SearchedSegment, SegmentCache
 from tests.fakes import sealed_files, sealed_search
 from tests.fakes.odd_lines import Records, odd_query
 from tests.fakes.other_tables import EDITS, edited_table, lines_for_edits, modules_with
@@ -71,7 +71,7 @@ def random_case(seed):
 
 
 def opened(disk, source, segment_class=SearchedSegment):
-    return segment_class(disk.open(source), disk.files.open(source.paths.index), LruCache(1 << 24))
+    return segment_class(disk.open(source), disk.files.open(source.paths.index), SegmentCache())
 
 
 def golden(disk, name, line_count):
