@@ -68,6 +68,16 @@ def test_every_form_of_a_body_gives_the_same_lines(address, name, body, encoding
     assert [hit.value for hit in hits(address, f"host={name}")] == TEXT.splitlines()
 
 
+def test_interleaved_lines_of_a_container_keep_their_order_and_their_streams(address):
+    now = f"{datetime.now(UTC):%FT%T}Z"
+    streams = ["stdout", "stderr"] * 50
+    body = "".join(f"{now} {stream} F paid {number}\n" for number, stream in enumerate(streams))
+    assert post(address, "host=pod", body.encode())[0] == 200
+    lines = [b"paid %d" % number for number in range(100)]
+    assert [hit.value for hit in hits(address, "host=pod")] == lines
+    assert [hit.value for hit in hits(address, "host=pod stream=stderr")] == lines[1::2]
+
+
 def test_an_entry_has_its_own_time_and_its_stack_trace(address):
     moment = datetime.now(UTC).replace(microsecond=250_000)
     entry = (

@@ -1,8 +1,6 @@
 """Serves `WriteLines`, with the same conversion of text to entries as ``millstream ship``."""
 
 from datetime import tzinfo
-from itertools import groupby
-from operator import attrgetter
 
 from prometheus_client import CollectorRegistry, Counter
 
@@ -11,6 +9,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_server.logs.entries.containers import Headers
 from millstream_server.logs.entries.decompression import compression_of
 from millstream_server.logs.entries.reader import ENTRY_BYTES_MAX, EntryReader, TextEntry
+from millstream_server.logs.ingestion.encoded_headers import LineHeaders
 from millstream_server.logs.ingestion.line_service import topic_of
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.ingestion.text.json_array import may_be_array
@@ -80,7 +79,9 @@ class _RunningUpload:
     async def run(self, text: bytearray, zone: tzinfo, now_ms: int) -> WriteLinesResponse:
         """Store the entries. Raises ServiceError."""
         writer = self._writer
-        target = await self._target(())
+        target = await writer.target(self._source(()))
+        if isinstance(target, ServiceError):
+            raise target
         entry_bytes_max = min(ENTRY_BYTES_MAX, max(_ENTRY_BYTES_MIN, target.line_bytes_max))
         reader = EntryReader(zone, entry_bytes_max)
         count = 0
@@ -89,11 +90,11 @@ class _RunningUpload:
             count += len(entries)
             waiting += entries
             if len(waiting) >= _GROUP_ENTRIES or number % _GROUP_SLICES == 0:
-                await self._add(waiting)
+                await self._add(target, waiting)
                 waiting = []
             if time_is_up():
                 await yield_time_slice()
-        await self._add(waiting)
+        await self._add(target, waiting)
         await writer.finish()
         return WriteLinesResponse(
             stored=count - writer.rejected,
@@ -102,14 +103,15 @@ class _RunningUpload:
             splits=reader.splits,
         )
 
-    async def _add(self, entries: list[TextEntry]) -> None:
-        for own_headers, run in groupby(entries, attrgetter("headers")):
-            values, timestamps_ms, _ = zip(*run, strict=True)
-            await self._writer.add_all(await self._target(own_headers), values, timestamps_ms)
+    async def _add(self, target: LineTarget, entries: list[TextEntry]) -> None:
+        if not entries:
+            return
+        values, timestamps_ms, own_headers = zip(*entries, strict=True)
+        headers = None
+        if any(own_headers):
+            encoded = {own: self._source(own).headers for own in set(own_headers)}
+            headers = LineHeaders.of(list(map(encoded.__getitem__, own_headers)))
+        await self._writer.add_all(target, values, timestamps_ms, headers)
 
-    async def _target(self, own_headers: Headers) -> LineTarget:
-        source = LineSource.of(self._topic, self._key, {**dict(own_headers), **self._headers})
-        target = await self._writer.target(source)
-        if isinstance(target, ServiceError):
-            raise target
-        return target
+    def _source(self, own_headers: Headers) -> LineSource:
+        return LineSource.of(self._topic, self._key, {**dict(own_headers), **self._headers})

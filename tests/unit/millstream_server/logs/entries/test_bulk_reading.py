@@ -142,6 +142,24 @@ def test_runs_of_lines_have_the_entries_of_single_lines(source_of, monkeypatch):
         assert in_bulk[seed] == steps_of(data, seed), seed
 
 
+@pytest.mark.parametrize(
+    "time",
+    [
+        "2026-01-05-08.00.07",
+        "2026.01.05 - 8.00.07",
+        "2026/01/05_08:00.07",
+        "20260105T080007",
+        "Jan  5 08:00:07",
+        "1767600007",
+        "1767600007000000000",
+        "1.767600007e+09",
+    ],
+)
+def test_a_time_within_a_line_is_found_in_any_notation(time):
+    entries = examples.read(f'level=info ts="{time}" msg=paid\n' * 20)
+    assert {entry.timestamp_ms for entry in entries} == {examples.ms("2026-01-05T08:00:07Z")}
+
+
 def test_merging_the_slices_of_an_upload_changes_no_entry(monkeypatch):
     def entries_of(data):
         by_slice = slices.entries_by_slice(EntryReader(split_seed="seed"), data, NOW_MS)
