@@ -98,6 +98,15 @@ def test_a_repeated_key_has_the_cells_that_the_parser_finds(key):
         check_extraction(["level"], Records([text.encode() for text in texts]))
 
 
+@pytest.mark.parametrize("name", ["n", "a.n", "-n", "größe", "用户"])
+def test_a_name_in_a_sentence_has_the_cells_that_the_parser_finds(name):
+    texts = [f"{before}{name}=1" for before in ("", "x", "é", "→", "(", "x=1,", "/?", "x=", "\n")]
+    texts += [f"x='{name}=1'", f'x="\\n{name}=1"', 'sent {"a":{"n":1}}']
+    for members, is_ascii in product(({name: 1}, {"extra": {name: 1}}), (False, True)):
+        texts.append("sent " + json.dumps(members, ensure_ascii=is_ascii))
+    check_extraction([name], Records([text.encode() for text in texts]))
+
+
 def test_json_with_one_changed_byte_has_the_cells_that_the_parser_finds():
     value = rb'{"level":"INFO","a":[-1.5e3,true,{"b":"\n\u20ac"}],"xlevel":"warn","c":null}'
     for at, byte in product(range(len(value)), (b"", *map(bytes, zip(b'"\\,0e \x1b\xff')))):

@@ -166,10 +166,11 @@ class TokenPieces:
 
 def may_name(texts: Sequence[str], names: Sequence[str]) -> Mask:
     """Return the texts whose pairs or readings may have one of the names. Such a text has an
-    escape, or the name's last part before an equals sign or before the quote of a JSON key."""
-    last_parts = sorted({name.rpartition(".")[2] for name in names})
-    literals = "|".join(map(_literal_regex, last_parts))
-    return matching(Texts(texts).array, rf'(?:{literals})[="]|\\')
+    escape, the name before an equals sign, or a JSON key that begins with its first part."""
+    whole_names = "|".join(map(_literal_regex, names))
+    first_parts = "|".join(_literal_regex(name.partition(".")[0]) for name in names)
+    pattern = rf'\\|(?:^|[^\w.-])(?:{whole_names})=|"(?:{first_parts})[".]'
+    return matching(Texts(texts).array, pattern)
 
 
 def _literal_regex(text: str) -> str:
