@@ -124,7 +124,7 @@ class SealedBlock(RecordBlock):
 
     @cached_property
     def origins(self) -> RowOrigins:
-        return self._segment.origins(self.numbers, lambda: self.headers)
+        return self._segment.origins(self.numbers)
 
     @cached_property
     def value_sizes(self) -> Integers:

@@ -200,16 +200,13 @@ class SearchedSegment:
             return streams.without(suspects)
         return streams
 
-    def origins(
-        self, groups: Sequence[int], read_headers: Callable[[], HeaderSets] | None = None
-    ) -> RowOrigins:
-        """Return the origin of each row, from the stream summaries if possible. A caller that
-        keeps the headers supplies them with ``read_headers``."""
+    def origins(self, groups: Sequence[int]) -> RowOrigins:
+        """Return the origin of each row, from the stream summaries if possible."""
         stored = [self.groups[group] for group in groups]
         streams = self.stream_summaries() if any(group.has_headers for group in stored) else None
         if streams and (origins := streams.origins(groups)):
             return origins
-        return RowOrigins.of(read_headers() if read_headers else self.headers(groups))
+        return RowOrigins.of(self.headers(groups))
 
     def record_nanos(self, groups: Sequence[int]) -> Numbers:
         """Return ``record_nanos`` for each row. The file must have the current parser."""
