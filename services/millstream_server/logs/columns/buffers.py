@@ -4,9 +4,11 @@
 """
 
 from collections.abc import Sequence
+from importlib import import_module
 from io import BytesIO
 from itertools import repeat
 from operator import is_
+from types import ModuleType
 from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
@@ -33,6 +35,11 @@ class Headers(NamedTuple):
     bounds: Numbers
     names: Strings
     values: Strings
+
+
+def kernels() -> ModuleType:
+    """Return ``pyarrow.compute``. Loading it would delay the scans that find only a few lines."""
+    return import_module("pyarrow.compute")
 
 
 def numbers_of(array: pa.Array) -> Numbers:

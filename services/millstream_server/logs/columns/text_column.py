@@ -11,12 +11,11 @@ from itertools import compress, repeat
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 import stringzilla
 from numpy.typing import NDArray
 
 from millstream_server.logs.columns import buffers
-from millstream_server.logs.columns.buffers import Flags, Numbers, Strings
+from millstream_server.logs.columns.buffers import Flags, Numbers, Strings, kernels
 from millstream_server.logs.columns.text_tests import NumberBound, TextPattern, TextTest
 from millstream_server.logs.line.folding import fold_all
 
@@ -80,12 +79,12 @@ class TextColumn:
         """The texts that have only ASCII characters."""
         if self.data.max(initial=0) < 0x80:
             return np.ones(len(self), bool)
-        return buffers.flags_of(pc.string_is_ascii(self.array))
+        return buffers.flags_of(kernels().string_is_ascii(self.array))
 
     @cached_property
     def folded(self) -> "TextColumn":
         """The result of ``fold`` for each text."""
-        lowered = TextColumn(pc.ascii_lower(self.array))
+        lowered = TextColumn(kernels().ascii_lower(self.array))
         has_case = self.matching(MAY_HAVE_CASE, among=~self.is_ascii)
         if not has_case.any():
             return lowered
@@ -105,7 +104,7 @@ class TextColumn:
 
     def without(self, regex: str) -> "TextColumn":
         """Return the texts without the matches of a pattern."""
-        return TextColumn(pc.replace_substring_regex(self.array, regex, ""))
+        return TextColumn(kernels().replace_substring_regex(self.array, regex, ""))
 
     def may_contain(self, part: bytes) -> bool:
         """False if no text contains these bytes. This is much faster than ``matching``."""
@@ -131,7 +130,9 @@ class TextColumn:
         which can happen to a user's pattern because Arrow has its own version of RE2."""
         found = np.ones(len(self), bool) if among is None else among.copy()
         if found.any():
-            found[found] = buffers.flags_of(pc.match_substring_regex(self.only(found).array, regex))
+            found[found] = buffers.flags_of(
+                kernels().match_substring_regex(self.only(found).array, regex)
+            )
         return found
 
     def accepted_by(self, test: TextTest) -> Flags:
@@ -175,7 +176,9 @@ class TextColumn:
 
     def _with(self, is_replaced: Flags, texts: Iterable[str]) -> "TextColumn":
         mask = buffers.flag_array(is_replaced)
-        return TextColumn(pc.replace_with_mask(self.array, mask, TextColumn.of(list(texts)).array))
+        return TextColumn(
+            kernels().replace_with_mask(self.array, mask, TextColumn.of(list(texts)).array)
+        )
 
 
 def accepted_texts(test: TextTest, texts: Sequence[str]) -> Flags:

@@ -14,11 +14,10 @@ from operator import contains, getitem, ne
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 import stringzilla
 from numpy.typing import NDArray
 
-from millstream_server.logs.columns.buffers import Strings, flags_of, string_array
+from millstream_server.logs.columns.buffers import Strings, flags_of, kernels, string_array
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import Objects, lengths_of, mask_of, objects_of
 from millstream_server.logs.columns.table import Integers
@@ -150,7 +149,7 @@ def class_regex(codes: Iterable[int]) -> str:
 
 def matching(array: pa.Array, pattern: str) -> Mask:
     """Return the items in which RE2 finds a pattern. In a binary array, a byte is a character."""
-    return flags_of(pc.match_substring_regex(array, pattern))
+    return flags_of(kernels().match_substring_regex(array, pattern))
 
 
 def visible(items: Iterable[str]) -> tuple[Texts, Mask]:

@@ -1,6 +1,5 @@
 """The production implementations of the protocols in ``interfaces.py``."""
 
-import asyncio
 import contextlib
 import fcntl
 import os
@@ -11,7 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from millstream_server.runtime.system.interfaces import DirectoryLock, File, T, run_in_turn
 from millstream_server.runtime.system.platform import (
@@ -23,6 +22,9 @@ from millstream_server.runtime.system.platform import (
     sync_all,
     sync_data,
 )
+
+if TYPE_CHECKING:  # Workers need only the files, and start sooner without this module.
+    import asyncio
 
 # Unit of ``st_blocks``; does not depend on the block size of the file system.
 _STAT_BLOCK_BYTES = 512
@@ -246,7 +248,7 @@ class ThreadExecutor:
     """One thread that runs jobs in order and hands the results to an event loop."""
 
     def __init__(
-        self, name: str, loop: asyncio.AbstractEventLoop, *, is_bulk: bool = False
+        self, name: str, loop: "asyncio.AbstractEventLoop", *, is_bulk: bool = False
     ) -> None:
         """A thread for bulk work does not interrupt the event loop when it receives a job. It keeps
         its priority, because it could otherwise be starved while it holds the GIL."""
