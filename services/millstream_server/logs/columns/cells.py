@@ -98,11 +98,14 @@ def counted_cell(field: LineField, line: ParsedLine) -> Cell:
     return str(shown[0])
 
 
-def outermost_level(line: ParsedLine) -> str | None:
-    """Return the level that the outermost layer states. It is the line's level, unless that layer
-    is a wrapper."""
-    rank = None if line.outermost is None else layer_rank(line.outermost)
-    return None if rank is None else LEVELS[rank][0].upper()
+def stated_level(line: ParsedLine, depth_count: int) -> str | None:
+    """Return the line's level if one of its first layers states it, other than a wrapper."""
+    layers = [line.outermost] if depth_count == 1 else line.layers[:depth_count]
+    for layer in layers:
+        rank = None if layer is None or layer.format.is_wrapper else layer_rank(layer)
+        if rank is not None:
+            return LEVELS[rank][0].upper()
+    return None
 
 
 def main_value(field: LineField, line: ParsedLine) -> str | None:

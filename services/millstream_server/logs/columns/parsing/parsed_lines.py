@@ -8,7 +8,7 @@ asks the parser about a few typical lines, and derives the other cells from its 
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import cached_property
-from itertools import repeat
+from itertools import chain, repeat
 
 import numpy as np
 
@@ -18,7 +18,7 @@ from millstream_server.logs.columns.cells import (
     cell_of,
     counted_cell,
     main_value,
-    outermost_level,
+    stated_level,
 )
 from millstream_server.logs.columns.lists import (
     Objects,
@@ -48,7 +48,7 @@ from millstream_server.logs.line.levels import CODED_LEVELS, DEFAULT_LEVEL_KEYS,
 # Each dot in a name doubles the number of places that may hold the field.
 _DOTS_MAX = 7
 _COUNTED_PREFIX = "\0counted:"
-# If the outermost layers leave at most one in this many levels open, those lines are parsed apart.
+# If the first layers leave at most one in this many levels open, those lines are parsed apart.
 _LINES_PER_OPEN_LEVEL_MIN = 3
 _CellReader = Callable[[LineField, ParsedLine], Cell]
 
@@ -152,33 +152,46 @@ class ParsedLines:
     @cached_property
     def _chains(self) -> Integers:
         """A positive number for each line, which is equal for lines in the same groups."""
-        columns = []
-        for groups in self.layers.depths:
-            numbers = np.zeros(len(self), np.intp)
-            for number, group in enumerate(groups, 1):
-                numbers[group.rows] = number
-            columns.append(numbers)
+        columns = list(map(self._group_numbers, self.layers.depths))
         chains, _ = group_rows(len(self), columns)
         return chains + 1
 
     def _counted_levels(self) -> Cells:
-        """Most lines state their level in the outermost layer, which no pair, inner layer or header
-        can override."""
+        """Most lines state their level in the outermost layer, or else in the next one, as those of
+        OTLP and Docker do. No pair, deeper layer or header can override that level."""
+        for depth_count in (1, 2):
+            stated = self._stated_levels(depth_count)
+            open_rows = np.flatnonzero(identical_to(stated.distinct, None)[stated.codes])
+            if not len(open_rows):
+                return stated
+            if self.layers.has_depths:
+                break
+            if _LINES_PER_OPEN_LEVEL_MIN * len(open_rows) <= len(self):
+                others = ParsedLines(self.raw.take(open_rows))
+                return stated.replaced(open_rows, others.counted_cells(LEVEL.name))
+        return self.counted_cells(LEVEL.name)
+
+    def _stated_levels(self, depth_count: int) -> Cells:
+        """Return ``stated_level`` for each line, or None for an unsure one."""
         inputs = FieldInputs(LEVEL, len(self))
-        group_numbers = np.zeros(len(self), np.intp)
-        for number, group in enumerate(self.layers.outermost):
-            group_numbers[group.rows] = number
+        depths = self.layers.first_depths(depth_count)
+        for group in chain.from_iterable(depths):
             for place in () if group.format.is_wrapper else layer_places(group, LEVEL):
                 inputs.add(place)
-        no_rows = np.zeros(0, np.intp)
-        stated = inputs.cells([group_numbers], no_rows, lambda row: outermost_level(self.line(row)))
-        open_rows = np.flatnonzero(identical_to(stated.distinct, None)[stated.codes])
-        if not len(open_rows):
-            return stated
-        if self.layers.has_depths or _LINES_PER_OPEN_LEVEL_MIN * len(open_rows) > len(self):
-            return self.counted_cells(LEVEL.name)
-        others = ParsedLines(self.raw.take(open_rows))
-        return stated.replaced(open_rows, others.counted_cells(LEVEL.name))
+        is_unsure = self.layers.is_unsure_so_far
+
+        def cell_at(row: int) -> Cell:
+            return None if is_unsure[row] else stated_level(self.line(row), depth_count)
+
+        contexts = list(map(self._group_numbers, depths))
+        return inputs.cells(contexts, np.flatnonzero(is_unsure), cell_at)
+
+    def _group_numbers(self, groups: Sequence[LayerGroup]) -> Integers:
+        """Return the number of each line's group at one depth, or 0."""
+        numbers = np.zeros(len(self), np.intp)
+        for number, group in enumerate(groups, 1):
+            numbers[group.rows] = number
+        return numbers
 
     def _extract(
         self,

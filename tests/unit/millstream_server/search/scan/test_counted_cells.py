@@ -95,3 +95,11 @@ def test_a_count_by_level_skips_the_inner_layers_of_lines_that_state_it(monkeypa
     records = [(None, value, []) for value in values]
     groups = counted_in_bulk(SearchCounting(fields=["level"]), records).groups
     assert {group.values[0]: group.count for group in groups} == {"WARNING": 50, "ERROR": 50}
+
+
+def test_a_count_by_level_stops_at_a_message_that_states_it(monkeypatch):
+    monkeypatch.delattr(LayerChains, "depths")
+    values = [b'{"message":"12:00:00 ERROR level=info"}', b'{"level":"warn","msg":"ERROR"}'] * 50
+    records = [(None, value, []) for value in values]
+    groups = counted_in_bulk(SearchCounting(fields=["level"]), records).groups
+    assert {group.values[0]: group.count for group in groups} == {"WARNING": 50, "ERROR": 50}

@@ -46,19 +46,26 @@ class LayerChains:
         self.texts: Objects = np.full(len(lines), "", object)
         #: The groups at depth 0.
         self.outermost = self._outermost(lines)
+        self._found_depths = [self.outermost]
+        self._deepest_texts = self.texts
 
     @cached_property
     def depths(self) -> list[list[LayerGroup]]:
         """The groups at each depth. A line is in at most one group of a depth."""
-        depths: list[list[LayerGroup]] = []
-        groups = self.outermost
-        texts = self.texts
-        while groups:
-            depths.append(groups)
-            if len(depths) == LAYERS_MAX:
-                break
-            groups, texts = self._within(groups, texts)
-        return depths
+        return self.first_depths(LAYERS_MAX)
+
+    def first_depths(self, count: int) -> list[list[LayerGroup]]:
+        """Return the start of ``depths``, without looking any deeper."""
+        found = self._found_depths
+        while len(found) < count and found[-1]:
+            groups, self._deepest_texts = self._within(found[-1], self._deepest_texts)
+            found.append(groups)
+        return list(filter(None, found[:count]))
+
+    @property
+    def is_unsure_so_far(self) -> Mask:
+        """Like ``is_unsure``, for the depths that have been found."""
+        return self._is_unsure
 
     @property
     def has_depths(self) -> bool:
