@@ -140,6 +140,8 @@ def group_rows(row_count: int, columns: Sequence[Integers]) -> tuple[Integers, I
     for column in columns:
         low = int(column.min())
         size = int(column.max()) - low + 1
+        if size == 1:
+            continue
         if size > dense_max:
             codes, size = _ranks(column)
         else:

@@ -11,13 +11,21 @@ from collections.abc import Iterable, Sequence
 from functools import cached_property
 from itertools import compress, groupby, repeat
 from operator import contains, getitem, ne
+from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
 import stringzilla
 from numpy.typing import NDArray
 
-from millstream_server.logs.columns.buffers import Strings, flags_of, kernels, string_array
+from millstream_server.logs.columns.buffers import (
+    Strings,
+    flags_of,
+    kernels,
+    listed,
+    slice_codes,
+    string_array,
+)
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import Objects, lengths_of, mask_of, objects_of
 from millstream_server.logs.columns.table import Integers
@@ -31,6 +39,11 @@ _SPACE_CODE = ord("\N{NO-BREAK SPACE}")
 _OTHER_CODE = ord("\N{CURRENCY SIGN}")
 _BYTE_ORDER_MARK = "\ufeff"
 _COLOUR_STARTS = ("\x1b", "#033")
+#: The start of a text has 0 in place of these characters. Sealed files store such starts, so the
+#: characters must never change.
+ZEROED = "0123456789abcdef"
+START_LENGTH = 40
+_ZEROS = bytes.maketrans(ZEROED.encode(), b"0" * len(ZEROED))
 
 
 class CharacterClass:
@@ -47,6 +60,14 @@ class CharacterClass:
     def of(self, codes: Codes) -> Mask:
         """Return which codes belong to the class."""
         return np.frombuffer(stringzilla.translate(codes.data, self._table), bool)
+
+
+class DistinctStarts(NamedTuple):
+    """The first codes of some texts, with a 0 for each of the ``ZEROED`` characters."""
+
+    #: For each text, an index in ``distinct``.
+    indexes: Integers
+    distinct: list[bytes]
 
 
 class Texts:
@@ -92,6 +113,15 @@ class Texts:
     def array(self) -> pa.Array:
         """The codes of each text and of its line feed."""
         return string_array(Strings(self.bounds, self.codes.data, None))
+
+    @cached_property
+    def starts(self) -> DistinctStarts:
+        """How the texts begin. The start of a short text includes its line feed."""
+        firsts = self.bounds[:-1]
+        ends = np.minimum(firsts + START_LENGTH, self.bounds[1:])
+        zeroed = memoryview(stringzilla.translate(self.codes.data, _ZEROS))
+        indexes, distinct = slice_codes(zeroed, firsts, ends)
+        return DistinctStarts(indexes, listed(distinct, b""))
 
     def starting_with(self, characters: CharacterClass) -> Mask:
         """Return the texts whose first character, or else whose line feed, is in a class."""

@@ -17,40 +17,28 @@ from itertools import chain, compress, pairwise
 from operator import itemgetter
 
 import numpy as np
-import stringzilla
 from msgspec import msgpack
 
-from millstream_server.logs.columns.buffers import binary_array, listed, slice_codes
+from millstream_server.logs.columns.buffers import binary_array
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.parsing.layers.chains import LayerChains
 from millstream_server.logs.columns.parsing.layers.relaxed_patterns import relaxed
-from millstream_server.logs.columns.texts import Texts, matching
-from millstream_server.sealing.format_changes.examined_texts import examined_texts
+from millstream_server.logs.columns.texts import START_LENGTH, matching
 
-#: A start has 0 in place of these characters. Relaxed patterns must accept that.
-STORED_AS_ZERO = b"0123456789abcdef"
-_ZEROS = bytes.maketrans(STORED_AS_ZERO, b"0" * len(STORED_AS_ZERO))
-_LENGTHS = (1, 2, 4, 8, 16, 24, 40)
+_LENGTHS = (1, 2, 4, 8, 16, 24, START_LENGTH)
 # Each of the lengths adds at most this many starts to a summary.
 _ADDED_STARTS_MAX = 24
 _ANY_START = b""
+_EMPTY_TEXT = b"\n"
 _decode_starts = msgpack.Decoder(list[bytes]).decode
 
 
 def summarize_starts(layers: LayerChains) -> bytes:
     """Return the summary of some lines."""
-    starts = [_ANY_START] if layers.is_unsure.any() else _shortened(_distinct_starts(layers))
+    starts = [_ANY_START]
+    if not layers.is_unsure.any():
+        starts = _shortened(list(layers.examined_starts - {_EMPTY_TEXT}))
     return zlib.compress(msgpack.encode(starts))
-
-
-def _distinct_starts(layers: LayerChains) -> list[bytes]:
-    length = _LENGTHS[-1]
-    texts = Texts(list(map(itemgetter(slice(length)), examined_texts(layers).texts)))
-    firsts = texts.bounds[:-1]
-    ends = np.minimum(firsts + length, texts.bounds[1:])
-    zeroed = memoryview(stringzilla.translate(texts.codes.data, _ZEROS))
-    _, distinct = slice_codes(zeroed, firsts, ends)
-    return listed(distinct, b"")
 
 
 def _shortened(starts: list[bytes]) -> list[bytes]:

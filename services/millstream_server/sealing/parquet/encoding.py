@@ -9,6 +9,7 @@ one again.
 from collections.abc import Collection, Mapping
 from inspect import signature
 from io import BytesIO
+from math import isclose
 
 import numpy as np
 import pyarrow as pa
@@ -25,6 +26,7 @@ _HARD_LEVEL = 8
 # lines with random ids, the sample saves about 6 %, although the whole row group saves nothing.
 _SAMPLE_BYTES = 512 * 1024
 _SAMPLE_SAVING_MIN = 0.075
+_SIMILAR_SAMPLES = 0.05
 # Readers always read whole column chunks, which compress best as one page. Later versions of
 # pyarrow also limit the rows of a page.
 _PAGE_LIMITS = {"data_page_size": 8 * 1024 * 1024}
@@ -41,12 +43,25 @@ _REPETITIVE = (
 _NANOS_PER_MICROSECOND = 1000
 
 
-def level_for(values: pa.Array) -> int:
-    """Return the zstd level for a full row group with these values."""
-    sample = _page_sample(values)
-    fast_bytes = len(pa.Codec("zstd", FAST_LEVEL).compress(sample))
-    hard_bytes = len(pa.Codec("zstd", _HARD_LEVEL).compress(sample))
-    return _HARD_LEVEL if hard_bytes <= (1 - _SAMPLE_SAVING_MIN) * fast_bytes else FAST_LEVEL
+class LevelChooser:
+    """Chooses the zstd level for the full row groups of one file. A trial of the hard level is
+    slow, so its result holds while the fast level compresses the samples about equally well."""
+
+    def __init__(self) -> None:
+        self._level = FAST_LEVEL
+        # The size of the last trial's sample at the fast level.
+        self._tried_bytes = 0
+
+    def level_for(self, values: pa.Array) -> int:
+        """Return the level for the next row group, which has these values."""
+        sample = _page_sample(values)
+        fast_bytes = len(pa.Codec("zstd", FAST_LEVEL).compress(sample))
+        if not isclose(fast_bytes, self._tried_bytes, rel_tol=_SIMILAR_SAMPLES):
+            hard_bytes = len(pa.Codec("zstd", _HARD_LEVEL).compress(sample))
+            has_gain = hard_bytes <= (1 - _SAMPLE_SAVING_MIN) * fast_bytes
+            self._level = _HARD_LEVEL if has_gain else FAST_LEVEL
+            self._tried_bytes = fast_bytes
+        return self._level
 
 
 def _page_sample(values: pa.Array) -> bytes:

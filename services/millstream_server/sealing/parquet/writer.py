@@ -21,9 +21,9 @@ from millstream_server.sealing.format.manifest import (
 )
 from millstream_server.sealing.parquet.encoding import (
     FAST_LEVEL,
+    LevelChooser,
     empty_file,
     encode_group,
-    level_for,
 )
 from millstream_server.sealing.parquet.footer import EncodedGroup, with_groups
 from millstream_server.sealing.parquet.layout import STORED, file_schema, to_stored
@@ -50,6 +50,7 @@ class SealedFileWriter:
         self._group_bytes = group_bytes
         self._field_names = [field.name for field in fields]
         self._schema = file_schema(fields, format_version)
+        self._levels = LevelChooser()
         self._groups: list[RowGroup] = []
         self._entries: list[Struct] = []
         # The fingerprints of the row groups that were not copied, by their numbers.
@@ -76,7 +77,7 @@ class SealedFileWriter:
         )
         level = FAST_LEVEL
         if is_full(group.weight_bytes, self._group_bytes):
-            level = level_for(records.columns[schema.VALUE])
+            level = self._levels.level_for(records.columns[schema.VALUE])
         if earlier:
             stored[schema.VALUE] = pa.nulls(group.row_count, pa.string())
         encoded = encode_group(self._table_of(stored), self._field_names, level)

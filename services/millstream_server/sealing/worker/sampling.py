@@ -110,7 +110,8 @@ class _LineSampler:
         return offsets[bisect_left(offsets, start_offset) : bisect_left(offsets, end_offset)]
 
     def _add_decoded(self, rows: Rows) -> None:
-        indexes = _indexes_of(rows, self._offsets)
+        offsets = numbers_of(rows[schema.OFFSET])
+        indexes = _indexes_of(rows, self._chosen_in(offsets.item(0), offsets.item(-1) + 1))
         self._add(taken(rows[schema.VALUE], indexes), taken(rows[schema.HEADERS], indexes))
 
     def _add(self, values: pa.Array, headers: pa.Array) -> None:

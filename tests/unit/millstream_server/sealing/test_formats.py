@@ -164,9 +164,10 @@ def test_a_sample_decides_whether_values_are_compressed_hard():
     phrases = [b"the order", b"was paid", b"was sent to", b"the customer", b"failed with", b"ok"]
     sentences = [b" ".join(random.choices(phrases, k=10)) for _ in range(4000)]
     ids = [random.randbytes(40).hex().encode() for _ in range(4000)]
-    assert encoding.level_for(pa.array(sentences)) > encoding.FAST_LEVEL
-    assert encoding.level_for(pa.array(ids)) == encoding.FAST_LEVEL
-    assert encoding.level_for(pa.array([None, b""], pa.binary())) == encoding.FAST_LEVEL
+    levels = encoding.LevelChooser()
+    assert levels.level_for(pa.array(sentences)) > encoding.FAST_LEVEL
+    assert levels.level_for(pa.array(ids)) == encoding.FAST_LEVEL
+    assert levels.level_for(pa.array([None, b""], pa.binary())) == encoding.FAST_LEVEL
 
 
 def test_merges_compress_each_value_hard_only_once(monkeypatch):
@@ -177,7 +178,7 @@ def test_merges_compress_each_value_hard_only_once(monkeypatch):
             hard_values.extend(map(str.encode, filter(None, table["value"].to_pylist())))
         return encoding.encode_group(table, names, level)
 
-    monkeypatch.setattr(writer, "level_for", lambda _: 9)
+    monkeypatch.setattr(encoding.LevelChooser, "level_for", lambda *_: 9)
     monkeypatch.setattr(writer, "encode_group", encode_group)
     batches = pushed_batches(400).add([b"region=eu number=%d" % number for number in range(900)])
     disk = Disk(group_bytes=30_000)

@@ -5,9 +5,9 @@ depth 0 has a group for each of the two formats. Depth 1 has another group of ng
 the inner texts of all groups at depth 0, and its requests have no format, so there is no depth 2.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
 from functools import cached_property
-from itertools import repeat
+from itertools import chain, repeat
 
 import numpy as np
 
@@ -44,6 +44,7 @@ class LayerChains:
         self._is_unsure = lines.is_huge
         #: ``ParsedLine.text``. It may be empty instead for a JSON object or an unsure line.
         self.texts: Objects = np.full(len(lines), "", object)
+        self._starts: set[bytes] = set()
         #: The groups at depth 0.
         self.outermost = self._outermost(lines)
         self._found_depths = [self.outermost]
@@ -77,6 +78,13 @@ class LayerChains:
         """The lines about which this object says nothing, because only the parser can read them."""
         _ = self.depths  # An inner layer can be the reason.
         return self._is_unsure
+
+    @property
+    def examined_starts(self) -> Set[bytes]:
+        """The starts of all texts in which the parser looks for a text format, except those of the
+        unsure lines."""
+        _ = self.depths
+        return self._starts
 
     def _outermost(self, lines: RawLines) -> list[LayerGroup]:
         values = objects_of(listed(lines.values, b""), len(lines))
@@ -119,7 +127,10 @@ class LayerChains:
         groups = self._recognized(rows, own)
         has_no_format = self._mask(rows) & ~self._mask(rows_in(groups))
         groups = [*map(_HeldWrappers(outer, self._row_count).among, groups)]
-        groups += _after_times(outer, texts, has_no_format)
+        timed_rows, timed = _after_times(outer, texts, has_no_format)
+        if len(timed):
+            for found in self._text_groups(timed_rows, timed, np.ones(len(timed), bool)):
+                groups.append(_only_levels(found, texts))
         return [group for group in groups if len(group.rows)], texts
 
     def _recognized(self, rows: Integers, texts: Texts) -> list[LayerGroup]:
@@ -129,8 +140,12 @@ class LayerChains:
             # An object cannot be logfmt.
             groups += self._json_groups(rows, texts)
             groups += logfmt_groups(rows, texts)
-            groups += text_groups(rows, texts, ~self._mask(rows_in(groups))[rows])
+            groups += self._text_groups(rows, texts, ~self._mask(rows_in(groups))[rows])
         return groups
+
+    def _text_groups(self, rows: Integers, texts: Texts, is_wanted: Mask) -> Iterator[LayerGroup]:
+        self._starts.update(texts.starts.distinct)
+        return text_groups(rows, texts, is_wanted)
 
     def _json_groups(self, rows: Integers, texts: Texts) -> Iterator[LayerGroup]:
         candidates = np.flatnonzero(texts.starting_with(_OBJECT_START))
@@ -179,21 +194,23 @@ class _HeldWrappers:
 
 def _after_times(
     outer: Sequence[LayerGroup], texts: Objects, has_no_format: Mask
-) -> Iterator[LayerGroup]:
-    """Find the levels in texts such as ``[main] ERROR no stock``, whose time is in the wrapper."""
+) -> tuple[Integers, Texts]:
+    """Return the rows with a text such as ``[main] ERROR no stock``, whose time is in the wrapper,
+    and each text after that time."""
     wrappers = []
     for group in outer:
         if group.format.is_wrapper:
             has_no_rank = True if group.ranks is None else identical_to(group.ranks, MISSING)
             own = group.only(has_no_format[group.rows] & has_no_rank)
             wrappers.append(own.only(are_texts(own.values("time"))))
-    if not wrappers:
-        return
     rows = rows_in(wrappers)
-    times = np.concatenate([group.values("time") for group in wrappers])
-    timed = Texts(list(map(TIMED_TEXT.format, times, texts[rows])))
-    for found in text_groups(rows, timed, np.ones(len(rows), bool)):
-        group = found.only(found.having("level"))
-        members = ListedMembers({"level": group.values("level").tolist()})
-        indexes = np.arange(len(group.rows))
-        yield group._replace(members=members, indexes=indexes, inner=texts[group.rows], ranks=None)
+    times = chain.from_iterable(group.values("time") for group in wrappers)
+    return rows, Texts(list(map(TIMED_TEXT.format, times, texts[rows])))
+
+
+def _only_levels(timed: LayerGroup, texts: Objects) -> LayerGroup:
+    """Return the layers that have a level, with that field alone, around the original texts."""
+    group = timed.only(timed.having("level"))
+    members = ListedMembers({"level": group.values("level").tolist()})
+    indexes = np.arange(len(group.rows))
+    return group._replace(members=members, indexes=indexes, inner=texts[group.rows], ranks=None)

@@ -18,13 +18,11 @@ from itertools import product
 from re import _compiler, _parser  # type: ignore[attr-defined]
 from typing import Any
 
-from millstream_server.logs.columns.texts import class_regex
+from millstream_server.logs.columns.texts import ZEROED, class_regex
 
 #: The name of an operation, and its arguments.
 _Node = tuple[Any, Any]
 
-#: The characters of numbers and ids.
-ZEROED = "0123456789abcdef"
 
 _ALL_CODES = bytes(range(256)).decode("latin-1")
 _ANY_TEXT = r"[\x00-\xff]*"

@@ -10,16 +10,12 @@ from typing import Any
 
 import numpy as np
 import re2  # type: ignore[import-untyped]
-import stringzilla
 
-from millstream_server.logs.columns.buffers import listed, slice_codes
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.parsing.layers.relaxed_patterns import ZEROED, relaxed
+from millstream_server.logs.columns.parsing.layers.relaxed_patterns import relaxed
 from millstream_server.logs.columns.texts import Texts
 from millstream_server.logs.line.layers import compiled_formats
 
-_START_LENGTH = 40
-_ZEROS = bytes.maketrans(ZEROED.encode(), b"0" * len(ZEROED))
 _MEMORY_BYTES = 16 << 20
 _CACHED_STARTS = 4096
 
@@ -28,11 +24,8 @@ class TextStarts:
     """The formats that each of some texts may have."""
 
     def __init__(self, texts: Texts) -> None:
-        starts = texts.bounds[:-1]
-        ends = np.minimum(starts + _START_LENGTH, texts.bounds[1:])
-        zeroed = memoryview(stringzilla.translate(texts.codes.data, _ZEROS))
-        self._codes, distinct = slice_codes(zeroed, starts, ends)
-        flags = b"".join(map(_possible_formats, listed(distinct, b"")))
+        self._codes, distinct = texts.starts
+        flags = b"".join(map(_possible_formats, distinct))
         format_count = len(compiled_formats(only_wrappers=False))
         self._is_possible = np.frombuffer(flags, bool).reshape(-1, format_count)
 

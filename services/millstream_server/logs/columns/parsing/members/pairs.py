@@ -35,6 +35,7 @@ from millstream_server.logs.line.formats.pairs import (
 _SEPARATOR = CharacterClass(PAIR_SEPARATOR)
 _URL_SIGN = CharacterClass("[?&]")
 _JSON_START = '{"'
+_PAIR_SIGNS = ("=", _JSON_START)
 # An escape may spell a name, or an equals sign.
 _UNICODE_ESCAPE = "\\u"
 
@@ -44,7 +45,7 @@ class TextPairs:
 
     def __init__(self, rows: Integers, texts: Sequence[str]) -> None:
         """``rows`` has the row of each text."""
-        candidates = np.flatnonzero(containing(texts, ("=", _JSON_START)))
+        candidates = np.flatnonzero(containing(texts, _PAIR_SIGNS))
         #: The row of each text that may have pairs. The indexes of texts refer to this array.
         self.rows = rows[candidates]
         self._texts = Texts(texts).take(candidates)
@@ -170,7 +171,10 @@ def may_name(texts: Sequence[str], names: Sequence[str]) -> Mask:
     whole_names = "|".join(map(_literal_regex, names))
     first_parts = "|".join(_literal_regex(name.partition(".")[0]) for name in names)
     pattern = rf'\\|(?:^|[^\w.-])(?:{whole_names})=|"(?:{first_parts})[".]'
-    return matching(Texts(texts).array, pattern)
+    found = containing(texts, _PAIR_SIGNS)
+    if found.any():
+        found[found] = matching(Texts(texts).take(np.flatnonzero(found)).array, pattern)
+    return found
 
 
 def _literal_regex(text: str) -> str:

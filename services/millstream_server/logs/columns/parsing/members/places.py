@@ -145,14 +145,16 @@ class FieldInputs:
         slots = _ValueSlots(rows, np.zeros(shape, np.intp), np.full(shape, _UNFIT))
         indexes = np.full(len(self._value_counts), -1)
         indexes[rows] = np.arange(len(rows))
-        filled = np.zeros(len(rows), np.intp)
+        # The position of each row's next free slot, in the flattened matrices.
+        free = np.arange(len(rows))
         for number, (own_rows, numbers) in enumerate(self._places, 1):
             own = indexes[own_rows]
             is_kept = own >= 0
             own = own[is_kept]
-            slots.places[filled[own], own] = number
-            slots.codes[filled[own], own] = input_codes[numbers[is_kept]]
-            filled[own] += 1
+            positions = free[own]
+            slots.places.ravel()[positions] = number
+            slots.codes.ravel()[positions] = input_codes[numbers[is_kept]]
+            free[own] = positions + len(rows)
         return slots
 
 
@@ -213,7 +215,10 @@ class _ValueSlots(NamedTuple):
     def _equalities(self) -> Iterator[Integers]:
         """Yield for each slot the first slot with the same ordinary value, or the special code."""
         for slot, codes in enumerate(self.codes):
-            yield np.where(codes >= 0, (self.codes[: slot + 1] == codes).argmax(axis=0), codes)
+            first_slots = np.full(len(codes), slot)
+            for earlier in reversed(range(slot)):
+                first_slots[self.codes[earlier] == codes] = earlier
+            yield np.where(codes >= 0, first_slots, codes)
 
 
 def _filled(
