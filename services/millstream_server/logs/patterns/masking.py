@@ -3,13 +3,16 @@
 Numbers, IDs, addresses, paths, durations and short quotations become wildcards, so
 ``user "kim" paid 12.50 from 10.0.0.7`` becomes ``user "<*>" paid <*> from <*>``. A cheap first step
 replaces every digit with 0. Most messages then equal an earlier one, whose result is cached.
+A long message, such as a printed request, rarely does, but the *clauses* between its commas do. The
+expensive rules therefore apply to each clause, and these results are cached too.
 
 ``zeroed_texts`` and ``shapes`` in ``logs.columns.signatures`` rely on the rules below, so read them
 before you change one.
 """
 
 import re
-from functools import lru_cache
+from collections.abc import Callable
+from functools import lru_cache, partial
 
 from millstream_server.logs.patterns.vocabulary import states_outcome
 from millstream_server.logs.patterns.words import SEPARATORS, UNSPACED, WILDCARD
@@ -28,6 +31,8 @@ MONTHS = "Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec"
 #: A quotation after a word with one of these endings is kept.
 REASON_ENDINGS = "err|error|failed|msg|message|reason"
 _CACHED_BYTES_MAX = 400
+_CACHED_CLAUSES_MAX = 4096
+_WEEKDAYS = "Mon|Tue|Wed|Thu|Fri|Sat|Sun"
 ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
 ZEROED_ID = b"0" * 8
 #: A hexadecimal ID has at most this many hyphens, as a UUID does.
@@ -46,16 +51,23 @@ _PHRASE = re.compile(
     r"|(?<![.-])(?:[\w-]++(?:\.[\w-]++)++|localhost):0"
     r"|[A-Za-z]:\\[^\s\"',:]*+"
     r"|(?:[0a-fA-F]{0,4}+:){3,}+[0a-fA-F]{1,4}\b"
-    r"|(?:(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? (?:00? )?)?"
+    rf"|(?:(?:{_WEEKDAYS}),? (?:00? )?)?"
     rf"(?:{MONTHS}) (?=0)0++"
     r"|0++ (?:[KMGTk]i?B|B|bytes?|[mnuµ]?s|secs?|seconds?|min|minutes?|hours?)\b)",
     re.ASCII,
 )
+# Only a URL and a date can contain a comma.
+_COMMA_IN_DATE = re.compile(rf", (?<=(?:{_WEEKDAYS}), )")
+_QUOTED_TEXT = rf"""[^"']{{0,{QUOTED_LENGTH_MAX}}}+"""
 _QUOTED = re.compile(
     rf"""((?:{REASON_ENDINGS})"?[=:] ?)?"""
-    rf"""(?<!\w)(["'])([^"']{{0,{QUOTED_LENGTH_MAX}}}+)\2(?!\w)(:?)"""
+    rf"""(?<!\w)(["'])({_QUOTED_TEXT})\2(?!\w)(:?)"""
 )
 _QUOTED_WORDS_MAX = 3
+# A clause begins with its comma, and includes the commas within its quotations.
+_CLAUSE = re.compile(
+    rf"""(?:^|,)(?:[^,"']++|(?<!\w)(?:"{_QUOTED_TEXT}"|'{_QUOTED_TEXT}')(?!\w)|["'])*+"""
+)
 _VALUE = re.compile(
     r"\d|@|^[.~]*+/.|/.*[/.].|\\.*\\|^[a-z-]++(?:\.[a-z-]++){2,}+$"
     r"|.\.(?:com|net|org|io|local|internal)$"
@@ -91,11 +103,10 @@ def _masked(data: bytes) -> str:
     if " /" in text:
         # The segments of a request's path are separate words, because they name the endpoint.
         text = _REQUEST.sub(lambda found: found[1] + found[2].replace("/", "\n"), text)
-    text = _PHRASE.sub("0", text)
-    if '"' in text or "'" in text:
-        text = _QUOTED.sub(_masked_quotation, text)
-    text = _ATOM.sub(_masked_atom, text)
-    text = _VALUES.sub("0", _QUALIFIED.sub("0", text)).replace("\n", "/")
+    is_divisible = "://" not in text and not _COMMA_IN_DATE.search(text)
+    text = ",".join(map(_WITHOUT_PHRASES.__getitem__, text.split(",") if is_divisible else [text]))
+    text = "".join(map(_MASKED_CLAUSES.__getitem__, _CLAUSE.findall(text)))
+    text = _VALUES.sub("0", text).replace("\n", "/")
     words = text.split(" ")
     if len(words) > _HEAD_WORDS + _TAIL_WORDS:
         text = " ".join([*words[:_HEAD_WORDS], "…", *words[-_TAIL_WORDS:]])
@@ -107,6 +118,32 @@ def _masked(data: bytes) -> str:
 
 
 _cached = lru_cache(maxsize=8192)(_masked)
+
+
+class _ClauseCache(dict[str, str]):
+    """The results of a rule. Unlike ``lru_cache``, it does not keep those of long texts."""
+
+    def __init__(self, rule: Callable[[str], str]) -> None:
+        super().__init__()
+        self._rule = rule
+
+    def __missing__(self, clause: str) -> str:
+        result = self._rule(clause)
+        if len(self) >= _CACHED_CLAUSES_MAX:
+            self.clear()
+        if len(clause) <= _CACHED_BYTES_MAX:
+            self[clause] = result
+        return result
+
+
+def _masked_clause(clause: str) -> str:
+    if '"' in clause or "'" in clause:
+        clause = _QUOTED.sub(_masked_quotation, clause)
+    return _QUALIFIED.sub("0", _ATOM.sub(_masked_atom, clause))
+
+
+_WITHOUT_PHRASES = _ClauseCache(partial(_PHRASE.sub, "0"))
+_MASKED_CLAUSES = _ClauseCache(_masked_clause)
 
 
 def _masked_quotation(found: re.Match[str]) -> str:

@@ -37,6 +37,8 @@ def line_of(value):
         ),
         ({"user": "kim", "action": "login", "n": 1}, "", "{action=login, n, user}"),
         ("job deadbeef on Sat Jan 31 12:00:00 2026", "", "job <*> on <*>"),
+        ("due Sat, 31 Jan 2026, as 'a,b',\"id\":'c'", "", "due <*>, as '<*>',\"id\":'<*>'"),
+        ("see http://shop/a,b, then", "", "see <*>, then"),
         ("订单123支付失败", "", "订单<*>支付失败"),
         ("Заказ 17 отменён", "", "Заказ <*> отменён"),
         ({"message": "a\x07\n\ud800 @ b"}, "", "a ? <*> b"),
