@@ -18,6 +18,7 @@ omitted hits are treated like those of dropped hits.
 
 Archived chunks cost requests, and a search may reach its limit before it needs them. So the number
 of them that are scanned ahead starts at zero, and grows with each archived chunk that was scanned.
+A search that needs few hits starts as slowly within each range, whose first chunk often has them.
 """
 
 import heapq
@@ -165,6 +166,8 @@ class HitMerge:
         self._weights = [math.isqrt(partition.size_bytes) + 1 for partition in ranges]
         self._open_weight = sum(self._weights)
         self._archived_ahead_max = 0
+        # The number of scans of each range that have read records.
+        self._scan_counts: Counter[int] = Counter()
         self._last_scan_was_full = False
         # The rank of the first skipped chunk of each range that a cursor can still continue.
         self._skipped: dict[int, _Rank] = {}
@@ -225,6 +228,8 @@ class HitMerge:
         # One slow scan holds back the hits of all later chunks, which may already be enough.
         if few_hits and self._held_before(chunk) >= few_hits:
             return None
+        if few_hits and self._scans_before(chunk) > self._scan_counts[chunk.range_index]:
+            return None
         if (
             chunk.is_archived
             and self._is_ahead(chunk)
@@ -242,6 +247,7 @@ class HitMerge:
             return
         self.searched_bytes += response.searched_bytes
         self._archived_ahead_max += chunk.is_archived
+        self._scan_counts[index] += response.searched_bytes > 0
         hits_min = max(chunk.hits_min, 2 * len(response.hits))
         for rest in response.remaining:
             first = chunk.time_rank
@@ -333,6 +339,11 @@ class HitMerge:
         if self._runs and self._runs[0][0] < chunk.rank:
             return True
         return any(other.time_rank < chunk.time_rank for other in self._scanning)
+
+    def _scans_before(self, chunk: QueuedChunk) -> int:
+        """Return the number of scans in progress in a chunk's range that have an earlier bound."""
+        own = (other for other in self._scanning if other.range_index == chunk.range_index)
+        return sum(other.time_rank < chunk.time_rank for other in own)
 
     def _held_before(self, chunk: QueuedChunk) -> int:
         """Return the number of hits in the runs that end before a chunk begins."""
