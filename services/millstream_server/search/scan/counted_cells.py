@@ -21,9 +21,11 @@ from millstream_server.logs.columns.parsing.parsed_lines import (
 )
 from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.columns.text_column import TextColumn
+from millstream_server.logs.line.fields import LineField
 from millstream_server.logs.line.layers import MESSAGE
 from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.filtering.field_texts import LineMessages
+from millstream_server.search.scan.header_cells import counted_header_cells
 from millstream_server.search.scan.selected_rows import SelectedRows
 
 _KEY = "key"
@@ -42,10 +44,17 @@ def counted_table(
     columns = dict(table.columns)
     for name in set(names) - known:
         if has_cells(name):
-            columns[name] = rows.table([counted_field(name)]).cells(counted_field(name))
+            columns[name] = _named(rows, name)
         elif name in _READERS:
             columns[name] = _READERS[name](rows)
     return table._replace(columns=columns)
+
+
+def _named(rows: SelectedRows, name: str) -> Cells:
+    cells = counted_header_cells(rows, LineField(name))
+    if cells is not None:
+        return cells
+    return rows.table([counted_field(name)]).cells(counted_field(name))
 
 
 def _messages(rows: SelectedRows) -> Cells:

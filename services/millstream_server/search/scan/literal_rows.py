@@ -47,24 +47,28 @@ def rows_with_literals(prefilter: Prefilter, block: RecordBlock, rows: Integers)
 
 
 def _has_literal(literals: LiteralSet, block: RecordBlock, rows: Integers) -> Mask:
-    values = block.value_strings  # An archive downloads the other columns together with this one.
+    _ = block.values  # An archive downloads the other columns together with this one.
     found = np.zeros(len(rows), bool)
     if block.has_headers:
         found |= _in_headers(literals, block.headers)[rows]
     if block.keys is not None:
         found |= _in_short_items(literals, [block.keys])[rows]
-    others = rows[~found]
-    if not len(others):
-        return found
-    has_escapes = block.may_have_escapes()
-    span = range(others[0], others[-1] + 1)
-    if len(others) <= _COPIED_SHARE_MAX * len(span):
-        copied = strings_of(taken(string_array(values), others))
-        found[~found] = _in_values(literals, copied, has_escapes=has_escapes)
-    else:
-        spanned = Strings(values.bounds[span.start : span.stop + 1], values.data, None)
-        found[~found] = _in_values(literals, spanned, has_escapes=has_escapes)[others - span.start]
+    found[~found] = has_literal_in_value(literals, block, rows[~found])
     return found
+
+
+def has_literal_in_value(literals: LiteralSet, block: RecordBlock, rows: Integers) -> Mask:
+    """Return which of some rows may have a literal in their value."""
+    if not len(rows):
+        return np.zeros(0, bool)
+    values = block.value_strings
+    has_escapes = block.may_have_escapes()
+    span = range(rows[0], rows[-1] + 1)
+    if len(rows) <= _COPIED_SHARE_MAX * len(span):
+        copied = strings_of(taken(string_array(values), rows))
+        return _in_values(literals, copied, has_escapes=has_escapes)
+    spanned = Strings(values.bounds[span.start : span.stop + 1], values.data, None)
+    return _in_values(literals, spanned, has_escapes=has_escapes)[rows - span.start]
 
 
 def _in_values(literals: LiteralSet, values: Strings, *, has_escapes: bool) -> Mask:

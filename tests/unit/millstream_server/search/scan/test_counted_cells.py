@@ -89,6 +89,28 @@ def test_a_count_by_a_field_without_cells_parses_few_lines(field, monkeypatch):
     assert len(parsed) <= 1
 
 
+@pytest.mark.parametrize("field", ["node", "headers.node"])
+def test_a_count_by_a_header_parses_only_the_lines_that_may_name_it(field, monkeypatch):
+    naming = [
+        b"moved node=a headers.node=b",
+        rb'{"n\u006fde":"c","he\u0061ders":{"n\u006fde":"d"}}',
+        b"n\x1b[0mode=e head\x1b[0mers.n\x1b[0mode=f",
+    ]
+    values = [b"paid user=kim" + b" at last" * 20] * 800 + naming * 20
+    values += map(str.encode, SAMPLE_TEXTS)
+    headers = [[("node", b"web")], [], [("node", None)], [("node", b"web"), ("node", b"db")]]
+    records = [(None, value, headers[row % 4]) for row, value in enumerate(values)]
+    sizes = []
+    parse = LayerChains.__init__
+    monkeypatch.setattr(
+        LayerChains, "__init__", lambda self, raw: sizes.append(len(raw)) or parse(self, raw)
+    )
+    counting = SearchCounting(fields=[field])
+    found = results_in(counted_in_bulk(counting, records), counting)
+    assert found == results_in(counted_singly(counting, records), counting)
+    assert sum(sizes) < 200
+
+
 def test_a_count_by_level_skips_the_inner_layers_of_lines_that_state_it(monkeypatch):
     monkeypatch.delattr(LayerChains, "depths")
     values = [b'{"level":"warn","msg":"ERROR level=info"}', b"12:00:00 ERROR level=info"] * 50

@@ -1,0 +1,71 @@
+"""Counts by a header, without parsing the lines that cannot add a value. No I/O.
+
+A count by ``node`` must also find ``node=web`` in the text of a line. Most lines do not spell that
+name, so their headers alone determine their cells, and each distinct set of headers is read once.
+For ``headers.node``, a line must also spell ``headers``. The text index often shows that no line of
+a block does, and the values are then not even read.
+"""
+
+from functools import lru_cache
+
+import numpy as np
+
+from millstream_server.logs.columns.buffers import binary_array
+from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines, counted_field
+from millstream_server.logs.columns.raw_lines import RawLines
+from millstream_server.logs.columns.table import Cells, Integers, group_rows
+from millstream_server.logs.line.fields import LineField
+from millstream_server.search.language.terms import Exists
+from millstream_server.search.scan.filtering.line_block import is_most
+from millstream_server.search.scan.literal_rows import has_literal_in_value
+from millstream_server.search.scan.messages import ScanFilter
+from millstream_server.search.scan.prefilter.literals import Prefilter
+from millstream_server.search.scan.selected_rows import SelectedRows
+
+_HEADERS = "headers"
+
+
+def counted_header_cells(rows: SelectedRows, field: LineField) -> Cells | None:
+    """Return ``counted_cell`` for each row, for a field that ``has_cells``. Returns None if the
+    field is not a header, or if most lines must be parsed anyway."""
+    block = rows.block
+    if field.is_level or not block.has_headers:  # A number under another name may be a level.
+        return None
+    if not any(block.headers.distinct.named(field.header_names)):
+        return None
+    naming = _naming_lines(rows, field.name)
+    if is_most(len(naming), len(rows)):
+        return None
+    cells = _cells_of_empty_lines(rows.headers, field.name)
+    if not len(naming):
+        return cells
+    counted = counted_field(field.name)
+    return cells.replaced(naming, rows.take(naming).table([counted]).cells(counted))
+
+
+def _naming_lines(rows: SelectedRows, name: str) -> Integers:
+    """Return the indexes of the rows whose value may have a field."""
+    if _has_prefix(name) and not rows.block.may_match(ScanFilter(_HEADERS)):
+        return np.zeros(0, np.intp)
+    indexes: Integers = np.arange(len(rows))
+    for literals in _prefilter_for(name).sets:
+        indexes = indexes[has_literal_in_value(literals, rows.block, rows.rows[indexes])]
+    return indexes
+
+
+@lru_cache(maxsize=64)
+def _prefilter_for(name: str) -> Prefilter:
+    prefixes = [[_HEADERS]] if _has_prefix(name) else []
+    return Prefilter([*prefixes, *Exists(LineField(name)).required()])
+
+
+def _has_prefix(name: str) -> bool:
+    return name.startswith(f"{_HEADERS}.")
+
+
+def _cells_of_empty_lines(headers: HeaderSets, name: str) -> Cells:
+    sets, examples = group_rows(len(headers.codes), [headers.codes])
+    empty = RawLines(binary_array([b""] * len(examples)), headers.take(examples))
+    codes, distinct = ParsedLines(empty).counted_cells(name)
+    return Cells(codes[sets], distinct)
