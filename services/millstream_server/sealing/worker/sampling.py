@@ -10,6 +10,7 @@ from contextlib import suppress
 import numpy as np
 import pyarrow as pa
 
+from millstream.record import BatchHeader
 from millstream_server.logs.columns.buffers import (
     Numbers,
     headers_of,
@@ -27,13 +28,13 @@ from millstream_server.sealing.rows.decoding import decode_batch
 from millstream_server.sealing.rows.from_batches import BatchConverter
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.sealing.worker.files.job_files import reading
-from millstream_server.sealing.worker.files.sources import source_batches
+from millstream_server.sealing.worker.files.sources import chosen_batches
 from millstream_server.storage.batches.aborted_batches import AbortedBatches
 
 _LINES_MAX = 1024
 # Decoding a batch for each line would take a tenth of the job, so the lines come in clusters. Those
 # of a cluster are not adjacent, because adjacent lines often belong to the same request.
-_CLUSTER_DISTANCES = (0, 13, 30, 47)
+_CLUSTER_DISTANCES = [step * (step + 37) // 2 for step in range(16)]
 # A sample of long lines has fewer of them.
 _BYTES_MAX = 4 * 1024 * 1024
 _GOLDEN_RATIO = (5**0.5 - 1) / 2
@@ -79,12 +80,9 @@ class _LineSampler:
 
     def add_plain(self, source: PlainSource) -> None:
         converter = BatchConverter(self._add_decoded, log_append_time=False)
-        for batch, header in source_batches(self._files, source):
-            if header.is_control or not header.record_count or self._aborted.transaction_of(header):
-                continue
-            if self._chosen_in(header.base_offset, header.next_offset):
-                with suppress(ValueError):  # The rewrite lists the batch as undecodable.
-                    converter.add(decode_batch(batch, header))
+        for batch, header in chosen_batches(self._files, source, self._has_chosen_line):
+            with suppress(ValueError):  # The rewrite lists the batch as undecodable.
+                converter.add(decode_batch(batch, header))
         converter.flush()
 
     def add_sealed(self, source: SealedSource) -> None:
@@ -104,6 +102,11 @@ class _LineSampler:
             return RawLines.of([])
         headers = HeaderSets.from_arrow(pa.concat_arrays(self._headers))
         return RawLines(pa.concat_arrays(self._values), headers)
+
+    def _has_chosen_line(self, header: BatchHeader) -> bool:
+        if header.is_control or not header.record_count or self._aborted.transaction_of(header):
+            return False
+        return bool(self._chosen_in(header.base_offset, header.next_offset))
 
     def _chosen_in(self, start_offset: int, end_offset: int) -> list[int]:
         offsets = self._offsets

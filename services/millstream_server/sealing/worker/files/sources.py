@@ -1,6 +1,6 @@
 """Reads the batches of a plain segment or of an outline."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from millstream.record import BatchHeader
 from millstream_server.runtime.system.interfaces import File, Files
@@ -20,6 +20,17 @@ def source_batches(files: Files, source: Source) -> Iterator[tuple[bytes, BatchH
     """Yield the verified batches of a source. Raises JobError."""
     with reading(files, _path(source)) as file:
         yield from batches_in(file, _size(source, file), source.base_offset, source.end_offset)
+
+
+def chosen_batches(
+    files: Files, source: Source, is_chosen: Callable[[BatchHeader], bool]
+) -> Iterator[tuple[bytes, BatchHeader]]:
+    """Yield some verified batches, and read only the headers of the others. Raises JobError."""
+    with reading(files, _path(source)) as file:
+        for header, position, end in walk_headers(file, 0, _size(source, file)):
+            if is_chosen(header):
+                [(_, batch)] = read_batches(file, position, end)
+                yield batch, header
 
 
 def batches_in(
