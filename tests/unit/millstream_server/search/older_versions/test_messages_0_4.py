@@ -99,7 +99,8 @@ async def test_a_new_broker_asks_an_old_leader_as_an_old_broker_does(name):
     cluster.image.metadata_version = OLD_METADATA_VERSION
     cluster.nodes[2].SearchSpan = old_leader
     assert await scans.result_of(name, cluster) == RECORDED[name]["result"]
-    assert not pending
+    # For the newest hits, an old broker also scanned a chunk that it did not need.
+    assert len(pending) == (1 if name == "newest hits" else 0)
 
 
 @pytest.mark.parametrize("name", scans.CALLS)
