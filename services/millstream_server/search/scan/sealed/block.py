@@ -23,6 +23,8 @@ from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.record_block import RecordBlock, single_row, within
 from millstream_server.search.scan.sealed.segment import SearchedSegment
 
+_HIT_COLUMNS = (schema.SORT_TIME, schema.TIMESTAMP, schema.LEADER_EPOCH)
+
 
 def is_in_offsets(group: RowGroup, offsets: range) -> bool:
     """True if all rows of a row group are at these offsets."""
@@ -150,7 +152,10 @@ class SealedBlock(RecordBlock):
     def stored_nanos(self) -> Integers | None:
         columns = self._columns
         if columns.nanos is None and self._segment.has_current_parser:
-            columns.nanos = self._segment.record_nanos(self.numbers)
+            # Rows that a filter has found in the values are about to become hits.
+            others = _HIT_COLUMNS if schema.VALUE in columns.arrays else ()
+            stored = numbers_of(self._array(schema.NANOS, *others))
+            columns.nanos = self._segment.record_nanos(self.numbers, stored)
             columns.column_bytes += columns.nanos.nbytes
         return columns.nanos
 
@@ -176,7 +181,7 @@ class SealedBlock(RecordBlock):
         """Return a record column. Each read has a fixed cost, so it also takes the ``others``."""
         columns = self._columns
         if name not in columns.arrays:
-            read = self._segment.read(self.numbers, (name, *others))
+            read = self._segment.read(self.numbers, {name, *others} - columns.arrays.keys())
             columns.arrays |= read
             columns.column_bytes += sum(array.get_total_buffer_size() for array in read.values())
         return columns.arrays[name]

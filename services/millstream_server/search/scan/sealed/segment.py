@@ -208,9 +208,9 @@ class SearchedSegment:
             return origins
         return RowOrigins.of(self.headers(groups))
 
-    def record_nanos(self, groups: Sequence[int]) -> Numbers:
-        """Return ``record_nanos`` for each row. The file must have the current parser."""
-        nanos = self.numbers(groups, schema.NANOS)
+    def record_nanos(self, groups: Sequence[int], nanos: Numbers) -> Numbers:
+        """Return ``record_nanos`` for each row, given the stored column. The file must have the
+        current parser."""
         if not self._knows_pushes:
             nanos = with_pushed_nanos(nanos, self.headers(groups))
         outdated = self._outdated_rows(groups)

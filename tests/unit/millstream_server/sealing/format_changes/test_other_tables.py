@@ -101,7 +101,7 @@ def check_segment(disk, source, lines):
             for stored, cell in zip(table.cells(name).at(np.arange(len(own))), cells, strict=True):
                 assert stored in (cell, IRREGULAR), name
         nanos = [streams.record_nanos(line.value, line.headers, TIME_MS) for line in own]
-        assert segment.record_nanos([number]).tolist() == nanos
+        assert segment.record_nanos([number], segment.numbers([number], "nanos")).tolist() == nanos
 
 
 @pytest.mark.parametrize("seed", range(5))
