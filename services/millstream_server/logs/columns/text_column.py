@@ -34,6 +34,8 @@ class TextColumn:
     def __init__(self, array: pa.Array) -> None:
         """``array`` has the type ``string``."""
         self.array = array
+        # The stages of a filter often test all texts with the same pattern.
+        self._matches: dict[str, Flags] = {}
 
     @classmethod
     def of(cls, texts: Sequence[str]) -> "TextColumn":
@@ -129,10 +131,13 @@ class TextColumn:
         """Return the texts in which RE2 finds a pattern. Raises ArrowInvalid if it is rejected,
         which can happen to a user's pattern because Arrow has its own version of RE2."""
         found = np.ones(len(self), bool) if among is None else among.copy()
+        if regex in self._matches:
+            return found & self._matches[regex]
         if found.any():
-            found[found] = buffers.flags_of(
-                kernels().match_substring_regex(self.only(found).array, regex)
-            )
+            tested = self.only(found)
+            found[found] = buffers.flags_of(kernels().match_substring_regex(tested.array, regex))
+            if tested is self:
+                self._matches[regex] = found.copy()
         return found
 
     def accepted_by(self, test: TextTest) -> Flags:

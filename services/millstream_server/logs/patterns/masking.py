@@ -79,7 +79,11 @@ _QUALIFIED = re.compile(r"0 ?\(0?\)|(?<= )[<>]0(?!>)")
 
 def masked(message: str) -> str:
     """Return a message as one printable line, with wildcards in place of its values."""
-    data = zeroed(message)
+    return masked_from_zeroed(zeroed(message))
+
+
+def masked_from_zeroed(data: bytes) -> str:
+    """Take the steps of masking that follow ``zeroed``."""
     return _cached(data) if len(data) <= _CACHED_BYTES_MAX else _masked(data)
 
 

@@ -24,10 +24,11 @@ from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.signatures.shapes import shapes_of
 from millstream_server.logs.columns.signatures.shown_chains import ShownChains
 from millstream_server.logs.columns.signatures.shown_columns import ShownColumns
+from millstream_server.logs.columns.signatures.zeroed_texts import END
 from millstream_server.logs.columns.table import Cells, Integers, group_rows
 from millstream_server.logs.line.formats.stack_traces import stack_trace_in
 from millstream_server.logs.line.levels import LEVEL, line_rank, rank_of
-from millstream_server.logs.patterns.masking import masked
+from millstream_server.logs.patterns.masking import masked_from_zeroed
 from millstream_server.logs.patterns.signatures import (
     EMPTY_TEXT,
     Signature,
@@ -106,12 +107,11 @@ def _ranks(lines: ParsedLines, levels: Cells) -> Integers:
 
 def _masked_texts(statements: list[str]) -> tuple[Integers, list[str]]:
     """Return the index of each statement's masked text, and the texts."""
-    codes, shapes = shapes_of(statements)
-    examples = np.zeros(len(shapes), np.intp)
-    examples[codes] = np.arange(len(statements))
+    codes, shapes, examples = shapes_of(statements)
     texts = list(map(_BY_SHAPE.get, shapes, repeat("")))
     for index in np.flatnonzero(~mask_of(texts)).tolist():
-        texts[index] = masked(statements[examples.item(index)]) or EMPTY_TEXT
+        zeroed = examples[index].as_py().removesuffix(END)
+        texts[index] = masked_from_zeroed(zeroed) or EMPTY_TEXT
         _BY_SHAPE.remember(shapes[index], len(shapes[index]), texts[index])
     return codes, texts
 

@@ -11,11 +11,19 @@ begins with a digit, as a port does, and whether it is a number, which a unit ma
 """
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
 
-from millstream_server.logs.columns.buffers import flag_array, listed, numbers_of, strings_of
+from millstream_server.logs.columns.buffers import (
+    binary_array,
+    flag_array,
+    listed,
+    numbers_of,
+    strings_of,
+    taken,
+)
 from millstream_server.logs.columns.signatures.zeroed_texts import (
     END,
     WORD,
@@ -56,20 +64,33 @@ _LETTER_FIRST = ord("2")
 _WITH_WORDS = b"3"
 
 
-def shapes_of(messages: Sequence[str]) -> tuple[Integers, list[bytes]]:
-    """Return the index of each message's shape, and the distinct shapes."""
+class Shapes(NamedTuple):
+    """The shapes of some messages."""
+
+    #: For each message, an index in ``distinct``.
+    codes: Integers
+    distinct: list[bytes]
+    #: For each distinct shape, ``zeroed`` for one of its messages, followed by ``END``.
+    examples: pa.Array
+
+
+def shapes_of(messages: Sequence[str]) -> Shapes:
+    """Return the shapes of some messages."""
     if not messages:
-        return np.zeros(0, np.intp), []
+        return Shapes(np.zeros(0, np.intp), [], binary_array([]))
     text_codes, texts = _distinct(zeroed_texts(messages))
-    bounds, data, _ = strings_of(texts)
+    sizes = np.diff(strings_of(texts).bounds) - len(END)
+    needs_words = matching(texts, _NEEDS_WORDS) | (sizes > WHOLE_BYTES_MAX)
+    bounds, data, _ = strings_of(texts.filter(flag_array(~needs_words)))
     signed = divided(_with_signs(np.frombuffer(data, np.uint8, bounds.item(-1))))
-    needs_words = matching(texts, _NEEDS_WORDS) | (np.diff(bounds) > WHOLE_BYTES_MAX + len(END))
-    signed_codes, signed_shapes = _distinct(signed.filter(flag_array(~needs_words)))
+    signed_codes, signed_shapes = _distinct(signed)
     shapes = listed(signed_shapes, b"")
     codes = len(shapes) + np.cumsum(needs_words) - 1
     codes[~needs_words] = signed_codes
     shapes += map(_WITH_WORDS.__add__, listed(texts.filter(flag_array(needs_words)), b""))
-    return codes[text_codes], shapes
+    examples = np.zeros(len(shapes), np.intp)
+    examples[codes] = np.arange(len(codes))
+    return Shapes(codes[text_codes], shapes, taken(texts, examples))
 
 
 def _distinct(texts: pa.Array) -> tuple[Integers, pa.Array]:

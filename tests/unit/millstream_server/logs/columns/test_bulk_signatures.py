@@ -138,7 +138,7 @@ def test_messages_of_one_shape_are_masked_alike(seed):
             "".join(piece + random_word(random) for piece in pieces[:-1]) + pieces[-1]
             for _ in range(40 if len(form) < 200 else 4)
         ]
-        codes, shapes = shapes_of(messages)
+        codes, shapes, _ = shapes_of(messages)
         results = {}
         for message, code in zip(messages, codes, strict=True):
             text = masked(message)
@@ -177,7 +177,7 @@ def calls_of(name, monkeypatch):
 
 def test_numbers_and_ids_of_any_length_are_masked_only_once(monkeypatch):
     random = Random(1)
-    calls = calls_of("masked", monkeypatch)
+    calls = calls_of("masked_from_zeroed", monkeypatch)
     for _ in range(2):
         values = [
             f"12:00:{row % 60:02} INFO Order {10 ** (row % 12)} of 10.0.{row}.7:{row * 99} took "
@@ -200,7 +200,7 @@ def test_a_repeated_stack_trace_is_read_only_once(monkeypatch):
 
 
 def test_the_memory_for_known_shapes_is_bounded(monkeypatch):
-    calls_of("masked", monkeypatch)
+    calls_of("masked_from_zeroed", monkeypatch)
     monkeypatch.setattr(bulk, "_KNOWN_BYTES_MAX", 3000)
     check_signatures(Records([b"x" * size for size in range(90)]))
     assert len(bulk._BY_SHAPE) < 15
