@@ -38,7 +38,7 @@ def _passes_quickly(append: Append, record_bytes_max: int, codec: int | None) ->
     """Validate the payloads, or return False if that needs a thread. Raises ServiceError."""
     if append.from_kafka:
         return kafka_intake.passes_quickly(append.batches, record_bytes_max, codec)
-    if codec is None and append.has_valid_payloads:
+    if codec is None and append.has_valid_batches:
         return True
     if codec is not None or any_slow_to_check(append.batches):
         return False
@@ -120,13 +120,14 @@ class Appender:
         attributes = append.batches[0].header.attributes
         if append.from_kafka and not attributes & ATTRIBUTE_TRANSACTIONAL:
             append.transactional_id = ""
-        check_headers(
-            append.batches,
-            control_allowed=replica.internal,
-            acks_all=append.acks_all,
-            from_kafka=append.from_kafka,
-            transactional=append.transactional_id != "",
-        )
+        if not append.has_valid_batches:
+            check_headers(
+                append.batches,
+                control_allowed=replica.internal,
+                acks_all=append.acks_all,
+                from_kafka=append.from_kafka,
+                transactional=append.transactional_id != "",
+            )
         if replica.internal:
             self._check_internal(replica, append)
 

@@ -308,7 +308,7 @@ class PublishHandler:
             timeout_ms=timeout_ms,
             received_at_s=self._loop.time(),
             done=partial(_settle, future),
-            has_valid_payloads=are_valid,
+            has_valid_batches=are_valid,
         )
         self._appender.submit(append)
         return append, future

@@ -78,6 +78,9 @@ class AppendExpiry:
         in_session = self._cluster.in_session()
         for replica, (mark, since_ms) in tuple(self._expecting.items()):
             state = replica.state
+            if in_session and not state.waiting:
+                self._expecting.pop(replica, None)
+                continue
             replica.deliver(state.expire(now_ms))
             if state.high_watermark != mark or in_session:
                 self._expecting[replica] = (state.high_watermark, now_ms)

@@ -54,8 +54,8 @@ class Append(Struct, eq=False):
     from_kafka: bool = False
     # Empty unless the batches are transactional.
     transactional_id: str = ""
-    # True if this broker built the payloads, from records whose sizes it has checked.
-    has_valid_payloads: bool = False
+    # True if this broker built the batches, from records whose sizes and times it has checked.
+    has_valid_batches: bool = False
 
     # The broker sets the remaining fields.
     batches: Sequence[IncomingBatch] = ()

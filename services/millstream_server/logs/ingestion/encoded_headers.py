@@ -23,9 +23,15 @@ from typing import Self
 from msgspec import Struct
 
 from millstream.record.columns import RecordHeaders
-from millstream.record.wire import RawHeaderColumns
+from millstream.record.wire import encode_varint
+from millstream.v1.record_pb2 import HeaderColumns
+from millstream_server.runtime.rpc.protobuf_fields import delimited_tag
 
-# The end positions of names are cached for batches with up to this many headers.
+_TAGS = {
+    field.name: encode_varint(delimited_tag(field.number))
+    for field in HeaderColumns.DESCRIPTOR.fields
+}
+# The end positions of records and names are cached for batches with up to this many headers.
 _CACHED_HEADERS_MAX = 512
 
 
@@ -122,17 +128,18 @@ class LineHeaders(Struct, gc=False):
             return b""
         names = b"".join(self.names)
         values = b"".join(self.values)
-        columns = RawHeaderColumns()
-        columns.record_ends = sizes_column(accumulate(map(len, self.null_flags)))
-        name_ends_of = _cached_ends_of if len(null_flags) <= _CACHED_HEADERS_MAX else _ends_of
-        columns.name_ends = name_ends_of(b"".join(self.name_sizes), len(names))
-        columns.names = names
-        columns.value_ends = _ends_of(b"".join(self.value_sizes), len(values))
-        columns.values = values
+        is_small = max(len(null_flags), len(self.names)) <= _CACHED_HEADERS_MAX
+        shape_fields = _cached_shape_fields if is_small else _shape_fields
+        # A message object would copy the names and values twice more.
+        parts = [
+            shape_fields(tuple(self.null_flags), tuple(self.name_sizes), len(names)),
+            *_field("names", names),
+            *_field("value_ends", _ends_of(b"".join(self.value_sizes), len(values))),
+            *_field("values", values),
+        ]
         if 1 in null_flags:
-            columns.null_values = sizes_column(compress(count(), null_flags))
-        encoded: bytes = columns.SerializeToString()
-        return encoded
+            parts += _field("null_values", sizes_column(compress(count(), null_flags)))
+        return b"".join(parts)
 
 
 def sizes_column(sizes: Iterable[int]) -> bytes:
@@ -151,8 +158,21 @@ def _ends_of(sizes: bytes, total: int) -> bytes:
     return (dividend // (2**32 - 1)).to_bytes(len(sizes), "little")
 
 
+def _field(name: str, data: bytes) -> tuple[bytes, ...]:
+    return (_TAGS[name], encode_varint(len(data)), data) if data else ()
+
+
+def _shape_fields(
+    null_flags: tuple[bytes, ...], name_sizes: tuple[bytes, ...], names_bytes: int
+) -> bytes:
+    """Encode the fields with the end positions of records and names."""
+    record_ends = sizes_column(accumulate(map(len, null_flags)))
+    name_ends = _ends_of(b"".join(name_sizes), names_bytes)
+    return b"".join(_field("record_ends", record_ends) + _field("name_ends", name_ends))
+
+
 # The small batches of a sender differ in little more than the number of their lines.
-_cached_ends_of = lru_cache(maxsize=256)(_ends_of)
+_cached_shape_fields = lru_cache(maxsize=256)(_shape_fields)
 
 
 def _split(joined: bytes, sizes: bytes) -> Iterable[bytes]:

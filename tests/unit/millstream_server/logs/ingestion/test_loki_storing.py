@@ -12,6 +12,7 @@ from millstream.v1.line_service_pb2 import PushStreamsRequest
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce.batch_building import batches_of_lines
 from millstream_server.broker.produce.limits import ByteBudget
+from millstream_server.broker.produce.validation import check_headers, check_payloads, parse_batches
 from millstream_server.logs.ingestion import json_cursor, writer
 from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders
 from millstream_server.logs.ingestion.loki import pieces, protobuf_push, storing
@@ -58,6 +59,10 @@ class Broker:
         if POISON.encode() in lines.values:
             raise ServiceError(Reason.INVALID_REQUEST, POISON)
         for batch in batches_of_lines(lines, lines.timestamps_ms):
+            # The broker does not validate the batches that it has built.
+            parsed = parse_batches([batch])
+            check_headers(parsed, control_allowed=False, acks_all=True)
+            check_payloads(parsed, RECORD_BYTES_MAX)
             header = parse_header(batch)
             count = header.record_count
             columns = decode_records(batch[header.payload_start :], count)
