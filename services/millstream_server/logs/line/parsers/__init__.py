@@ -1,0 +1,1 @@
+"""Parsers that users define, as one more layer of a line."""
