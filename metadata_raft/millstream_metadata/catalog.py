@@ -1,4 +1,4 @@
-"""The catalog: the alert rules, their destinations and the saved searches of a cluster.
+"""The catalog: a cluster's alert rules, their destinations, its saved searches and its parsers.
 
 A snapshot stores the catalog as the command that builds it from an empty one.
 """
@@ -38,12 +38,14 @@ class Catalog(Struct, frozen=True):
     rules: Mapping[str, pb.AlertRuleRecord] = field(default_factory=dict)
     destinations: Mapping[str, StoredDestination] = field(default_factory=dict)
     searches: Mapping[str, SavedSearch] = field(default_factory=dict)
+    parsers: Mapping[str, pb.ParserRecord] = field(default_factory=dict)
 
     def changed(self, change: pb.ChangeCatalog) -> "Catalog":
         """Return the catalog after a change."""
         # A submessage keeps its whole parent in memory, which may be a snapshot.
         rules = {record.rule.name: deepcopy(record) for record in change.rules}
         searches = {search.name: deepcopy(search) for search in change.searches}
+        parsers = {record.parser.name: deepcopy(record) for record in change.parsers}
         destinations = {
             added.name: StoredDestination(added.name, added.kind, added.url)
             for added in change.destinations
@@ -53,6 +55,7 @@ class Catalog(Struct, frozen=True):
             updated(self.rules, change.removed_rules, rules),
             updated(self.destinations, change.removed_destinations, destinations),
             updated(self.searches, change.removed_searches, searches),
+            updated(self.parsers, change.removed_parsers, parsers),
         )
 
     def snapshot(self) -> pb.ChangeCatalog:
@@ -65,4 +68,5 @@ class Catalog(Struct, frozen=True):
                 for name, destination in sorted(self.destinations.items())
             ],
             searches=[self.searches[name] for name in sorted(self.searches)],
+            parsers=[self.parsers[name] for name in sorted(self.parsers)],
         )

@@ -60,7 +60,7 @@ class Delta(Struct, frozen=True):
 
     @property
     def catalog_changed(self) -> bool:
-        """True if an alert rule, a destination or a saved search changed."""
+        """True if an alert rule, a destination, a saved search or a parser changed."""
         return self.previous.catalog.revision != self.image.catalog.revision
 
     @property

@@ -21,6 +21,7 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
 - Version 9 (release 0.4.0) adds backups, restores and erasures, with the topic ``__erasures``.
 - Version 10 (release 0.5.0) adds ACLs for ``@logs``, the log topics of each node, the typed
   messages of `SearchSpan`, and format 2 of sealed segments.
+- Version 11 (release 0.5.0) adds parsers to the catalog.
 """
 
 from collections.abc import Mapping
@@ -53,8 +54,10 @@ BACKUP_VERSION = 9
 LOG_TOPICS_VERSION = 10
 #: The version from which sealed segments store each set of headers once.
 HEADER_SETS_VERSION = 10
+#: The version that stores parsers.
+PARSERS_VERSION = 11
 #: The highest version that this software supports.
-LATEST_VERSION = 10
+LATEST_VERSION = 11
 
 #: The metadata version that introduced each field of ``MetadataCommand.kind``.
 COMMAND_VERSIONS: Mapping[str, int] = {
@@ -120,6 +123,11 @@ def check_transactions_allowed(version: int) -> None:
 def check_backups_allowed(version: int) -> None:
     """Raise ServiceError UNSUPPORTED if this version has no backups, restores and erasures."""
     _check_allowed("backups, restores and erasures", BACKUP_VERSION, version)
+
+
+def check_parsers_allowed(version: int) -> None:
+    """Raise ServiceError UNSUPPORTED if a cluster with this version cannot store parsers."""
+    _check_allowed("parsers", PARSERS_VERSION, version)
 
 
 def _check_allowed(features: str, needed: int, version: int) -> None:

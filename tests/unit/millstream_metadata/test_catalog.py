@@ -55,3 +55,16 @@ def test_the_names_are_reserved_but_an_older_topic_is_not_taken_over():
     image, _ = execute(images.image_with(1), CREATE)
     with pytest.raises(ServiceError, match="which an ordinary topic has"):
         alter(upgraded(image), 1, rules=[RULE])
+
+
+def test_parsers_are_stored_from_metadata_version_11():
+    parsers = [{"parser": {"name": "shop", "levels": dict.fromkeys("abcdefgh", "info")}}]
+    image = images.image_with(1)
+    image = images.after(image, images.raise_version(image, 10))
+    with pytest.raises(ServiceError, match="parsers need metadata version 11"):
+        alter(image, 1, parsers=parsers)
+    image, _ = alter(upgraded(image), 1, parsers=parsers)
+    restored = decode_image(encode_image(image))
+    assert list(restored.catalog.parsers) == ["shop"]
+    assert encode_image(restored) == encode_image(image)
+    assert not alter(restored, 2, removed_parsers=["shop"])[0].catalog.parsers

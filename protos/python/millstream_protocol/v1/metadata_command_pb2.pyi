@@ -13,6 +13,7 @@ from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from millstream.v1 import alert_service_pb2 as _alert_service_pb2
 from millstream.v1 import metadata_service_pb2 as _metadata_service_pb2
+from millstream.v1 import parser_service_pb2 as _parser_service_pb2
 from millstream.v1 import saved_search_service_pb2 as _saved_search_service_pb2
 from millstream.v1 import security_service_pb2 as _security_service_pb2
 from millstream_protocol.v1 import backup_metadata_pb2 as _backup_metadata_pb2
@@ -2210,7 +2211,7 @@ Global___ConfirmRetention: _TypeAlias = ConfirmRetention  # noqa: Y015
 
 @_typing.final
 class ChangeCatalog(_message.Message):
-    """Changes the catalog: the alert rules, their destinations and the saved searches. Requires metadata version 7."""
+    """Changes the catalog: the alert rules, their destinations, the saved searches and the parsers. Requires metadata version 7."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -2221,6 +2222,8 @@ class ChangeCatalog(_message.Message):
     REMOVED_DESTINATIONS_FIELD_NUMBER: _builtins.int
     SEARCHES_FIELD_NUMBER: _builtins.int
     REMOVED_SEARCHES_FIELD_NUMBER: _builtins.int
+    PARSERS_FIELD_NUMBER: _builtins.int
+    REMOVED_PARSERS_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """The revision of the catalog after the change. The command is rejected unless the catalog has the revision before it, because
     permissions and references were checked against that revision.
@@ -2249,6 +2252,14 @@ class ChangeCatalog(_message.Message):
     def removed_searches(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The names of the searches to remove."""
 
+    @_builtins.property
+    def parsers(self) -> _containers.RepeatedCompositeFieldContainer[Global___ParserRecord]:
+        """Parsers to add or replace. Requires metadata version 11."""
+
+    @_builtins.property
+    def removed_parsers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the parsers to remove."""
+
     def __init__(
         self,
         *,
@@ -2259,14 +2270,52 @@ class ChangeCatalog(_message.Message):
         removed_destinations: _abc.Iterable[_builtins.str] | None = ...,
         searches: _abc.Iterable[_saved_search_service_pb2.SavedSearch] | None = ...,
         removed_searches: _abc.Iterable[_builtins.str] | None = ...,
+        parsers: _abc.Iterable[Global___ParserRecord] | None = ...,
+        removed_parsers: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["destinations", b"destinations", "removed_destinations", b"removed_destinations", "removed_rules", b"removed_rules", "removed_searches", b"removed_searches", "revision", b"revision", "rules", b"rules", "searches", b"searches"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["destinations", b"destinations", "parsers", b"parsers", "removed_destinations", b"removed_destinations", "removed_parsers", b"removed_parsers", "removed_rules", b"removed_rules", "removed_searches", b"removed_searches", "revision", b"revision", "rules", b"rules", "searches", b"searches"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ChangeCatalog: _TypeAlias = ChangeCatalog  # noqa: Y015
+
+@_typing.final
+class ParserRecord(_message.Message):
+    """A stored parser."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PARSER_FIELD_NUMBER: _builtins.int
+    RULE_FIELD_NUMBER: _builtins.int
+    UPDATED_BY_FIELD_NUMBER: _builtins.int
+    UPDATED_MS_FIELD_NUMBER: _builtins.int
+    rule: _builtins.bytes
+    """The compiled definition: a `ParserRule` as JSON. It is stored so that brokers of different releases read a line in the same way."""
+    updated_by: _builtins.str
+    """As in `millstream.v1.StoredParser`."""
+    updated_ms: _builtins.int
+    """As in `millstream.v1.StoredParser`."""
+    @_builtins.property
+    def parser(self) -> _parser_service_pb2.Parser:
+        """The definition, with its defaults filled in."""
+
+    def __init__(
+        self,
+        *,
+        parser: _parser_service_pb2.Parser | None = ...,
+        rule: _builtins.bytes = ...,
+        updated_by: _builtins.str = ...,
+        updated_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["parser", b"parser"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["parser", b"parser", "rule", b"rule", "updated_by", b"updated_by", "updated_ms", b"updated_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ParserRecord: _TypeAlias = ParserRecord  # noqa: Y015
 
 @_typing.final
 class AlertRuleRecord(_message.Message):

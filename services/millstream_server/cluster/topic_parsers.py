@@ -1,0 +1,47 @@
+"""Finds the parsers that apply to a topic. No I/O."""
+
+from functools import lru_cache
+
+import msgspec
+
+from millstream_metadata.image import Image
+from millstream_protocol.v1.metadata_command_pb2 import ParserRecord
+from millstream_server.logs.line.parsers.rule import ParserRule
+from millstream_server.runtime.text.log_topics import LogTopics
+from millstream_server.runtime.text.topic_patterns import LOG_TOPICS, matching
+
+
+def rules_for(image: Image, topic_name: str, log_topics: LogTopics) -> tuple[ParserRule, ...]:
+    """Return the compiled parsers of a topic, sorted by name."""
+    records = records_for(image, topic_name, log_topics)
+    return tuple(decode_rule(record.rule) for record in records)
+
+
+def records_for(image: Image, topic_name: str, log_topics: LogTopics) -> list[ParserRecord]:
+    """Return the stored parsers of a topic, which need not exist, sorted by name."""
+    topic = image.topic(topic_name)
+    if topic is not None and topic.internal:
+        return []
+    return [
+        record
+        for _, record in sorted(image.catalog.parsers.items())
+        if _selects(tuple(record.parser.topics), topic_name, log_topics)
+    ]
+
+
+def encode_rule(rule: ParserRule) -> bytes:
+    """Return the value of ``ParserRecord.rule``."""
+    return msgspec.json.encode(rule)
+
+
+@lru_cache(maxsize=512)
+def decode_rule(encoded: bytes) -> ParserRule:
+    """Return the rule in ``ParserRecord.rule``."""
+    return msgspec.json.decode(encoded, type=ParserRule)
+
+
+@lru_cache(maxsize=4096)
+def _selects(entries: tuple[str, ...], topic_name: str, log_topics: LogTopics) -> bool:
+    if LOG_TOPICS in entries and log_topics.includes(topic_name):
+        return True
+    return any(matching(entry, [topic_name]) for entry in entries)
