@@ -28,7 +28,7 @@ from millstream._producer.intake import HeadersInput, Place
 from millstream._producer.process_loops import OnCommit, run_async
 from millstream._producer.processing import ProcessState, StopSignal
 from millstream._producer.receipt import AsyncReceipt, AsyncReceipts, Flushed
-from millstream._producer.record_input import check_many
+from millstream._producer.record_input import check_details, check_many
 from millstream._producer.transactions import Transactions, report_failed_abort, report_outage
 
 
@@ -216,14 +216,22 @@ class AsyncProducer(UnsupportedProducerNames):
         values: Sequence[Any],
         keys: Sequence[Any] | None = None,
         partition: int | None = None,
+        *,
+        headers: Sequence[HeadersInput] | None = None,
+        timestamps_ms: Sequence[int] | None = None,
     ) -> AsyncReceipts:
         """Buffer many records in one call, and return one receipt for all of them.
 
-        This is several times faster than calling ``send`` for each record. Values and keys may also
-        be Arrow, pandas, Polars or NumPy columns. Raises the same errors as ``send``. The first
-        records may already be buffered by then, and ``flush`` waits for them.
+        This is several times faster than calling ``send`` for each record. ``keys``, ``headers``
+        and ``timestamps_ms`` have one item for each value. All may also be Arrow, pandas, Polars or
+        NumPy columns. Records with headers or timestamps are only faster than with ``send`` if they
+        have no keys, the same key, or a ``partition``.
+
+        Raises the same errors as ``send``. The first records may already be buffered by then, and
+        ``flush`` waits for them.
         """
         values, keys = check_many(*self._core.serialize_many(values, keys))
+        details = check_details(len(values), headers, timestamps_ms)
         receipts = AsyncReceipts()
         done = 0
         deadline_ms = self._client.now_ms() + self._config.max_block_ms
@@ -231,7 +239,13 @@ class AsyncProducer(UnsupportedProducerNames):
             self._check()
             returned = self._accumulator.returned
             taken = self._accumulator.intake.append_many(
-                topic, values, keys, partition, done, lambda *run: receipts.runs.append(run)
+                topic,
+                values,
+                keys,
+                partition,
+                done,
+                lambda *run: receipts.runs.append(run),
+                details,
             )
             done += taken
             if taken:

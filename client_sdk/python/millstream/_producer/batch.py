@@ -5,6 +5,9 @@ index). This module does no I/O, and receives the time as an argument.
 """
 
 import enum
+import itertools
+import operator
+import struct
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
@@ -20,6 +23,7 @@ from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX, RecordHeaders
 # A record's overhead in bytes: the end positions of its key and value in the columns.
 RECORD_OVERHEAD_BYTES = 8
 _NO_HEADERS: RecordHeaders = ()
+_DELTA = struct.Struct("i")
 T = TypeVar("T")
 
 
@@ -137,6 +141,25 @@ class BatchDraft:
             not self.timestamps
             or abs(timestamp_ms - self.timestamps[0][1]) <= TIMESTAMP_DELTA_MS_MAX
         )
+
+    def take_timestamps(self, timestamps_ms: list[int]) -> int:
+        """Give the next records one timestamp each, and return the number of these records.
+
+        This stops before the first timestamp that is too far from that of the first record.
+        """
+        runs = self.timestamps
+        base_ms = runs[0][1] if runs else timestamps_ms[0]
+        allowed = range(base_ms - TIMESTAMP_DELTA_MS_MAX, base_ms + TIMESTAMP_DELTA_MS_MAX + 1)
+        taken = list(itertools.takewhile(allowed.__contains__, timestamps_ms))
+        previous = [runs[-1][1] if runs else None, *taken]
+        begins_run = map(operator.ne, taken, previous)
+        runs.extend(itertools.compress(enumerate(taken, len(self.values)), begins_run))
+        self.next_timestamp_s = 0.0
+        return len(taken)
+
+    def set_headers(self, headers: list[RecordHeaders]) -> None:
+        """Give each of the next records its headers."""
+        self.headers.update(itertools.compress(enumerate(headers, len(self.values)), headers))
 
     def set_callback(self, callback: DeliveryCallback | None) -> None:
         """Give the next records this callback."""
@@ -284,7 +307,7 @@ class Batch:
         keys = None if not any(self.keys) and self.keys.count(None) == count else self.keys
         headers = None
         if self.headers:
-            headers = [self.headers.get(index, _NO_HEADERS) for index in range(count)]
+            headers = list(map(self.headers.get, range(count), itertools.repeat(_NO_HEADERS)))
         deltas = self._timestamp_deltas(count) if len(self.timestamps) > 1 else None
         payload = encode_records(self.values, keys, deltas, headers)
         self.payload = compress(codec, payload) if codec else payload
@@ -298,11 +321,12 @@ class Batch:
         self.values, self.keys, self.headers = (), (), None
 
     def _timestamp_deltas(self, count: int) -> Sequence[int]:
-        base = self.timestamps[0][1]
-        deltas = array("i")
-        for begin, end, timestamp in run_ranges(self.timestamps, count):
-            deltas.extend(array("i", (timestamp - base,)) * (end - begin))
-        return deltas
+        # Every log line may be a run of its own, so no Python statement runs once per run.
+        begins = list(map(operator.itemgetter(0), self.timestamps))
+        lengths = map(operator.sub, [*begins[1:], count], begins)
+        timestamps = map(operator.itemgetter(1), self.timestamps)
+        deltas = map(operator.sub, timestamps, itertools.repeat(self.timestamps[0][1]))
+        return array("i", b"".join(map(operator.mul, map(_DELTA.pack, deltas), lengths)))
 
     def split(self) -> "tuple[Batch, Batch]":
         """Split a sent batch of at least two records, which the broker rejected as too large.

@@ -13,7 +13,8 @@ import sys
 import time
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from itertools import accumulate
+from itertools import accumulate, compress, repeat
+from operator import add, gt, length_hint
 from typing import Any, Protocol
 
 from millstream._client.clock import Clock
@@ -31,6 +32,7 @@ from millstream._producer.frames import is_running
 from millstream._producer.partition_queue import PartitionQueue, TopicQueues
 from millstream._producer.partitioner import partitioner_of
 from millstream._producer.record_input import (
+    RecordDetails,
     as_headers,
     check_timestamp,
     headers_bytes,
@@ -323,6 +325,7 @@ class RecordIntake:
         partition: int | None,
         start: int,
         add_run: Callable[[Batch, int, Sequence[int]], object],
+        details: RecordDetails | None = None,
     ) -> int:
         """Append a call's records, starting at index ``start``, and return how many were appended.
 
@@ -339,15 +342,20 @@ class RecordIntake:
             except IndexError:
                 intake = self._next_intake()
             if intake is not self:
-                return intake.append_many(topic, values, keys, partition, start, add_run)
+                return intake.append_many(topic, values, keys, partition, start, add_run, details)
         try:
             lanes = self._topics.get(topic) or self._find(topic)
             if lanes is None:
                 return 0
             if keys is None or partition is not None:
                 lane = None if partition is None else lanes.lane(partition)
-                return self._append_run(lanes, lane, values, keys, start, add_run)
-            return self._append_keyed(lanes, values, keys, start, add_run)
+                return self._append_run(lanes, lane, values, keys, start, add_run, details)
+            if details is None:
+                return self._append_keyed(lanes, values, keys, start, add_run)
+            if (key := keys[0]) and keys.count(key) == len(keys):
+                lane = lanes.by_key.get(key) or self._lane_of_key(lanes, key)
+                return self._append_run(lanes, lane, values, keys, start, add_run, details)
+            return self._append_each(lanes, values, keys, start, add_run, details)
         except _REFUSALS:
             raise
         except BaseException:
@@ -364,40 +372,97 @@ class RecordIntake:
         keys: Sequence[bytes | None] | None,
         start: int,
         add_run: Callable[[Batch, int, Sequence[int]], object],
+        details: RecordDetails | None,
     ) -> int:
         """Append records to one partition; if ``lane`` is None, to the sticky partition."""
-        sizes = [(len(v) if v else 0) + RECORD_OVERHEAD_BYTES for v in values[start:]]
-        if keys is not None:
-            for index, key in enumerate(keys[start:]):
-                if key:
-                    sizes[index] += len(key)
+        sizes = _record_sizes(values, keys, details, start)
+        timestamps_ms = None
+        too_large = None
+        if details is not None:
+            timestamps_ms = details.timestamps_ms
+            count, too_large = self._first_too_large(sizes, details.headers[start:])
+            del sizes[count:]
         ends = list(accumulate(sizes))
         done, total = 0, len(ends)
         while done < total:
             target = lane or lanes.sticky or lanes.choose_sticky()
             before = ends[done - 1] if done else 0
             size = sizes[done]
-            if size - RECORD_OVERHEAD_BYTES > self._record_bytes_max:
+            if details is None and size - RECORD_OVERHEAD_BYTES > self._record_bytes_max:
                 raise self._too_large(size - RECORD_OVERHEAD_BYTES)
             now_s = self._wall_s()
-            if self._is_full(lanes, target, size, int(now_s * 1000)):
+            begin = start + done
+            stamp_ms = int(now_s * 1000) if timestamps_ms is None else timestamps_ms[begin]
+            if self._is_full(lanes, target, size, stamp_ms):
                 continue
-            draft = self._draft_with_space(target, size, ends[-1] - before)
+            # Timestamps may end a batch early, and it keeps its whole grant until it is sent.
+            wanted = ends[-1] - before if timestamps_ms is None else 0
+            draft = self._draft_with_space(target, size, wanted)
             if draft is None:
-                break
+                return done
             upto = max(done + 1, bisect_right(ends, before + draft.free_bytes, done))
-            draft.take_time(now_s)
+            if timestamps_ms is None:
+                draft.take_time(now_s)
+            else:
+                upto = done + draft.take_timestamps(timestamps_ms[begin : start + upto])
             if draft.callback is not None:
                 draft.set_callback(None)
             index = len(draft.values)
-            begin, end = start + done, start + upto
+            end = start + upto
+            if details is not None:
+                draft.set_headers(details.headers[begin:end])
             draft.free_bytes -= ends[upto - 1] - before
             draft.values.extend(values[begin:end])
             draft.keys.extend([None] * (end - begin) if keys is None else keys[begin:end])
             if self._counts(target, draft, index):
                 add_run(draft.batch, index, range(begin, end))
                 done = upto
+        if too_large is not None:
+            raise too_large
         return done
+
+    def _first_too_large(
+        self, sizes: list[int], headers: list[RecordHeaders]
+    ) -> tuple[int, RecordTooLargeError | None]:
+        """Return how many records precede the first that is too large, and that record's error."""
+        may_be_too_large = map(gt, sizes, repeat(self._record_bytes_max))
+        for index in compress(range(len(sizes)), may_be_too_large):
+            size = sizes[index] - RECORD_OVERHEAD_BYTES
+            if headers[index]:
+                size -= headers_overhead(headers[index])
+            if size > self._record_bytes_max:
+                return index, self._too_large(size)
+        return len(sizes), None
+
+    def _append_each(
+        self,
+        lanes: TopicLanes,
+        values: Sequence[bytes | None],
+        keys: Sequence[bytes | None],
+        start: int,
+        add_run: Callable[[Batch, int, Sequence[int]], object],
+        details: RecordDetails,
+    ) -> int:
+        """Append each record, with its headers and timestamp, to the partition of its key."""
+        headers, _, timestamps_ms = details
+        runs: dict[Batch, tuple[int, list[int]]] = {}
+        end = len(values)
+        for position in range(start, end):
+            value, key, size = sized(values[position], keys[position])
+            if key is None:
+                lane = lanes.sticky or lanes.choose_sticky()
+            else:
+                lane = lanes.by_key.get(key) or self._lane_of_key(lanes, key)
+            stamp_ms = None if timestamps_ms is None else timestamps_ms[position]
+            record = value, key, headers[position], None, stamp_ms, None
+            place = self._append_slowly(lanes, lane, size, record)
+            if place is None:
+                end = position
+                break
+            runs.setdefault(place[0], (place[1], []))[1].append(position)
+        for batch, (index, positions) in runs.items():
+            add_run(batch, index, positions)
+        return end - start
 
     def _append_keyed(
         self,
@@ -521,6 +586,22 @@ class RecordIntake:
             self._memory.add(lane.queue, draft.batch)
             lane.draft = draft
         return not draft.closed or index < draft.end()[0]
+
+
+def _record_sizes(
+    values: Sequence[bytes | None],
+    keys: Sequence[bytes | None] | None,
+    details: RecordDetails | None,
+    start: int,
+) -> list[int]:
+    """Return the bytes that each record from ``start`` on takes in a batch."""
+    sizes = [(len(value) if value else 0) + RECORD_OVERHEAD_BYTES for value in values[start:]]
+    if keys is not None:
+        # Unlike len, length_hint returns zero for None.
+        sizes = list(map(add, sizes, map(length_hint, keys[start:])))
+    if details is not None:
+        sizes = list(map(add, sizes, details.header_sizes[start:]))
+    return sizes
 
 
 def _is_immutable(header: tuple[str, Any]) -> bool:

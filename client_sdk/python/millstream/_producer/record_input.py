@@ -1,7 +1,7 @@
 """Checks and converts the keys, values, headers and timestamps that applications pass."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from millstream._errors import InvalidRequestError
 from millstream._producer.batch import RECORD_OVERHEAD_BYTES
@@ -9,6 +9,16 @@ from millstream.record.columns import RecordHeaders
 
 # Brokers have the same limit. A timestamp after the year 5000 is a mistake.
 _TIMESTAMP_MS_MAX = 100_000_000_000_000
+
+
+class RecordDetails(NamedTuple):
+    """The checked headers and timestamps of a ``send_many``. Each list has one item per record."""
+
+    headers: list[RecordHeaders]
+    # The bytes that the headers take in a batch.
+    header_sizes: list[int]
+    # None stands for the current time.
+    timestamps_ms: list[int] | None
 
 
 def check_timestamp(timestamp_ms: int) -> None:
@@ -93,6 +103,61 @@ def check_many(
     if keys is not None and len(keys) != len(values):
         raise InvalidRequestError(f"got {len(keys)} keys for {len(values)} values")
     return _column(values, "value"), None if keys is None else _column(keys, "key")
+
+
+def check_details(count: int, headers: Any, timestamps_ms: Any) -> RecordDetails | None:
+    """Convert the headers and timestamps of ``count`` records, or return None if there are neither.
+
+    Raises InvalidRequestError.
+    """
+    if headers is None and timestamps_ms is None:
+        return None
+    if timestamps_ms is not None:
+        timestamps_ms = _timestamp_column(_one_per_record(timestamps_ms, count, "timestamps_ms"))
+    if headers is None:
+        return RecordDetails([()] * count, [0] * count, timestamps_ms)
+    headers = _one_per_record(headers, count, "headers")
+    # Records often share one object, which is then converted only once.
+    identities = list(map(id, headers))
+    distinct = dict(zip(identities, headers, strict=True))
+    converted = {identity: _headers_of_record(given) for identity, given in distinct.items()}
+    sizes = {
+        identity: headers_bytes(pairs) if pairs else 0 for identity, pairs in converted.items()
+    }
+    return RecordDetails(
+        list(map(converted.__getitem__, identities)),
+        list(map(sizes.__getitem__, identities)),
+        timestamps_ms,
+    )
+
+
+def _one_per_record(items: Any, count: int, name: str) -> list[Any]:
+    items = _listed(items)
+    if not isinstance(items, Sequence) or isinstance(items, str | bytes):
+        raise InvalidRequestError(
+            f"{name} must be a list with one item for each value, not {type(items).__name__}"
+        )
+    if len(items) != count:
+        raise InvalidRequestError(f"got {len(items)} {name} for {count} values")
+    return list(items)
+
+
+def _headers_of_record(headers: Any) -> RecordHeaders:
+    if not headers:
+        return ()
+    if isinstance(headers, Sequence) and isinstance(headers[0], str):
+        raise InvalidRequestError("headers must have a mapping or a list of pairs for each value")
+    return as_headers(headers)
+
+
+def _timestamp_column(items: list[Any]) -> list[int]:
+    if set(map(type, items)) == {int}:
+        check_timestamp(min(items))
+        check_timestamp(max(items))
+        return items
+    for item in items:
+        check_timestamp(item)
+    return list(map(int, items))
 
 
 def _column(items: Any, name: str) -> list[bytes | None]:

@@ -37,7 +37,7 @@ _UNLIMITED_BUFFER = {"buffer.memory": str(2**40)}
 
 
 class _Portion(NamedTuple):
-    # One for each batch.
+    # At least one for each batch, in order.
     receipts: list[Receipt]
     size: int
     done: Callable[[], None]
@@ -82,22 +82,21 @@ class FileSender:
     ) -> None:
         """Buffer entries. ``settle`` calls ``done`` after their acknowledgement."""
         assert self._producer is not None
-        send = self._producer.send
-        topic = self._topic
         receipts = []
-        batch = None
-        last_own: Headers = ()
-        combined = headers
         size = len(entries) * (len(key) + headers_bytes(headers))
-        for value, timestamp_ms, own in () if self._dry_run else entries:
-            if own != last_own:  # The producer converts the same tuple only once.
-                last_own = own
-                combined = headers + own
-            receipt = send(topic, value, key, combined, None, timestamp_ms)
-            size += len(value)
-            if receipt[0] is not batch:
-                batch = receipt[0]
-                receipts.append(receipt)
+        if entries and not self._dry_run:
+            values, timestamps_ms, own_headers = zip(*entries, strict=True)
+            # The producer converts the same tuple only once.
+            combined = {own: headers + own for own in set(own_headers)}
+            sent = self._producer.send_many(
+                self._topic,
+                values,
+                [key] * len(values),
+                headers=list(map(combined.__getitem__, own_headers)),
+                timestamps_ms=timestamps_ms,
+            )
+            receipts = [Receipt((batch, index)) for batch, index, _ in sent.runs]
+            size += sum(map(len, values))
         if not self._pending:
             self._progressed_s = monotonic()
         self._pending.append(_Portion(receipts, size, done))
