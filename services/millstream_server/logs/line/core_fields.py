@@ -147,15 +147,19 @@ def shown_layers(line: ParsedLine) -> list[Layer]:
     """Return the layers that are shown as fields. The text within the last one is the message.
 
     Once a layer has stated the level, its message is shown as the program wrote it, unless that is
-    a whole line of JSON or logfmt that agrees about the level.
+    a whole line of JSON or logfmt that agrees about the level. A user's parser is always shown.
     """
-    if line.json and "level" in line.own_fields and not _FIELD_SYNTAX.search(line.free_text):
+    parser_depth = line.parser_depth or 0
+    has_final_level = "level" in line.own_fields and not parser_depth
+    if line.json and has_final_level and not _FIELD_SYNTAX.search(line.free_text):
         return [line.json]  # the usual case
     layers = line.layers
     rank = None
     for index, layer in enumerate(layers[1:]):
         if rank is None and not layers[index].format.is_wrapper:
             rank = layer_rank(layers[index])
+        if index < parser_depth:
+            continue
         is_whole_line = layer.format in (JSON, LOGFMT) and layer.inner
         if rank is not None and not (is_whole_line and layer_rank(layer) in (rank, None)):
             return layers[: index + 1]

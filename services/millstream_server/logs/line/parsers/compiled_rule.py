@@ -1,0 +1,96 @@
+"""Divides one text with the expression of a rule.
+
+The expression is tried on the first line of the text, so that no field swallows a stack trace. The
+further lines then continue the message. A format of several lines matches the whole text instead.
+"""
+
+from functools import cached_property, lru_cache
+from typing import Any
+
+from millstream_server.logs.line.folding import fold
+from millstream_server.logs.line.formats.level_names import RANKS, rank_of
+from millstream_server.logs.line.formats.rows import Format
+from millstream_server.logs.line.layers import ABSENT_VALUES, MESSAGE, Layer
+from millstream_server.logs.line.parsers.rule import ParserRule
+
+#: The rank for each HTTP status.
+STATUS_RANKS = {
+    f"{status:03}": RANKS[level]
+    for level, statuses in (
+        ("info", range(400)),
+        ("warning", range(400, 500)),
+        ("error", range(500, 600)),
+    )
+    for status in statuses
+}
+
+
+class ParserFormat(Format, frozen=True, kw_only=True):
+    """The format of the layers that a user's parser has found."""
+
+
+class CompiledRule:
+    """A rule that is ready for matching."""
+
+    def __init__(self, rule: ParserRule) -> None:
+        self.rule = rule
+        self.format = ParserFormat(name=f"parser:{rule.name}", title=rule.name, samples=())
+        #: The fields of the rule's layers. The message is their inner text instead.
+        self.field_names = frozenset(name for _, name in rule.groups) - {MESSAGE}
+        #: The rank for each of the program's own level names, which are folded.
+        self.ranks = {name: RANKS[level] for name, level in rule.levels}
+
+    def fields_in(self, text: str) -> dict[str, str] | None:
+        """Return the fields of a text, including its message, or None if it does not match."""
+        data = text.encode("utf-8", "surrogatepass")
+        first_line, line_break, _ = data.partition(b"\n")
+        found = self._regex.search(first_line.removesuffix(b"\r"))
+        is_continued = bool(line_break) and found is not None
+        if line_break and found is None:
+            found = self._regex.search(data)
+        if found is None:
+            return None
+        fields = {}
+        for number, name in self._numbered_groups:
+            start, end = found.span(number)
+            if name == MESSAGE and is_continued and start < end:
+                end = len(data)
+            value = data[start:end].decode("utf-8", "replace")
+            if value not in ABSENT_VALUES:
+                fields[name] = value
+        return fields
+
+    def layer_of(self, text: str) -> Layer | None:
+        """Return the layer of a text that matches. Without a message, it shows the whole text."""
+        fields = self.fields_in(text)
+        if fields is None:
+            return None
+        message = fields.pop(MESSAGE, text)
+        rank = self.implied_rank(fields.get("level", ""), fields.get("status", ""))
+        return Layer(self.format, fields, message, None, rank)
+
+    def implied_rank(self, level: str, status: str) -> int | None:
+        """Return ``Layer.rank``, given these two fields. A missing field is empty."""
+        rank = self.ranks.get(fold(level)) if level else None
+        if rank is None and self.rule.has_status_level and rank_of(level) is None:
+            return STATUS_RANKS.get(status)
+        return rank
+
+    @cached_property
+    def _regex(self) -> Any:
+        import re2  # type: ignore[import-untyped]  # on first use, since it slows the start
+
+        options = re2.Options()
+        options.log_errors = False
+        return re2.compile(self.rule.expression.encode(), options)
+
+    @cached_property
+    def _numbered_groups(self) -> list[tuple[int, str]]:
+        numbers = self._regex.groupindex
+        return [(numbers[group.encode()], name) for group, name in self.rule.groups]
+
+
+@lru_cache(maxsize=1024)
+def compiled_rule(rule: ParserRule) -> CompiledRule:
+    """Return the compiled form of a rule, which all sets with the rule share."""
+    return CompiledRule(rule)
