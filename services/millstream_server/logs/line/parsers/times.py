@@ -1,0 +1,188 @@
+"""Reads the field ``time`` of a parser, whose layout has the codes of ``strftime``.
+
+``strptime`` is slow, depends on the locale, and knows neither nanoseconds nor missing years. So a
+layout becomes an expression with a group for each part: ``%H:%M`` has ``hour`` and ``minute``. A
+part occurs at most once and all other text is escaped, which bounds the cost of a match.
+"""
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
+from functools import lru_cache
+from zoneinfo import ZoneInfo
+
+from millstream_server.logs.line.formats.times import SECOND_NS, parse_time_ns
+from millstream_server.logs.line.parsers.rule import ParserRule
+
+_MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
+_NUMBER = r" ?\d\d?"
+_NAME = r"[A-Za-z]{3,9}"
+_OFFSET = r"[-+]\d\d?(?::?\d\d)?"
+#: For each code, the part of a time that it writes, and an expression for it.
+_CODES = {
+    "Y": ("year", r"\d{4}"),
+    "y": ("year", r"\d\d"),
+    "m": ("month", _NUMBER),
+    **dict.fromkeys("bBh", ("month", _NAME)),
+    **dict.fromkeys("de", ("day", _NUMBER)),
+    "j": ("day_of_year", r"\d{1,3}"),
+    **dict.fromkeys("aA", ("weekday", _NAME)),
+    **dict.fromkeys("HkIl", ("hour", _NUMBER)),
+    **dict.fromkeys("pP", ("half", "[AaPp][Mm]")),
+    "M": ("minute", r"\d\d?"),
+    "S": ("second", r"\d\d?"),
+    **dict.fromkeys("fLN", ("fraction", r"\d{1,9}")),
+    "z": ("offset", f"Z|{_OFFSET}"),
+    "Z": ("zone", rf"[A-Za-z]{{1,10}}(?:/[\w/-]+|{_OFFSET})?|{_OFFSET}"),
+    "s": ("epoch", r"\d{10,19}"),
+}
+_SHORTHANDS = {
+    "F": "%Y-%m-%d",
+    "R": "%H:%M",
+    "c": "%a %b %e %H:%M:%S %Y",
+    **dict.fromkeys("TX", "%H:%M:%S"),
+    **dict.fromkeys("Dx", "%m/%d/%y"),
+}
+_TOKEN = re.compile(r"%[-_:\d]?(.?)|[^%]+", re.DOTALL)
+_FIXED_ZONE = re.compile(r"(?:UTC|GMT)?([-+])([01]?\d)(?::?([0-5]\d))?", re.ASCII)
+_LEAP_YEAR_GAP_MAX = 8
+#: A time without a year or a date may be this far after the reference.
+_YEARLESS_LEAD_S = 2 * 86_400
+_DATELESS_LEAD_S = 3600
+
+
+def rule_time_ns(rule: ParserRule, text: str, zone: tzinfo, reference_ns: int | None) -> int | None:
+    """Return the nanoseconds since 1970 for a value of the field ``time``, or else None.
+
+    ``zone`` applies if neither the text nor the rule has one. A missing year or date is the latest
+    one that ``reference_ns`` allows.
+    """
+    try:
+        if rule.time_zone:
+            zone = zone_named(rule.time_zone)
+        if not rule.time_layout:
+            return parse_time_ns(text.strip(), zone, reference_ns)
+        found = _compiled(rule.time_layout).fullmatch(text)
+        return _time_ns(found.groupdict(), zone, reference_ns) if found else None
+    except (ValueError, OverflowError):
+        return None
+
+
+def layout_expression(layout: str) -> str:
+    """Return an RE2 expression without groups for the times of a layout. Raises ValueError."""
+    return "".join(f"(?:{expression})" for _, expression in _checked_parts(layout))
+
+
+@lru_cache(maxsize=256)
+def zone_named(name: str) -> tzinfo:
+    """Return a zone such as ``Europe/Paris`` or ``+02:00``. Raises ValueError."""
+    if name in ("Z", "UTC", "GMT"):
+        return UTC
+    if fixed := _FIXED_ZONE.fullmatch(name):
+        offset = timedelta(hours=int(fixed[2]), minutes=int(fixed[3] or 0))
+        return timezone(-offset if fixed[1] == "-" else offset)
+    try:
+        return ZoneInfo(name)
+    except (KeyError, ValueError, OSError):
+        raise ValueError(f"{name!r} is not a time zone such as Europe/Paris or +02:00") from None
+
+
+def _parts(layout: str) -> Iterator[tuple[str, str]]:
+    """Yield the name and the expression of each part. Plain text has no name."""
+    for token in _TOKEN.finditer(layout):
+        code = token[1]
+        if code is None or code == "%":
+            yield "", re.escape(code or token[0])
+        elif code in _SHORTHANDS:
+            yield from _parts(_SHORTHANDS[code])
+        elif code in _CODES:
+            yield _CODES[code]
+        else:
+            known = " ".join(f"%{code}" for code in _CODES)
+            raise ValueError(f"the time layout has the unknown code {token[0]}; use {known}")
+
+
+def _checked_parts(layout: str) -> list[tuple[str, str]]:
+    parts = list(_parts(layout))
+    names = [name for name, _ in parts if name]
+    for name in names:
+        if names.count(name) > 1:
+            raise ValueError(f"the time layout {layout!r} has the {name} twice")
+    if "epoch" not in names and not {"hour", "minute"} <= set(names):
+        raise ValueError(
+            f"the time layout {layout!r} needs an hour and a minute, as in %Y-%m-%d %H:%M:%S"
+        )
+    if ("month" in names) != ("day" in names):
+        raise ValueError(f"the time layout {layout!r} needs both a month and a day, or neither")
+    return parts
+
+
+@lru_cache(maxsize=256)
+def _compiled(layout: str) -> re.Pattern[str]:
+    groups = [f"(?P<{name}>{text})" if name else text for name, text in _checked_parts(layout)]
+    return re.compile("".join(groups), re.ASCII)
+
+
+def _time_ns(parts: dict[str, str], zone: tzinfo, reference_ns: int | None) -> int | None:
+    fraction = parts.pop("fraction", "")
+    if "epoch" in parts:
+        return parse_time_ns(f"{parts['epoch']}.{fraction or 0}")
+    second = int(parts.pop("second", 0))
+    reference_s = None if reference_ns is None else reference_ns // (60 * SECOND_NS) * 60
+    start_s = _minute_start_s(tuple(parts.items()), zone, reference_s)
+    if start_s is None or second > 60:
+        return None
+    return (start_s + second) * SECOND_NS + int(fraction.ljust(9, "0"))
+
+
+@lru_cache(maxsize=1024)
+def _minute_start_s(
+    items: tuple[tuple[str, str], ...], zone: tzinfo, reference_s: int | None
+) -> int | None:
+    """Return the start of a minute. Consecutive lines share it, so few of them pay for this."""
+    parts = dict(items)
+    hour = int(parts["hour"])
+    if "half" in parts:
+        hour = hour % 12 + (12 if parts["half"].upper() == "PM" else 0)
+    clock = time(hour, int(parts["minute"]))
+    own_zone = parts.get("offset") or parts.get("zone", "")
+
+    def start_on(day: date) -> int:
+        return _epoch_s(datetime.combine(day, clock), own_zone, zone)
+
+    has_day = "day" in parts or "day_of_year" in parts
+    if has_day and (year := parts.get("year")):
+        century = 0 if len(year) == 4 else 2000 if year < "69" else 1900  # as in POSIX
+        return start_on(_date_in(century + int(year), parts))
+    if reference_s is None:
+        return None
+    latest_s = reference_s + (_YEARLESS_LEAD_S if has_day else _DATELESS_LEAD_S)
+    last_day = datetime.fromtimestamp(latest_s, UTC).date() + timedelta(days=1)
+    for back in range(_LEAP_YEAR_GAP_MAX + 2):
+        with suppress(ValueError):  # February 29
+            day = _date_in(last_day.year - back, parts) if has_day else last_day - timedelta(back)
+            if (start_s := start_on(day)) <= latest_s:
+                return start_s
+    return None
+
+
+def _date_in(year: int, parts: dict[str, str]) -> date:
+    if "day" not in parts:
+        return date(year, 1, 1) + timedelta(days=int(parts["day_of_year"]) - 1)
+    name = parts["month"]
+    month = _MONTHS.index(name[:3].lower()) + 1 if name.isalpha() else int(name)
+    return date(year, month, int(parts["day"]))
+
+
+def _epoch_s(moment: datetime, own_zone: str, zone: tzinfo) -> int:
+    """Convert a time in the zone that it names, or else in ``zone``. Raises ValueError."""
+    if not own_zone:
+        return int(moment.replace(tzinfo=zone).timestamp())
+    for fold in (0, 1):
+        local = moment.replace(tzinfo=zone, fold=fold)
+        if local.tzname() == own_zone:
+            return int(local.timestamp())
+    if own_zone.isalpha() and (time_ns := parse_time_ns(f"{moment} {own_zone}", zone)):
+        return time_ns // SECOND_NS
+    return int(moment.replace(tzinfo=zone_named(own_zone)).timestamp())
