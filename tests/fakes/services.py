@@ -30,6 +30,7 @@ from millstream_server.erasure.broker.servicer import BROKER_ERASURE_SERVICE, ER
 from millstream_server.logs.ingestion.loki.receiver import LOKI_PUSH_SERVICE
 from millstream_server.logs.ingestion.text.receiver import TEXT_UPLOAD_SERVICE
 from millstream_server.metadata.servicer import CONTROLLER_SERVICE, RAFT_SERVICE
+from millstream_server.parsers.servicer import PARSER_SERVICE
 from millstream_server.runtime.rpc.rows import ServiceRows
 from millstream_server.search.broker.servicer import (
     PARTITION_SEARCH_SERVICE,
@@ -49,6 +50,7 @@ PUBLIC_SERVICES = (
     LOKI_QUERY_SERVICE,
     METADATA_SERVICE,
     MONITORING_SERVICE,
+    PARSER_SERVICE,
     RESTORE_SERVICE,
     SAVED_SEARCH_SERVICE,
     SEARCH_SERVICE,

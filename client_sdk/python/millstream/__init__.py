@@ -51,6 +51,7 @@ if TYPE_CHECKING:
         Traffic,
         TrafficSample,
     )
+    from millstream._admin.parsers.types import Parser, ParserInfo, ParserSample, ParserTrial
     from millstream._admin.security_types import (
         AccessDecision,
         Acl,
@@ -141,6 +142,7 @@ _MODULES = {
         "AlertSample",
         "SavedSearch",
     ),
+    "_admin.parsers.types": ("Parser", "ParserInfo", "ParserSample", "ParserTrial"),
     "_admin.types": (
         "BrokerInfo",
         "ClusterDescription",
@@ -300,6 +302,10 @@ __all__ = [
     "OffsetAndTimestamp",
     "OffsetInfo",
     "OffsetSpec",
+    "Parser",
+    "ParserInfo",
+    "ParserSample",
+    "ParserTrial",
     "PartitionInfo",
     "PartitionLag",
     "PartitionReassignments",

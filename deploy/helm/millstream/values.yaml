@@ -147,6 +147,9 @@ provisioning:
   # Each has a user, a list of operations, and at least one of topics, groups, transactionalIds and `cluster: true`.
   # A final * makes a name a prefix, and the topic "@logs" stands for all log topics. Optional: `permission: deny`, and host.
   acls: []
+  # Each has a name, and one of pattern, regex, nginx, python and logback, as in `millstream parser create`.
+  # Optional: where, topics, timeLayout, timezone, and levels, such as {E: error}.
+  parsers: []
   # Alerts on log lines, as in a file for `millstream alert apply`. The rules search with the permissions of the admin token.
   alerts:
     # Each has a name, a kind (such as webhook or slack) and a urlSecret, which is the name of a Secret with the key `url`.

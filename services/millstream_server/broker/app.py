@@ -20,7 +20,6 @@ from millstream_server.alerts.serving.saved_searches import (
     SavedSearchServicer,
 )
 from millstream_server.alerts.serving.servicer import ALERT_SERVICE, AlertServicer
-from millstream_server.alerts.serving.store import CatalogStore
 from millstream_server.archive.broker.feature import BrokerArchive
 from millstream_server.backup.broker.feature import BrokerBackup
 from millstream_server.broker.admin.offsets import Offsets
@@ -65,11 +64,14 @@ from millstream_server.broker.resources.read_pool import ReadPool
 from millstream_server.broker.servicer import BrokerServicer
 from millstream_server.broker.transactions.joins import TransactionJoiner
 from millstream_server.broker.transactions.servicer import MARKER_SERVICE, MarkerServicer
+from millstream_server.catalog.store import CatalogStore
 from millstream_server.cluster.metadata_plane import NodePlane, NodeRegistration, Unsubscribe
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
 from millstream_server.erasure.broker.feature import BrokerErasure
 from millstream_server.logs.ingestion.otlp import worker as conversion_worker
 from millstream_server.logs.ingestion.writer import LineStore
+from millstream_server.parsers.servicer import PARSER_SERVICE, ParserServicer
+from millstream_server.parsers.trial.runner import Trials, trial_workers
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.rpc.table import CallTable
@@ -156,6 +158,7 @@ class BrokerApp:
             clock,
         )
         self.search = BrokerSearch(config, search_workers)
+        self._trial_workers = trial_workers()
         # A pool of their own, so that searches cannot starve ingestion.
         self._conversion_workers = WorkerPool(
             "conversion", conversion_worker.__name__, config.conversion_workers, niceness=0
@@ -412,6 +415,8 @@ class BrokerApp:
         table.add(ALERT_EVALUATOR_SERVICE, self._evaluation)
         table.add(ALERT_SERVICE, AlertServicer(self._catalog, self._evaluation, self._clock))
         table.add(SAVED_SEARCH_SERVICE, SavedSearchServicer(self._catalog, self._clock))
+        trials = Trials(self._catalog, self.search.searches, self._trial_workers, self._clock)
+        table.add(PARSER_SERVICE, ParserServicer(self._catalog, trials, self._clock))
 
     async def start(self) -> None:
         """Subscribe to the image, and start the tasks that maintain the logs."""
@@ -513,6 +518,7 @@ class BrokerApp:
     async def end_threads(self) -> None:
         """Stop the threads and the worker processes, which may perform disk I/O."""
         await self.search.close()
+        await self._trial_workers.close()
         await self._conversion_workers.close()
         await self.sealing.close()
         await self.archive.close()

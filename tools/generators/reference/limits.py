@@ -10,9 +10,9 @@ from millstream_metadata.security import principals
 from millstream_metadata.topics import topic_config, topic_name
 from millstream_raft.membership.changes import MEMBERS_MAX
 from millstream_server.alerts.decisions import announcer, condition
-from millstream_server.alerts.serving import limits as catalog
 from millstream_server.alerts.serving import validation
 from millstream_server.broker.resources.config import BrokerConfig
+from millstream_server.catalog import limits as catalog
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.transactions import ids
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
@@ -118,6 +118,12 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | A rule's window and baseline | {validation._WINDOW_DAYS_MAX} and {validation._BASELINE_DAYS_MAX} days |
 | A rule's groups | {condition.GROUPS_MAX:,}; {announcer.ANNOUNCED_MAX} notify separately in {announcer.ANNOUNCING_MS // 60_000} minutes, and the others in summaries |
 | A rule's destinations and labels | {validation._DESTINATIONS_MAX} and {validation._LABELS_MAX} |
+
+## Parsers
+
+{head}
+| Parsers | {catalog.PARSERS_MAX}, and {_size(catalog.PARSER_BYTES_MAX)} in total when compiled; 1/{catalog.USER_SHARES} of that for a user who is no administrator |
+| A parser | {_size(catalog.ITEM_BYTES_MAX)}, and {catalog.PARSER_TOPICS_MAX} topics or patterns |
 
 ## The cluster
 

@@ -33,6 +33,8 @@ from millstream._admin.monitoring_types import (
     TopicUsageReport,
 )
 from millstream._admin.operation import Operation, RequestSession
+from millstream._admin.parsers import calls as _parsers
+from millstream._admin.parsers.types import Parser, ParserInfo, ParserTrial
 from millstream._admin.security_types import (
     AccessDecision,
     Acl,
@@ -719,3 +721,43 @@ class AsyncAdmin:
     async def delete_saved_search(self, name: str) -> None:
         """Delete a saved search. Raises UnknownResourceError."""
         await _alerts.delete_saved_search(self._operation(), name)
+
+    async def create_parser(self, parser: Parser, *, validate_only: bool = False) -> None:
+        """Create a parser, which also applies to existing lines. It needs ALTER on all topics that
+        it can select. Raises ResourceAlreadyExistsError."""
+        await _parsers.apply_parsers(
+            self._operation(), [parser], create_only=True, validate_only=validate_only
+        )
+
+    async def apply_parsers(
+        self, parsers: Iterable[Parser], *, validate_only: bool = False
+    ) -> dict[str, str]:
+        """Create and replace parsers atomically. Returns "created", "updated" or "unchanged" for
+        each name."""
+        return await _parsers.apply_parsers(
+            self._operation(), parsers, create_only=False, validate_only=validate_only
+        )
+
+    async def list_parsers(self, *, topic: str = "") -> list[ParserInfo]:
+        """Return the parsers that you may see, or those that apply to a topic, sorted by name."""
+        return await _parsers.list_parsers(self._operation(), topic)
+
+    async def describe_parser(self, name: str) -> ParserInfo:
+        """Return a stored parser. Raises UnknownResourceError."""
+        return await _parsers.describe_parser(self._operation(), name)
+
+    async def test_parser(
+        self,
+        parser: Parser | str,
+        *,
+        since: Time | None = None,
+        until: Time | None = None,
+        lines: Iterable[str] | None = None,
+    ) -> ParserTrial:
+        """Try a definition, or the stored parser with this name, on the newest 1,000 lines that
+        meet its condition, or else on up to 1,000 ``lines``. Nothing is stored."""
+        return await _parsers.test_parser(self._operation(), parser, since, until, lines)
+
+    async def delete_parser(self, name: str) -> None:
+        """Delete a parser. Raises UnknownResourceError."""
+        await _parsers.delete_parser(self._operation(), name)

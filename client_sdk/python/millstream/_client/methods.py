@@ -48,6 +48,13 @@ class Method(Generic[Q, R]):
         return "request_id" in fields or self.request in _WITH_HISTORY
 
 
+def method_of(request: type[Q], response: type[R], *, idempotent: bool = True) -> Method[Q, R]:
+    """Describe the RPC that is named after its request, in a file with one service."""
+    (service,) = request.DESCRIPTOR.file.services_by_name.values()  # type: ignore[attr-defined]
+    path = f"/{service.full_name}/{request.__name__.removesuffix('Request')}"
+    return Method(path, request, response, idempotent)
+
+
 def _broker(name: str) -> str:
     return f"/millstream.v1.BrokerService/{name}"
 

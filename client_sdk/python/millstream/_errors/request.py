@@ -161,13 +161,13 @@ class UnknownCredentialError(RequestError):
 
 
 class UnknownResourceError(RequestError):
-    """The alert rule, destination or saved search does not exist, or you may not see it."""
+    """The alert rule, destination, saved search or parser does not exist, or is hidden."""
 
     code = "UNKNOWN_RESOURCE"
 
 
 class ResourceAlreadyExistsError(RequestError):
-    """An alert rule, destination or saved search with this name already exists."""
+    """An alert rule, destination, saved search or parser with this name already exists."""
 
     code = "RESOURCE_ALREADY_EXISTS"
 

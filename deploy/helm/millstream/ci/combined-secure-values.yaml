@@ -20,6 +20,8 @@ provisioning:
     - {name: shipper, passwordSecret: shipper-password}
   acls:
     - {user: shipper, operations: [write], topics: [otlp-logs]}
+  parsers:
+    - {name: billing, where: service=billing, pattern: "<time>|<level>|<message>", levels: {E: error}}
   alerts:
     destinations:
       - {name: oncall, kind: slack, urlSecret: oncall-url}

@@ -3,12 +3,15 @@
 {{- /* With --reuse-values, a release of an older chart lacks this value. */ -}}
 {{- with .Values.provisioning -}}
   {{- $hasAlerts := or (.alerts).rules (.alerts).destinations (.alerts).prune -}}
-  {{- if or .topics .users .acls $hasAlerts -}}
+  {{- if or .topics .users .acls .parsers $hasAlerts -}}
     {{- $users := list -}}
     {{- range $index, $user := .users -}}
       {{- $users = append $users (dict "name" .name "passwordFile" (printf "password-%d" $index)) -}}
     {{- end -}}
     {{- $declaration := dict "topics" (.topics | default list) "users" $users "acls" (.acls | default list) -}}
+    {{- with .parsers -}}
+      {{- $_ := set $declaration "parsers" . -}}
+    {{- end -}}
     {{- if $hasAlerts -}}
       {{- $destinations := list -}}
       {{- range $index, $destination := .alerts.destinations -}}
@@ -40,7 +43,7 @@ provisioning.users and provisioning.acls have no effect without auth.enabled=tru
   {{- else if and (not (include "millstream.provisioningLogsIn" $)) (or .users (eq $auth.authentication "required") (eq $auth.authorization "enforce")) }}
 provisioning logs in with the admin token. Set auth.adminTokenSecret, and tls.enabled=true or auth.allowPlaintextCredentials=true.
   {{- end }}
-  {{- range $kind, $entries := dict "topics" .topics "users" .users "alerts.rules" (.alerts).rules "alerts.destinations" (.alerts).destinations }}
+  {{- range $kind, $entries := dict "topics" .topics "users" .users "parsers" .parsers "alerts.rules" (.alerts).rules "alerts.destinations" (.alerts).destinations }}
     {{- $names := list }}
     {{- range $entries }}
       {{- if has .name $names }}
@@ -52,6 +55,11 @@ provisioning.{{ $kind }} declares {{ .name }} more than once.
   {{- range .topics }}
     {{- if gt (int .replicationFactor) (int $brokers) }}
 The replicationFactor of the topic {{ .name }} is higher than the number of brokers, which is {{ $brokers }}.
+    {{- end }}
+  {{- end }}
+  {{- range .parsers }}
+    {{- if ne 1 (len (compact (list .pattern .regex .nginx .python .logback))) }}
+The parser {{ .name }} in provisioning.parsers needs exactly one of pattern, regex, nginx, python and logback.
     {{- end }}
   {{- end }}
   {{- range (.alerts).destinations }}

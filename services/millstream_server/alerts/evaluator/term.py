@@ -24,10 +24,10 @@ from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.evaluator.publisher import EventPublisher
 from millstream_server.alerts.evaluator.rule_runner import RuleRunner
 from millstream_server.alerts.owners import owner_caller
-from millstream_server.alerts.permissions import CatalogPermissions
 from millstream_server.alerts.storage.erasure_notes import ErasureNotes
 from millstream_server.alerts.storage.ledger import AlertLedger
 from millstream_server.alerts.storage.records import FENCE
+from millstream_server.catalog.permissions import CatalogPermissions
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.search.standing.service import StandingQueries
 

@@ -15,14 +15,10 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord, ChangeCatalog
 from millstream_server.alerts.delivery.payloads.kinds import DESTINATION_KINDS, alternatives
 from millstream_server.alerts.owners import owner_caller, owner_of
-from millstream_server.alerts.serving.limits import ITEMS_MAX
-from millstream_server.alerts.serving.store import CatalogStore
-from millstream_server.alerts.serving.validation import (
-    check_name,
-    check_url,
-    checked_rule,
-    invalid,
-)
+from millstream_server.alerts.serving.validation import check_url, checked_rule
+from millstream_server.catalog.limits import ITEMS_MAX
+from millstream_server.catalog.names import check_name, invalid
+from millstream_server.catalog.store import CatalogStore
 from millstream_server.runtime.rpc.access import TOPIC
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.search.gather.request import check_query

@@ -4,9 +4,9 @@ from millstream.v1 import saved_search_service_pb2 as pb
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
-from millstream_server.alerts.permissions import CatalogPermissions
-from millstream_server.alerts.serving.store import CatalogStore
 from millstream_server.alerts.serving.validation import check_search
+from millstream_server.catalog.permissions import CatalogPermissions
+from millstream_server.catalog.store import CatalogStore
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, Resource, always, topics
 from millstream_server.runtime.rpc.audit import Audit, clipped
 from millstream_server.runtime.rpc.callers import Caller

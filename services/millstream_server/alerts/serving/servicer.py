@@ -12,15 +12,14 @@ from millstream_metadata.security.principals import check_text, principal_text
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord, ChangeCatalog
 from millstream_server.alerts.evaluator.evaluation import AlertEvaluator
-from millstream_server.alerts.permissions import CatalogPermissions
-from millstream_server.alerts.serving.store import CatalogStore
 from millstream_server.alerts.serving.validation import (
     DAY_MS,
     checked_rule,
-    invalid,
-    printable_name,
     time_range,
 )
+from millstream_server.catalog.names import invalid, printable_name
+from millstream_server.catalog.permissions import CatalogPermissions
+from millstream_server.catalog.store import CatalogStore
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
     CLUSTER,

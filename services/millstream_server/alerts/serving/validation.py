@@ -5,23 +5,17 @@ Every check raises ServiceError INVALID_REQUEST.
 
 import math
 import re
-from collections.abc import Sequence
 from copy import deepcopy
 from urllib.parse import urlsplit
 
 from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1.saved_search_service_pb2 import SavedSearch
 from millstream.v1.search_service_pb2 import SearchRequest
-from millstream_metadata.topics.topic_name import check_topic_name
-from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.alerts.serving.limits import ITEM_BYTES_MAX
-from millstream_server.runtime.text.log_topics import LogTopics
+from millstream_server.catalog.limits import ITEM_BYTES_MAX
+from millstream_server.catalog.names import NAME_LENGTH_MAX, check_name, check_topics, invalid
 from millstream_server.search.gather.request import check_query, starting_position
-from millstream_server.search.gather.scope import Scope, names_topic
 
 DAY_MS = 86_400_000
-_NAME_LENGTH_MAX = 100
-_NAME = rf"[A-Za-z0-9][A-Za-z0-9._-]{{0,{_NAME_LENGTH_MAX - 1}}}"
 _WINDOW_MS = 300_000
 _WINDOW_MS_MIN = 1000
 _WINDOW_DAYS_MAX = 7
@@ -31,25 +25,6 @@ _FIELD_LENGTH_MAX = 500
 _DESTINATIONS_MAX = 10
 _LABELS_MAX = 20
 _URL_LENGTH_MAX = 2000
-
-
-def invalid(problem: str) -> ServiceError:
-    """Return the error for an invalid request."""
-    return ServiceError(Reason.INVALID_REQUEST, problem)
-
-
-def printable_name(name: str) -> str:
-    """Return a name for an error or the audit log. An invalid name may be a misplaced URL."""
-    return name if re.fullmatch(_NAME, name) else "(invalid name)"
-
-
-def check_name(noun: str, name: str) -> None:
-    """Check the name of a rule or a destination. The error does not quote it."""
-    if not re.fullmatch(_NAME, name):
-        raise invalid(
-            f"the name of a {noun} must begin with a letter or a digit, and can have up to "
-            f"{_NAME_LENGTH_MAX} of the characters a-z A-Z 0-9 . _ -"
-        )
 
 
 def check_url(url: str) -> None:
@@ -78,7 +53,7 @@ def checked_rule(requested: pb.AlertRule) -> pb.AlertRule:
         names[:] = list(dict.fromkeys(names))
     if rule.kind == pb.ALERT_KIND_NEW_PATTERN and not rule.query.strip():
         rule.query = "level>=error"
-    _check_topics(rule.topics)
+    check_topics(rule.topics)
     check_query(rule.query)
     _settle_condition(rule)
     _settle_periods(rule)
@@ -92,12 +67,12 @@ def check_search(search: SavedSearch, now_ms: int) -> None:
     if search.ByteSize() > ITEM_BYTES_MAX:
         raise invalid(f"a saved search can have at most {ITEM_BYTES_MAX} bytes")
     name = search.name
-    if not (0 < len(name) <= _NAME_LENGTH_MAX and name.isprintable() and name == name.strip()):
+    if not (0 < len(name) <= NAME_LENGTH_MAX and name.isprintable() and name == name.strip()):
         raise invalid(
-            f"the name of a search must have 1 to {_NAME_LENGTH_MAX} printable characters, and no "
+            f"the name of a search must have 1 to {NAME_LENGTH_MAX} printable characters, and no "
             "space at either end"
         )
-    _check_topics(search.topics)
+    check_topics(search.topics)
     check_query(search.query)
     time_range(search.since, search.until, now_ms)
 
@@ -106,15 +81,6 @@ def time_range(since: str, until: str, now_ms: int) -> tuple[int | None, int | N
     """Parse a time range as a search does."""
     position = starting_position(SearchRequest(since=since, until=until), now_ms)
     return position.since_ms, position.until_ms
-
-
-def _check_topics(entries: Sequence[str]) -> None:
-    Scope(entries, LogTopics())
-    for name in filter(names_topic, entries):
-        try:
-            check_topic_name(name)
-        except ServiceError as error:
-            raise invalid(f"topics: {error.message}") from None
 
 
 def _settle_condition(rule: pb.AlertRule) -> None:

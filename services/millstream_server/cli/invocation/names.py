@@ -48,6 +48,11 @@ def complete_alert(ctx: typer.Context, incomplete: str) -> list[str]:
     return _names(ctx, incomplete, lambda admin: [alert.name for alert in admin.list_alerts()])
 
 
+def complete_parser(ctx: typer.Context, incomplete: str) -> list[str]:
+    """Return the names of parsers that start with ``incomplete``."""
+    return _names(ctx, incomplete, lambda admin: [info.name for info in admin.list_parsers()])
+
+
 def complete_destination(ctx: typer.Context, incomplete: str) -> list[str]:
     """Return the names of alert destinations that start with ``incomplete``."""
     return _names(

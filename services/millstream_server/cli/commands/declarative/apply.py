@@ -1,4 +1,4 @@
-"""``millstream cluster apply``: applies the topics, users, ACLs and alerts of a file."""
+"""``millstream cluster apply``: applies the topics, users, ACLs, parsers and alerts of a file."""
 
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 import typer
 
 from millstream_server.cli.commands.alerts.reports import note_changes
+from millstream_server.cli.commands.parsers import reports as parser_reports
 from millstream_server.cli.commands.security import acl_output
 from millstream_server.cli.commands.security.resources import USER_PREFIX
 from millstream_server.cli.commands.security.users import (
@@ -30,11 +31,11 @@ def apply(
     invocation: Invocation,
     path: Annotated[str, typer.Argument(metavar="FILE", help="A YAML or JSON file.")],
 ) -> None:
-    """Create and update the topics, users, ACLs and alerts of a file.
+    """Create and update the topics, users, ACLs, parsers and alerts of a file.
 
-    You can run the command repeatedly. It removes no topic, setting, user or ACL that the file
-    omits. It waits for up to `--timeout` for a cluster that is still starting. In a terminal, it
-    asks before a lower retention deletes records. For example:
+    You can run the command repeatedly. It removes no topic, setting, user, ACL or parser that the
+    file omits. It waits for up to `--timeout` for a cluster that is still starting. In a terminal,
+    it asks before a lower retention deletes records. For example:
 
         topics:
         - name: otlp-logs
@@ -48,10 +49,15 @@ def apply(
         - user: shipper
           operations: [write]
           topics: [otlp-logs]
+        parsers:
+        - name: billing
+          where: service=billing
+          pattern: <time> <level> <message>
 
     A topic can also have a `replicationFactor`. An ACL can also have `groups`, `transactionalIds`,
     `host`, `cluster` (true or false) and `permission` (allow or deny). A `passwordFile` is relative
-    to the file.
+    to the file. A parser can also have `topics`, `timeLayout`, `timezone` and a mapping `levels`,
+    and `regex`, `nginx`, `python` or `logback` instead of `pattern`.
 
     The key `alerts` holds the content of a file for `millstream alert apply`. There, `prune: true`
     deletes the rules that the file now omits, and `adopt: true` makes you the owner of its rules.
@@ -66,6 +72,7 @@ def apply(
     for user in declaration.users:
         check_password_name(user.name)
         passwords[user.name] = obtain_password(str(file.parent / user.password_file), False)
+    parsers = [parser.resolved() for parser in declaration.parsers]
     alerts = declaration.alerts
     rules, destinations = alerts.resolved(file.parent)
     has_alerts = bool(rules or destinations or alerts.prune)
@@ -84,6 +91,10 @@ def apply(
         )
         if has_alerts:
             _when_ready(invocation, deadline_s, lambda: apply_alerts(validate_only=True))
+        if parsers:
+            _when_ready(
+                invocation, deadline_s, lambda: admin.apply_parsers(parsers, validate_only=True)
+            )
         apply_topics(invocation, admin, changes)
         # A new user must not be able to log in before its deny ACLs exist.
         if acls or passwords:
@@ -96,6 +107,10 @@ def apply(
             name = principal.removeprefix(USER_PREFIX)
             if principal.startswith(USER_PREFIX) and name not in passwords:
                 warn_if_unknown(invocation.output, admin, name)
+        # Alert rules may need the fields of the parsers.
+        if parsers:
+            actions = admin.apply_parsers(parsers, validate_only=invocation.dry_run)
+            parser_reports.note_changes(invocation, actions)
         if has_alerts:
             note_changes(invocation, apply_alerts(validate_only=invocation.dry_run))
 

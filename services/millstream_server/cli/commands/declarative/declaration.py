@@ -6,8 +6,9 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, field
 
-from millstream import Acl, TopicInfo
+from millstream import Acl, Parser, TopicInfo
 from millstream_metadata.security.acls import normalized_host
+from millstream_server.cli.commands.alerts.options import split
 from millstream_server.cli.commands.alerts.rule_file import RuleFile
 from millstream_server.cli.commands.security.resources import (
     check_applies,
@@ -91,6 +92,38 @@ class DeclaredAcls(YamlMapping, frozen=True):
                 yield Acl(principal, operation, *resource, permission=permission, host=host)
 
 
+class DeclaredParser(YamlMapping, frozen=True):
+    """A parser. The keys are the options of ``millstream parser create``."""
+
+    name: str
+    topics: str | tuple[str, ...] = ()
+    where: str = ""
+    pattern: str = ""
+    regex: str = ""
+    nginx: str = ""
+    python: str = ""
+    logback: str = ""
+    time_layout: str = ""
+    timezone: str = ""
+    levels: dict[str | int, str] = field(default_factory=dict)
+
+    def resolved(self) -> Parser:
+        """Return the parser."""
+        return Parser(
+            self.name,
+            topics=split(self.topics),
+            where=self.where,
+            pattern=self.pattern,
+            regex=self.regex,
+            nginx=self.nginx,
+            python=self.python,
+            logback=self.logback,
+            time_layout=self.time_layout,
+            time_zone=self.timezone,
+            levels={str(name): level for name, level in self.levels.items()},
+        )
+
+
 class DeclaredAlerts(RuleFile, frozen=True):
     """The content of a rule file, and how it is applied."""
 
@@ -99,11 +132,12 @@ class DeclaredAlerts(RuleFile, frozen=True):
 
 
 class Declaration(YamlMapping, frozen=True):
-    """The topics, users, ACLs and alerts that a cluster must have."""
+    """The topics, users, ACLs, parsers and alerts that a cluster must have."""
 
     topics: tuple[DeclaredTopic, ...] = ()
     users: tuple[DeclaredUser, ...] = ()
     acls: tuple[DeclaredAcls, ...] = ()
+    parsers: tuple[DeclaredParser, ...] = ()
     alerts: DeclaredAlerts = DeclaredAlerts()
 
 

@@ -8,8 +8,8 @@ from millstream.v1 import alert_service_pb2 as pb
 from millstream_metadata.catalog import Catalog
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
-from millstream_server.alerts.serving.limits import ITEMS_MAX, USER_SHARES, check_limits
 from millstream_server.alerts.serving.validation import check_url, checked_rule
+from millstream_server.catalog.limits import ITEMS_MAX, USER_SHARES, check_limits
 
 
 def checked(**fields):

@@ -11,6 +11,11 @@ from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
 ITEMS_MAX = 1000
 ITEM_BYTES_MAX = 8 * 1024
 CATALOG_BYTES_MAX = 2 * 1024 * 1024
+#: Parsers have lower limits, because searches try them on each line of their topics.
+PARSERS_MAX = 200
+PARSER_TOPICS_MAX = 20
+#: For all definitions and their compiled rules.
+PARSER_BYTES_MAX = 512 * 1024
 #: A user who is no administrator may use one of this many parts of each limit.
 USER_SHARES = 4
 # A change must fit into one entry of the Raft log.
@@ -23,7 +28,7 @@ def check_limits(catalog: Catalog, change: ChangeCatalog, limited_owner: str | N
     if change.ByteSize() > _CHANGE_BYTES_MAX:
         raise ServiceError(
             Reason.INVALID_REQUEST,
-            f"one request can change at most {_CHANGE_BYTES_MAX} bytes; apply the rules in parts",
+            f"one request can change at most {_CHANGE_BYTES_MAX} bytes; apply it in parts",
         )
     changed = catalog.changed(change)
     for owner in dict.fromkeys((None, limited_owner)):
@@ -48,7 +53,14 @@ def _usage(catalog: Catalog, owner: str | None) -> Iterator[tuple[str, int, int]
         search.ByteSize() for search in catalog.searches.values() if owner in (None, search.owner)
     ]
     urls = [] if owner else [len(destination.url) for destination in catalog.destinations.values()]
+    parsers = [
+        record.ByteSize()
+        for record in catalog.parsers.values()
+        if owner in (None, record.updated_by)
+    ]
     yield "alert rules", len(rules), ITEMS_MAX
     yield "saved searches", len(searches), ITEMS_MAX
     yield "destinations", len(urls), ITEMS_MAX
     yield "bytes of alerts and saved searches", sum(rules + searches + urls), CATALOG_BYTES_MAX
+    yield "parsers", len(parsers), PARSERS_MAX
+    yield "bytes of compiled parsers", sum(parsers), PARSER_BYTES_MAX

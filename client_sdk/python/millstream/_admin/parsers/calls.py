@@ -1,0 +1,94 @@
+"""The calls of ``ParserService``."""
+
+from collections.abc import Iterable
+from typing import Any
+
+from millstream._admin.alerts.messages import build
+from millstream._admin.operation import Operation
+from millstream._admin.parsers import messages
+from millstream._admin.parsers.types import Parser, ParserInfo, ParserTrial
+from millstream._client.methods import Method, Q, R, method_of
+from millstream._errors import InvalidRequestError, UnknownResourceError, UnsupportedError
+from millstream._search.request import Time, time_text
+from millstream.v1 import parser_service_pb2 as pb
+
+_APPLY = method_of(pb.ApplyParsersRequest, pb.ApplyParsersResponse)
+_LIST = method_of(pb.ListParsersRequest, pb.ListParsersResponse)
+_TEST = method_of(pb.TestParserRequest, pb.TestParserResponse)
+# A retry could fail because the first attempt has succeeded.
+_CREATE = method_of(pb.ApplyParsersRequest, pb.ApplyParsersResponse, idempotent=False)
+_DELETE = method_of(pb.DeleteParserRequest, pb.DeleteParserResponse, idempotent=False)
+
+
+async def apply_parsers(
+    operation: Operation, parsers: Iterable[Parser], *, create_only: bool, validate_only: bool
+) -> dict[str, str]:
+    """Create and replace parsers atomically, and return the outcome for each name."""
+    definitions = list(map(messages.parser_message, parsers))
+    response = await _call(
+        operation,
+        _CREATE if create_only else _APPLY,
+        parsers=definitions,
+        create_only=create_only,
+        validate_only=validate_only,
+    )
+    return {
+        **{definition.name: "unchanged" for definition in definitions},
+        **dict.fromkeys(response.created, "created"),
+        **dict.fromkeys(response.updated, "updated"),
+    }
+
+
+async def list_parsers(operation: Operation, topic: str) -> list[ParserInfo]:
+    """Return the visible parsers of one topic or of all topics."""
+    response = await _call(operation, _LIST, topic=topic)
+    return list(map(messages.info_of, response.parsers))
+
+
+async def describe_parser(operation: Operation, name: str) -> ParserInfo:
+    """Return a stored parser."""
+    for info in await list_parsers(operation, ""):
+        if info.name == name:
+            return info
+    raise UnknownResourceError(f"there is no parser {name}")
+
+
+async def test_parser(
+    operation: Operation,
+    parser: Parser | str,
+    since: Time | None,
+    until: Time | None,
+    lines: Iterable[str] | None,
+) -> ParserTrial:
+    """Try a definition, or the stored parser with this name."""
+    if lines is not None:
+        lines = [lines] if isinstance(lines, str) else list(lines)
+        if not lines:  # The broker would try stored lines instead.
+            raise InvalidRequestError("there are no lines to test")
+    if isinstance(parser, str):
+        parser = (await describe_parser(operation, parser)).parser
+    response = await _call(
+        operation,
+        _TEST,
+        parser=messages.parser_message(parser),
+        since=time_text("since", since),
+        until=time_text("until", until),
+        lines=lines,
+    )
+    return messages.trial_of(response)
+
+
+async def delete_parser(operation: Operation, name: str) -> None:
+    """Delete a parser."""
+    await _call(operation, _DELETE, name=name)
+
+
+async def _call(operation: Operation, method: Method[Q, R], /, **values: Any) -> R:
+    try:
+        return await operation.call(method, build(method.request, **values))
+    except UnsupportedError as error:
+        if "retry" in error.details:  # a node that has the service explains the problem itself
+            raise
+        raise UnsupportedError(
+            f"parsers need brokers that are newer than version 0.4.0 ({error.message})"
+        ) from None

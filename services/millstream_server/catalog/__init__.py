@@ -1,0 +1,1 @@
+"""Reads and changes the catalog, for the services of alerts, saved searches and parsers."""

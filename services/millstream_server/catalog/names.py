@@ -1,0 +1,41 @@
+"""Checks the names and topics of items. Every check raises ServiceError INVALID_REQUEST."""
+
+import re
+from collections.abc import Sequence
+
+from millstream_metadata.topics.topic_name import check_topic_name
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.text.log_topics import LogTopics
+from millstream_server.search.gather.scope import Scope, names_topic
+
+NAME_LENGTH_MAX = 100
+_NAME = rf"[A-Za-z0-9][A-Za-z0-9._-]{{0,{NAME_LENGTH_MAX - 1}}}"
+
+
+def invalid(problem: str) -> ServiceError:
+    """Return the error for an invalid request."""
+    return ServiceError(Reason.INVALID_REQUEST, problem)
+
+
+def printable_name(name: str) -> str:
+    """Return a name for an error or the audit log. An invalid name may be a misplaced URL."""
+    return name if re.fullmatch(_NAME, name) else "(invalid name)"
+
+
+def check_name(noun: str, name: str) -> None:
+    """Check the name of a rule, a destination or a parser. The error does not quote it."""
+    if not re.fullmatch(_NAME, name):
+        raise invalid(
+            f"the name of a {noun} must begin with a letter or a digit, and can have up to "
+            f"{NAME_LENGTH_MAX} of the characters a-z A-Z 0-9 . _ -"
+        )
+
+
+def check_topics(entries: Sequence[str]) -> None:
+    """Check a list of topic names and patterns."""
+    Scope(entries, LogTopics())
+    for name in filter(names_topic, entries):
+        try:
+            check_topic_name(name)
+        except ServiceError as error:
+            raise invalid(f"topics: {error.message}") from None

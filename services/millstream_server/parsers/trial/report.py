@@ -1,0 +1,140 @@
+"""Tries a parser on lines, and reports samples and likely mistakes. No I/O."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from datetime import UTC
+from itertools import islice
+from typing import NamedTuple
+
+from millstream.v1 import parser_service_pb2 as pb
+from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.line.levels import LEVELS
+from millstream_server.logs.line.parsers import matching
+from millstream_server.logs.line.parsers.rule import ParserRule
+from millstream_server.logs.line.parsers.times import rule_time_ns
+from millstream_server.parsers.trial.task import LINES_MAX, TrialTask
+from millstream_server.runtime.text.quantities import counted
+
+_MATCHED_SAMPLES = 5
+_UNMATCHED_SAMPLES = 3
+_SAMPLE_LENGTH_MAX = 2000
+_QUOTED_LENGTH_MAX = 60
+_QUOTED_LEVELS_MAX = 8
+_NS_PER_MS = 1_000_000
+
+
+class _MatchedLine(NamedTuple):
+    line: ParsedLine
+    match: matching.RuleMatch
+    time_ms: int | None
+
+
+def report_of(task: TrialTask) -> pb.TestParserResponse:
+    """Run a trial."""
+    matched = []
+    unmatched = []
+    for line, timestamp_ms in islice(_selected_lines(task), LINES_MAX):
+        if match := matching.match_line(task.rule, line):
+            matched.append(_MatchedLine(line, match, _time_ms(task.rule, match, timestamp_ms)))
+        else:
+            unmatched.append(line)
+    response = pb.TestParserResponse(
+        tested_lines=len(matched) + len(unmatched),
+        matched_lines=len(matched),
+        samples=map(_sample, matched[:_MATCHED_SAMPLES]),
+        warnings=[
+            *_unreadable_times(task.rule, matched),
+            *_unknown_levels(matched),
+            *_overlaps(task, matched),
+        ],
+    )
+    for line in unmatched[:_UNMATCHED_SAMPLES]:
+        response.samples.add(text=_shortened(matching.unwrapped_text(line)))
+    return response
+
+
+def _selected_lines(task: TrialTask) -> Iterator[tuple[ParsedLine, int]]:
+    for record in task.lines:
+        line = ParsedLine(record.topic, record.key, record.value, record.headers)
+        if matching.meets_condition(task.rule, line):
+            yield line, record.timestamp_ms
+
+
+def _time_ms(rule: ParserRule, match: matching.RuleMatch, timestamp_ms: int) -> int | None:
+    text = match.fields.get("time")
+    time_ns = rule_time_ns(rule, text, UTC, timestamp_ms * _NS_PER_MS) if text else None
+    return None if time_ns is None else time_ns // _NS_PER_MS
+
+
+def _sample(matched: _MatchedLine) -> pb.ParserSample:
+    match = matched.match
+    return pb.ParserSample(
+        text=_shortened(match.text),
+        matched=True,
+        fields=[
+            pb.ParsedField(name=name, value=_shortened(value))
+            for name, value in match.fields.items()
+        ],
+        level=None if match.rank is None else LEVELS[match.rank][0].upper(),
+        time_ms=matched.time_ms,
+    )
+
+
+def _unreadable_times(rule: ParserRule, matched: Sequence[_MatchedLine]) -> Iterator[str]:
+    texts = [
+        match.fields["time"]
+        for _, match, time_ms in matched
+        if time_ms is None and match.fields.get("time")
+    ]
+    if not texts:
+        return
+    if rule.time_layout:
+        advice = f"Check the time layout {rule.time_layout!r}."
+    else:
+        advice = "Set a time layout, such as '%d.%m.%Y %H:%M:%S'."
+    yield (
+        f"The time of {counted(len(texts), 'line')} cannot be read, for example "
+        f"{_quoted(texts[0])}. {advice}"
+    )
+
+
+def _unknown_levels(matched: Sequence[_MatchedLine]) -> Iterator[str]:
+    names = Counter(
+        match.fields["level"]
+        for _, match, _ in matched
+        if match.rank is None and match.fields.get("level")
+    )
+    if names:
+        quoted = ", ".join(_quoted(name) for name, _ in names.most_common(_QUOTED_LEVELS_MAX))
+        yield (
+            f"The level of {counted(names.total(), 'line')} is unknown: {quoted}. "
+            "Map each name to a standard level, as in E=error."
+        )
+
+
+def _overlaps(task: TrialTask, matched: Sequence[_MatchedLine]) -> Iterator[str]:
+    own_name = task.rule.name
+    counts = Counter(
+        other.name
+        for line, _, _ in matched
+        for other in task.stored_rules[line.topic]
+        if other.name != own_name
+        and matching.meets_condition(other, line)
+        and matching.match_line(other, line)
+    )
+    for name, count in sorted(counts.items()):
+        winner = f", which is {min(name, own_name)}" if own_name else ""
+        yield (
+            f"The parser {name} also matches {count:,} of these lines. "
+            f"Only the first parser by name applies{winner}."
+        )
+
+
+def _quoted(text: str) -> str:
+    return repr(_shortened(text, _QUOTED_LENGTH_MAX))
+
+
+def _shortened(text: str, length_max: int = _SAMPLE_LENGTH_MAX) -> str:
+    # An escape in JSON can give half a surrogate pair, which Protobuf rejects.
+    start = text[:length_max].encode(errors="replace").decode()
+    return start if len(text) <= length_max else f"{start}…"

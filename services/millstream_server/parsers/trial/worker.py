@@ -1,0 +1,15 @@
+"""The process that tries parsers for its broker."""
+
+import msgspec
+
+from millstream_server.parsers.trial.report import report_of
+from millstream_server.parsers.trial.task import TrialTask
+from millstream_server.runtime.system.worker_process import serve
+
+
+def _run(task: bytes) -> bytes:
+    return report_of(msgspec.msgpack.decode(task, type=TrialTask)).SerializeToString()
+
+
+if __name__ == "__main__":
+    serve(_run)
