@@ -39,6 +39,7 @@ _EDITED_LINES = (
     "billing|error|7|2026-01-31T12:00:00.123456Z|no stock",
     "@shop: ERROR no stock",
     "~error~ no stock",
+    "<27>Jan 31 12:00:00 web backup: success: 0 host=db",
     "2026-01-31 12:00:00,123 AUDIT no stock",
     "2026-01-31 12:00:00,123 FATAL no stock",
     "2026-01-31 12:00:00,123 (7) ERROR no stock",
@@ -83,6 +84,8 @@ def _install(table):
             pattern=row.pattern,
             literal=row.literal,
             is_wrapper=row.is_wrapper,
+            names_sender=row.names_sender,
+            decoded=row.decoded and rows.DecodedField(**to_builtins(row.decoded)),
             codes=rows.Codes(row.code_group, dict(row.code_levels), "%s")
             if row.code_group
             else None,
@@ -189,6 +192,8 @@ EDITS = {
     "rename a group": _altered("klog", pattern=lambda old: old.replace("<pid>", "<n>")),
     "alter codes": _altered("access", code_levels=lambda _: (("debug", r"\d+"),)),
     "unwrap a wrapper": _altered("rfc3164", is_wrapper=lambda _: False),
+    "ignore a sender": _altered("rfc3164", names_sender=lambda _: False),
+    "rename a decoded field": _altered("rfc5424", decoded=lambda old: replace(old, name="n")),
     "add a JSON wrapper": _added("keyed_formats", KeyedDefinition(("line", "tag"), True)),
     "remove a JSON wrapper": _removed("keyed_formats", keys=("log", "stream")),
     "lift members": _added(

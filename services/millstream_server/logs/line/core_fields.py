@@ -36,6 +36,7 @@ EXCEPTION = LineField("exception")
 _Value = str | int
 _SCALARS = (str, int)
 _PID = re.compile(r"[0-9]{1,18}")
+_HOST = LineField("host")
 _REQUEST_ID = LineField("request_id")
 # The core fields that a pair within a message may supply.
 _FROM_MESSAGE = (LineField("service"), LineField("trace_id"), LineField("span_id"))
@@ -84,7 +85,7 @@ _CORE_FIELDS: dict[LineField, Callable[[_Value], str | int | None]] = {
     LEVEL: _text,
     LineField(MESSAGE): _text,
     LineField("logger"): _text,
-    LineField("host"): _text,
+    _HOST: _text,
     LineField("pid"): _pid,
     **dict.fromkeys(_FROM_MESSAGE, _text),
     EXCEPTION: _exception,
@@ -100,6 +101,8 @@ def interpret(line: ParsedLine, timestamp_ms: int | None = None) -> pb.LogLine:
     core: dict[str, Any] = {}
     if shown and (message := shown[-1].inner) is not None:
         core[MESSAGE] = _text(visible_text(message))
+    if any(layer.format is LOGFMT for layer in shown[1:]):
+        _fill(core, _HOST, _HOST.locate_at_sender(line))
     remaining = [_take_core_fields(layer, core, timestamp_ms) for layer in by_precedence(shown)]
     if not shown:
         remaining.append(_take_core_fields(Layer(LOGFMT, line.pairs()[0]), core, timestamp_ms))

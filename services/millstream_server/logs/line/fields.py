@@ -54,7 +54,11 @@ STREAM_HEADER = "__stream__"
 _KEY = "key"
 _TOPIC = "@topic"
 _EXCEPTION = "exception"
+#: The field that a pair in the message of a syslog sender does not replace.
+HOST = "host"
+_DECODED_FIELDS = {row.name: row.decoded for row in TEXT_FORMATS if row.decoded}
 _FIELDS_AND_LITERALS = [
+    *(({decoded.name}, decoded.literal) for decoded in _DECODED_FIELDS.values()),
     *((set(row.groups.values()), row.literal) for row in TEXT_FORMATS),
     *(({_EXCEPTION}, literal) for literal in STACK_TRACE_LITERALS),
 ]
@@ -213,7 +217,9 @@ class ParsedLine:
             if value and name not in SOURCE_HEADERS and name != STREAM_HEADER:
                 yield _decoded(value)
         if _hides_values(self.free_text):
-            yield from _values([layer.fields for layer in self.layers if layer is not self.json])
+            yield from _values(
+                [_spelled_fields(layer) for layer in self.layers if layer is not self.json]
+            )
             yield from _values(list(self.pairs()))
 
     def labels(self) -> list[str]:
@@ -257,6 +263,10 @@ class LineField:
             self.header_names.remove(STACK_KEY)
         self._headers_beside_value = self.header_names & {name.removeprefix(_HEADERS)}
         self._literals = {literal for names, literal in _FIELDS_AND_LITERALS if name in names}
+        #: The literals of the formats that have the field without spelling its value.
+        self.decoding_literals = sorted(
+            {each.literal.encode() for each in _DECODED_FIELDS.values() if each.name == name}
+        )
 
     @property
     def is_level(self) -> bool:
@@ -330,6 +340,14 @@ class LineField:
         pairs, readings = line.pairs()
         return self.locate_in(pairs) or self.locate_in(readings)
 
+    def locate_at_sender(self, line: ParsedLine) -> list[Located]:
+        """Return the values of a syslog message, except for pairs. Other lines have none."""
+        if not any(layer.format.names_sender for layer in line.layers):
+            return []
+        layers = [layer for layer in by_precedence(line.layers) if layer.format is not LOGFMT]
+        found = [located for layer in layers for located in self.locate_in(layer.fields)]
+        return found if _has_value(found) else self.locate_in_envelope(line)
+
     def may_be_named_in(self, text: str) -> bool:
         """False if neither a pair nor JSON within a line's free text can have the field."""
         if "=" not in text and "{" not in text:
@@ -345,6 +363,9 @@ class LineField:
         own = line.own_fields
         found = self.locate_in(own) if own else []
         is_named = self.may_be_named_in(line.free_text)
+        may_replace_sender = is_named and self.name == HOST and not every_reading
+        if may_replace_sender and (at_sender := self.locate_at_sender(line)):
+            return at_sender
         # Most texts cannot add a value, and need not be parsed.
         if (
             is_named
@@ -410,6 +431,8 @@ class LineField:
     def enclosing_text(self, line: ParsedLine) -> str | None:
         """Return a text that contains each of ``texts``, without parsing the line's inner layers.
         Returns None if those layers may decode their values."""
+        if self.decoding_literals:
+            return None
         text = line.free_text
         if self.name == _TOPIC or _hides_values(text) or "\x1b" in text or "#033" in text:
             return None
@@ -457,6 +480,14 @@ def _first_keys(name: str) -> list[str]:
 def _hides_values(text: str) -> bool:
     """True if a text may have escapes, or a message that journald wrote as an array of bytes."""
     return "\\" in text or BYTES_KEY in text
+
+
+def _spelled_fields(layer: Layer) -> Fields:
+    """Omit a decoded field, because a word finds only the text that a line contains."""
+    decoded = _DECODED_FIELDS.get(layer.format.name)
+    if decoded is None:
+        return layer.fields
+    return {name: value for name, value in layer.fields.items() if name != decoded.name}
 
 
 def _values(root: Any) -> Iterator[str]:

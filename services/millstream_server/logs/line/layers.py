@@ -23,6 +23,11 @@ from millstream_server.logs.line.formats.table import (
     TEXT_FORMATS,
 )
 from millstream_server.logs.line.formats.text import visible_text
+from millstream_server.logs.line.priorities import (
+    BRACKETED_STARTS,
+    FIRST_WORD_FORMAT,
+    overrules_word,
+)
 
 #: Text within more layers than this is searched for words and pairs only.
 LAYERS_MAX = 8
@@ -103,6 +108,8 @@ def layers_from(outermost: Layer | None) -> list[Layer]:
             layer = _after_time(outer, text)
         if layer and layer.format.is_wrapper and not _may_hold(outer, layer):
             break
+        if layer and outer.format.names_sender and _is_overruled(outer, layer):
+            break
         if layer and layer.inner == text:  # The format only describes its text.
             return layers if layer == outer else [*layers, layer]
     return layers
@@ -129,6 +136,15 @@ def _after_time(wrapper: Layer, text: str) -> Layer | None:
 def _may_hold(outer: Layer, wrapper: Layer) -> bool:
     """In a program's own message, ``cart | no stock`` is not the prefix of a container."""
     return outer.format.is_wrapper or "time" in wrapper.fields or "level" not in outer.fields
+
+
+def _is_overruled(sender: Layer, layer: Layer) -> bool:
+    """After a severe priority, ``success: 0, failed: 12`` does not begin with a level."""
+    if sender.rank is None or not sender.inner or layer.format.name != FIRST_WORD_FORMAT:
+        return False
+    facility = sender.fields.get("facility")
+    is_bracketed = sender.inner.startswith(BRACKETED_STARTS)
+    return overrules_word(sender.rank, facility, layer.fields["level"], is_bracketed)
 
 
 def object_layer(fields: dict[str, Any]) -> Layer:
@@ -216,6 +232,8 @@ def text_layer(text: str, *, only_wrappers: bool) -> Layer | None:
                 for group, name in groups
                 if (value := found[group]) not in ABSENT_VALUES
             }
+            if row.decoded and (value := row.decoded.values.get(found[row.decoded.group])):
+                fields[row.decoded.name] = value
             if "_pairs" in pattern.groupindex and found["_pairs"]:
                 fields = parse_pairs(found["_pairs"])[0] | fields
             inner = fields.pop(MESSAGE, None) or text[found.end() :]

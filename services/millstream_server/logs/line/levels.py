@@ -14,6 +14,7 @@ from millstream_server.logs.line.formats.json_object import RepeatedValues
 from millstream_server.logs.line.formats.level_names import LEVELS, RANKS, rank_of
 from millstream_server.logs.line.formats.table import JSON_FORMATS, TEXT_FORMATS
 from millstream_server.logs.line.layers import JSON, Layer, by_precedence
+from millstream_server.logs.line.priorities import OVERRULING_RANKS, starts_with_pair
 
 __all__ = [
     "CODED_LEVELS",
@@ -122,11 +123,20 @@ def _candidates(line: ParsedLine) -> Iterator[tuple[int | None, str]]:
     for layer in layers:
         if layer is not outermost and not layer.format.is_wrapper:
             yield from _of_layer(layer)
-    yield from _named(LEVEL.locate_in_pairs(line))
+    for rank, text in _named(LEVEL.locate_in_pairs(line)):
+        if rank is not None and not any(_overrules_pair(layer, rank) for layer in layers):
+            yield rank, text
     for layer in layers:
         if layer.format.is_wrapper:
             yield from _of_layer(layer)
     yield from _named(LEVEL.locate_in_envelope(line))
+
+
+def _overrules_pair(layer: Layer, rank: int) -> bool:
+    """A pair within a sentence does not lower a severe priority of syslog."""
+    if not layer.format.names_sender or layer.rank not in OVERRULING_RANKS:
+        return False
+    return rank < layer.rank and not starts_with_pair(layer.inner or "")
 
 
 def _of_layer(layer: Layer) -> Iterator[tuple[int | None, str]]:

@@ -136,7 +136,8 @@ def _spelled_parts(names: Iterable[str], implied: Collection[str]) -> Iterator[s
 
 
 def _group_fields(table: TableDefinition) -> set[str]:
-    return {name for row in table.text_formats for name in fields_of_groups(row.pattern).values()}
+    names = {name for row in table.text_formats for name in fields_of_groups(row.pattern).values()}
+    return names | {row.decoded.name for row in table.text_formats if row.decoded}
 
 
 def _renamed_fields(table: TableDefinition) -> set[str]:

@@ -19,6 +19,15 @@ class _Definition(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults
     """A later release may add attributes. An earlier one must not ignore them."""
 
 
+class DecodedDefinition(_Definition, frozen=True):
+    """A ``DecodedField``."""
+
+    name: str
+    group: str
+    values: Mapping[str, str]
+    literal: str
+
+
 class TextDefinition(_Definition, frozen=True):
     """A ``TextFormat``."""
 
@@ -30,6 +39,8 @@ class TextDefinition(_Definition, frozen=True):
     code_group: str = ""
     #: Pairs of a level and the pattern of its codes.
     code_levels: tuple[tuple[str, str], ...] = ()
+    names_sender: bool = False
+    decoded: DecodedDefinition | None = None
 
 
 class KeyedDefinition(_Definition, frozen=True):
@@ -108,6 +119,8 @@ def _text_definition(row: TextFormat) -> TextDefinition:
         is_wrapper=row.is_wrapper,
         code_group=row.codes.group if row.codes else "",
         code_levels=tuple((_usual_name(name), codes) for name, codes in code_levels),
+        names_sender=row.names_sender,
+        decoded=DecodedDefinition(*row.decoded) if row.decoded else None,
     )
 
 

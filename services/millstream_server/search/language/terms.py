@@ -156,10 +156,12 @@ class FieldTerm:
     def required(self) -> Requirements:
         if not self.field.is_in_record:
             return ()
+        decoding = list(map(FormatLiteral, self.field.decoding_literals))
+        in_value: Requirements = [[*literals, *decoding] for literals in self._in_value()]
         names = self.field.stored_names
         if not names:
-            return self._in_value()
-        return [*self._in_value(), [*names, *map(FormatLiteral, self.field.format_literals)]]
+            return in_value
+        return [*in_value, [*names, *map(FormatLiteral, self.field.format_literals)]]
 
     def conditions(self) -> Iterator[FieldCondition]:
         yield FieldCondition(self.field, self._kind)

@@ -35,12 +35,13 @@ from millstream_server.logs.columns.origins import (
 )
 from millstream_server.logs.columns.parsing.layers.chains import LayerChains
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup
+from millstream_server.logs.columns.parsing.layers.priorities import overruled_pair_depths
 from millstream_server.logs.columns.parsing.members.flat import MISSING
 from millstream_server.logs.columns.parsing.members.pairs import TextPairs, may_name
 from millstream_server.logs.columns.parsing.members.places import FieldInputs, Place
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
-from millstream_server.logs.line.fields import FIELD_SIGNS, LineField, ParsedLine
+from millstream_server.logs.line.fields import FIELD_SIGNS, HOST, LineField, ParsedLine
 from millstream_server.logs.line.formats.rows import JsonFormat
 from millstream_server.logs.line.layers import JSON
 from millstream_server.logs.line.levels import CODED_LEVELS, DEFAULT_LEVEL_KEYS, LEVEL
@@ -208,6 +209,8 @@ class ParsedLines:
         is_implied = np.zeros(len(self), bool)
         for depth, groups in enumerate(self.layers.depths):
             for group in groups:
+                if field.name == HOST and group.format.names_sender:
+                    chains[group.rows] = self._chains[group.rows]
                 for rows in map(inputs.add, layer_places(group, field)):
                     chains[rows] = self._chains[rows]
                     has_own_member[rows] |= depth == 0 and group.format is JSON
@@ -230,7 +233,10 @@ class ParsedLines:
         def cell_at(row: int) -> Cell:
             return IRREGULAR if is_skipped[row] else read(field, self.line(row))
 
-        return inputs.cells([chains, is_named], unsure, cell_at)
+        contexts: list[Integers] = [chains, is_named]
+        if field.name == LEVEL.name:
+            contexts.append(overruled_pair_depths(self.layers.depths, len(self)))
+        return inputs.cells(contexts, unsure, cell_at)
 
     def _header_places(self, field: LineField) -> Iterator[Place]:
         headers = self.raw.headers

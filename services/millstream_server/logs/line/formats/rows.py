@@ -26,6 +26,9 @@ class Format(msgspec.Struct, frozen=True, kw_only=True):
     samples: tuple[FormatSample, ...]
     #: The message is another program's line, whose level and fields come first.
     is_wrapper: bool = False
+    #: The wrapper is a syslog header. Pairs in its message do not replace its host, and
+    #: ``priorities`` says when the message may lower its level.
+    names_sender: bool = False
     #: Lower-case text that every such line contains, and few other lines do. ``0`` stands for any
     #: digit. It has no quote, slash or backslash, which JSON would escape. A search for a field or
     #: a level that the line does not spell out skips the records without it.
@@ -65,6 +68,18 @@ class Codes(NamedTuple):
     literal: str = ""
 
 
+class DecodedField(NamedTuple):
+    """A field whose value a format writes as a code, such as the facility of syslog."""
+
+    name: str
+    #: The group of the pattern that holds the code.
+    group: str
+    #: The value for each code.
+    values: Mapping[str, str]
+    #: Like the literal of a format, for the lines that have a code. It must not be empty.
+    literal: str
+
+
 class TextFormat(Format, frozen=True, kw_only=True):
     """A format of plain text."""
 
@@ -73,6 +88,7 @@ class TextFormat(Format, frozen=True, kw_only=True):
     #: The group ``_pairs`` holds ``name=value`` pairs, and ``_json`` holds an object.
     pattern: str
     codes: Codes | None = None
+    decoded: DecodedField | None = None
 
     @property
     def groups(self) -> dict[str, str]:

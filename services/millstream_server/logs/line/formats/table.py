@@ -33,6 +33,7 @@ FORMATS: tuple[Format, ...] = (
 TEXT_FORMAT_START = rf"(?=[A-Z]{{3}}){UPPER_LEVEL}"
 TEXT_FORMAT_PART = (
     r':|\[|<|\||"|\^|xception|ked at |\.\d\d\.\d|-(?<=\d{6}-)\d|T(?<=\d{6}T)\d| \d(?<=\d{6} \d)'
+    r"|,(?:debug|info|warning|error|critical)"
 )
 
 JSON_FORMATS = [row for row in FORMATS if isinstance(row, JsonFormat)]

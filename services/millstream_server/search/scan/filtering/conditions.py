@@ -116,7 +116,7 @@ def _among_values(
 def _by_spelling(term: Condition, block: LineBlock) -> MatchVerdict:
     """Decide as if the lines had neither keys nor headers."""
     known = block.undecided()
-    if isinstance(term, MatchesPattern):
+    if isinstance(term, MatchesPattern) and not term.field.decoding_literals:
         known = known._replace(possible=_may_match_pattern(term, block))
     needs_field = isinstance(term, ValueTerm | Exists) and not isinstance(term, HasMember)
     if needs_field and has_spelled_path(term.field):

@@ -23,6 +23,7 @@ from millstream_server.logs.columns.lists import (
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup, rows_in
 from millstream_server.logs.columns.parsing.layers.json_formats import json_groups
 from millstream_server.logs.columns.parsing.layers.logfmt import logfmt_groups
+from millstream_server.logs.columns.parsing.layers.priorities import without_overruled_words
 from millstream_server.logs.columns.parsing.layers.text_formats import text_groups
 from millstream_server.logs.columns.parsing.members.flat import MISSING, ListedMembers
 from millstream_server.logs.columns.parsing.members.json_decoding import decode_objects
@@ -127,6 +128,7 @@ class LayerChains:
         groups = self._recognized(rows, own)
         has_no_format = self._mask(rows) & ~self._mask(rows_in(groups))
         groups = [*map(_HeldWrappers(outer, self._row_count).among, groups)]
+        groups = [without_overruled_words(outer, group) for group in groups]
         timed_rows, timed = _after_times(outer, texts, has_no_format)
         if len(timed):
             for found in self._text_groups(timed_rows, timed, np.ones(len(timed), bool)):

@@ -126,12 +126,18 @@ class _MatchedGroups(FlatMembers):
         self._compiled = compiled
         self._matches = matches
         self._keys = {name for _, name in compiled.groups} - {MESSAGE}
+        if compiled.format.decoded:
+            self._keys.add(compiled.format.decoded.name)
 
     @property
     def keys(self) -> Set[str]:
         return self._keys
 
     def values(self, key: str) -> Sequence[object]:
+        decoded = self._compiled.format.decoded
+        if decoded and key == decoded.name:
+            codes = map(itemgetter(decoded.group), self._matches)
+            return list(map(decoded.values.get, codes, repeat(MISSING)))
         values = self.named(key)
         assert values is not None
         return values.tolist()  # type: ignore[no-any-return]

@@ -23,7 +23,7 @@ from millstream_server.logs.columns.parsing.members.entries import numbered
 from millstream_server.logs.columns.parsing.parsed_lines import has_cells
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.line.core_fields import EXCEPTION
-from millstream_server.logs.line.fields import SOURCE_HEADERS, ZERO_IDS, LineField
+from millstream_server.logs.line.fields import HOST, SOURCE_HEADERS, ZERO_IDS, LineField
 from millstream_server.logs.line.formats.stack_traces import STACK_KEY
 from millstream_server.logs.line.layers import MESSAGE
 from millstream_server.logs.line.levels import LEVEL, LEVELS, line_rank, rank_of
@@ -262,6 +262,8 @@ def _may_override(row_count: int, field: LineField, members: list[Member]) -> Ma
     rows |= rows_with(yielding) & rows_with(layers)
     readings = rows_with(member for member in members if member.part is READINGS)
     rows |= readings & rows_with(member for member in members if member.part is not READINGS)
+    if field.name == HOST:  # The sender of a syslog message overrides its pairs.
+        rows |= rows_with(each for each in members if each.part is PAIRS or each.part.is_logfmt)
     # Within a part, a name overrides its aliases.
     by_place: dict[Hashable, dict[str, list[Member]]] = defaultdict(partial(defaultdict, list))
     for member in members:
