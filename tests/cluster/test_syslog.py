@@ -72,6 +72,12 @@ def test_the_lines_of_pythons_handler_stay_together_and_have_the_senders_address
     assert found == [f"<11>{text}".encode()]
 
 
+def test_the_facility_is_found_although_no_message_spells_it(node):
+    node.send("tcp", [b"<22>postfix: queued", b"<38>sshd: mail accepted"] * 50)
+    for query in ("facility=mail", "facility=mai*", "facility~^mail", "facility===mail"):
+        assert values_of(node, query, 50) == [b"<22>postfix: queued"] * 50
+
+
 def test_every_format_of_dockers_driver_yields_the_service_and_the_level(node):
     counted = b"<27>1 2026-01-02T03:04:05.678901Z vm shop 81 shop - failed\n"
     with node.connect("tls") as endpoint:

@@ -10,9 +10,16 @@ from typing import NamedTuple
 import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.lists import Objects, are_texts, mask_of, objects_of
+from millstream_server.logs.columns.lists import (
+    Objects,
+    are_texts,
+    identical_to,
+    mask_of,
+    objects_of,
+)
 from millstream_server.logs.columns.parsing.layers.chains import LayerChains
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup
+from millstream_server.logs.columns.parsing.members.flat import MISSING, ListedMembers
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.texts import visible_texts
 from millstream_server.logs.line.layers import TIMED_TEXT
@@ -42,7 +49,9 @@ def examined_texts(layers: LayerChains) -> ExaminedTexts:
         is_undivided = has_inner.copy()
         for inner_groups in layers.depths[depth + 1 : depth + 2]:
             for group in inner_groups:
-                is_undivided[group.rows] = group.inner == texts[group.rows]
+                # Only the layer of a timed text lists its members. Other formats end the search.
+                is_listed = isinstance(group.members, ListedMembers)
+                is_undivided[group.rows] = is_listed & (group.inner == texts[group.rows])
         parts += _timed_texts(groups, texts, is_undivided)
     all_texts = np.concatenate([part.texts for part in parts])
     all_rows = np.concatenate([part.rows for part in parts])
@@ -58,6 +67,8 @@ def _timed_texts(
         if group.format.is_wrapper and is_undivided[group.rows].any():
             times = group.values("time")
             is_timed = is_undivided[group.rows] & are_texts(times)
+            if group.ranks is not None:
+                is_timed &= identical_to(group.ranks, MISSING)
             rows = group.rows[is_timed]
             timed = map(TIMED_TEXT.format, times[is_timed], texts[rows])
             yield ExaminedTexts(rows, objects_of(timed, len(rows)))

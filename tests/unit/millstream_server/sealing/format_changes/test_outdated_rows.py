@@ -131,6 +131,7 @@ def test_a_table_with_an_unknown_attribute_applies_to_every_line():
 def test_every_attribute_of_a_format_is_in_its_definition_or_cannot_change_a_result():
     defined = {"name", "is_wrapper", "literal", "pattern", "codes", "group", "levels"}
     defined |= {"names", "numbers", "keys", "default_level", "lifted", "trace_key"}
+    defined |= {"names_sender", "decoded"}
     without_effect = {"title", "samples", "routine", "context"}
     attributes = {*TextFormat.__struct_fields__, *JsonFormat.__struct_fields__, *Codes._fields}
     assert attributes == defined | without_effect, "extend TableDefinition and changes_between"
