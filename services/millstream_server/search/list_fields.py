@@ -8,6 +8,9 @@ from millstream.v1 import search_fields_pb2 as fields_pb
 from millstream.v1 import search_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.search.older_versions.derived_fields import (
+    check_derived_fields,
+)
 from millstream_server.search.results.fields.merge import FieldTotals
 from millstream_server.search.results.fields.tallying.names import NAME_LENGTH_MAX
 from millstream_server.search.service import Searches
@@ -26,6 +29,7 @@ async def list_fields(
     problem = _problem_with(request)
     if problem:
         raise ServiceError(Reason.INVALID_REQUEST, problem)
+    check_derived_fields(searches.metadata_version, "", request.fields)
     search = pb.SearchRequest(
         topics=request.topics,
         query=request.query,

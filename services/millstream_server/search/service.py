@@ -18,6 +18,10 @@ from millstream_server.search.gather.position import SearchPosition
 from millstream_server.search.gather.request import check_query, starting_position
 from millstream_server.search.gather.scope import Scope
 from millstream_server.search.gather.search import Search
+from millstream_server.search.older_versions.derived_fields import (
+    check_derived_fields,
+    check_hit_fields,
+)
 from millstream_server.search.results.aggregation import Aggregation
 
 _RETRY_AFTER_MS = 1000
@@ -94,6 +98,11 @@ class Searches:
         finally:
             self._waiting -= 1
 
+    @property
+    def metadata_version(self) -> int:
+        """The version that all nodes of the cluster support."""
+        return self._routing.image.metadata_version
+
     async def run(
         self, request: pb.SearchRequest, caller: Caller, aggregation: Aggregation | None = None
     ) -> AsyncGenerator[pb.SearchResponse, None]:
@@ -104,6 +113,10 @@ class Searches:
         hints = check_query(request.query)
         position = starting_position(request, context.clock.wall_ms())
         await self._select_topics(request, scope, position, caller)
+        count = request.count
+        check_derived_fields(self.metadata_version, request.query, count.fields, count.statistics)
+        if request.fields:
+            check_hit_fields(self.metadata_version)
         principal = principal_text(caller.principal)
         hints += scope.hints(self._routing.image, principal)
         leaders = Leaders(context, caller)

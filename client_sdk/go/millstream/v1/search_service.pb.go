@@ -56,7 +56,10 @@ type SearchRequest struct {
 	Interpret bool `protobuf:"varint,12,opt,name=interpret,proto3" json:"interpret,omitempty"`
 	// Search only these offsets of each topic, for example to show the lines around a hit. Cannot be combined with `follow`. Brokers of
 	// version 0.3.0 ignore it.
-	Offsets       *SearchOffsets `protobuf:"bytes,13,opt,name=offsets,proto3" json:"offsets,omitempty"`
+	Offsets *SearchOffsets `protobuf:"bytes,13,opt,name=offsets,proto3" json:"offsets,omitempty"`
+	// Up to 100 fields for `SearchHit.fields`, named as in a query. `*` stands for all fields of the line and of the query's extractions.
+	// Check `SearchProgress.supports_derived_fields`.
+	Fields        []string `protobuf:"bytes,14,rep,name=fields,proto3" json:"fields,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -178,6 +181,13 @@ func (x *SearchRequest) GetInterpret() bool {
 func (x *SearchRequest) GetOffsets() *SearchOffsets {
 	if x != nil {
 		return x.Offsets
+	}
+	return nil
+}
+
+func (x *SearchRequest) GetFields() []string {
+	if x != nil {
+		return x.Fields
 	}
 	return nil
 }
@@ -556,7 +566,9 @@ type SearchHit struct {
 	Line *LogLine `protobuf:"bytes,4,opt,name=line,proto3" json:"line,omitempty"`
 	// The nanoseconds, below one million, by which the line's own time is later than the record's timestamp. Zero if the line has no
 	// time within that millisecond, or if the search began while the cluster had brokers of version 0.3.0.
-	Nanos         uint32 `protobuf:"varint,5,opt,name=nanos,proto3" json:"nanos,omitempty"`
+	Nanos uint32 `protobuf:"varint,5,opt,name=nanos,proto3" json:"nanos,omitempty"`
+	// Those of `SearchRequest.fields` that the line has, whatever its format. A field with several values has its first one.
+	Fields        map[string]string `protobuf:"bytes,6,rep,name=fields,proto3" json:"fields,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -624,6 +636,13 @@ func (x *SearchHit) GetNanos() uint32 {
 		return x.Nanos
 	}
 	return 0
+}
+
+func (x *SearchHit) GetFields() map[string]string {
+	if x != nil {
+		return x.Fields
+	}
+	return nil
 }
 
 // A record as the broker interprets it for queries and counts. The core fields, from `time` to `exception`, are also found under the
@@ -1135,8 +1154,11 @@ type SearchProgress struct {
 	// True in every response, except from brokers of version 0.3.0. They ignore `SearchCounting.statistics` and the fields after it,
 	// and misread `@pattern` and `===` in a query.
 	SupportsStatistics bool `protobuf:"varint,16,opt,name=supports_statistics,json=supportsStatistics,proto3" json:"supports_statistics,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// True in every response, except from brokers up to version 0.4.0. They ignore `SearchRequest.fields`, and misread `@route` and a
+	// count by `@pattern`.
+	SupportsDerivedFields bool `protobuf:"varint,17,opt,name=supports_derived_fields,json=supportsDerivedFields,proto3" json:"supports_derived_fields,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *SearchProgress) Reset() {
@@ -1281,6 +1303,13 @@ func (x *SearchProgress) GetSupportsStatistics() bool {
 	return false
 }
 
+func (x *SearchProgress) GetSupportsDerivedFields() bool {
+	if x != nil {
+		return x.SupportsDerivedFields
+	}
+	return false
+}
+
 // A partition whose hits may be missing.
 type SearchFailure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1367,7 +1396,7 @@ var File_millstream_v1_search_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\n" +
-	"\"millstream/v1/search_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\x1a!millstream/v1/search_fields.proto\x1a#millstream/v1/search_patterns.proto\"\x9e\x03\n" +
+	"\"millstream/v1/search_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\x1a!millstream/v1/search_fields.proto\x1a#millstream/v1/search_patterns.proto\"\xb6\x03\n" +
 	"\rSearchRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x14\n" +
 	"\x05query\x18\x02 \x01(\tR\x05query\x12\x14\n" +
@@ -1382,7 +1411,8 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	" \x01(\bR\thighlight\x123\n" +
 	"\x05count\x18\v \x01(\v2\x1d.millstream.v1.SearchCountingR\x05count\x12\x1c\n" +
 	"\tinterpret\x18\f \x01(\bR\tinterpret\x126\n" +
-	"\aoffsets\x18\r \x01(\v2\x1c.millstream.v1.SearchOffsetsR\aoffsetsB\b\n" +
+	"\aoffsets\x18\r \x01(\v2\x1c.millstream.v1.SearchOffsetsR\aoffsets\x12\x16\n" +
+	"\x06fields\x18\x0e \x03(\tR\x06fieldsB\b\n" +
 	"\x06_limit\"o\n" +
 	"\rSearchOffsets\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12!\n" +
@@ -1411,13 +1441,17 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\x14ListPatternsResponse\x125\n" +
 	"\bpatterns\x18\x01 \x03(\v2\x19.millstream.v1.LogPatternR\bpatterns\x129\n" +
 	"\bprogress\x18\x02 \x01(\v2\x1d.millstream.v1.SearchProgressR\bprogress\x127\n" +
-	"\asummary\x18\x03 \x01(\v2\x1d.millstream.v1.PatternSummaryR\asummary\"\xb6\x01\n" +
+	"\asummary\x18\x03 \x01(\v2\x1d.millstream.v1.PatternSummaryR\asummary\"\xaf\x02\n" +
 	"\tSearchHit\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x127\n" +
 	"\x06record\x18\x02 \x01(\v2\x1f.millstream.v1.SubscribedRecordR\x06record\x12\x18\n" +
 	"\amatches\x18\x03 \x03(\tR\amatches\x12*\n" +
 	"\x04line\x18\x04 \x01(\v2\x16.millstream.v1.LogLineR\x04line\x12\x14\n" +
-	"\x05nanos\x18\x05 \x01(\rR\x05nanos\"\xb6\a\n" +
+	"\x05nanos\x18\x05 \x01(\rR\x05nanos\x12<\n" +
+	"\x06fields\x18\x06 \x03(\v2$.millstream.v1.SearchHit.FieldsEntryR\x06fields\x1a9\n" +
+	"\vFieldsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb6\a\n" +
 	"\aLogLine\x12\x1e\n" +
 	"\n" +
 	"structured\x18\x01 \x01(\bR\n" +
@@ -1493,7 +1527,7 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"omittedMax\x88\x01\x01\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessageB\x0f\n" +
 	"\r_total_seriesB\x0e\n" +
-	"\f_omitted_max\"\x9f\x05\n" +
+	"\f_omitted_max\"\xd7\x05\n" +
 	"\x0eSearchProgress\x12)\n" +
 	"\x10partitions_total\x18\x01 \x01(\rR\x0fpartitionsTotal\x12'\n" +
 	"\x0fpartitions_done\x18\x02 \x01(\rR\x0epartitionsDone\x12%\n" +
@@ -1512,7 +1546,8 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\x11transaction_hints\x18\r \x03(\tR\x10transactionHints\x12\x1a\n" +
 	"\bwarnings\x18\x0e \x03(\tR\bwarnings\x12*\n" +
 	"\x03cut\x18\x0f \x01(\v2\x18.millstream.v1.SearchCutR\x03cut\x12/\n" +
-	"\x13supports_statistics\x18\x10 \x01(\bR\x12supportsStatisticsB\r\n" +
+	"\x13supports_statistics\x18\x10 \x01(\bR\x12supportsStatistics\x126\n" +
+	"\x17supports_derived_fields\x18\x11 \x01(\bR\x15supportsDerivedFieldsB\r\n" +
 	"\v_reached_msB\v\n" +
 	"\t_since_msB\v\n" +
 	"\t_until_ms\"\xad\x01\n" +
@@ -1541,7 +1576,7 @@ func file_millstream_v1_search_service_proto_rawDescGZIP() []byte {
 	return file_millstream_v1_search_service_proto_rawDescData
 }
 
-var file_millstream_v1_search_service_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_millstream_v1_search_service_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_millstream_v1_search_service_proto_goTypes = []any{
 	(*SearchRequest)(nil),        // 0: millstream.v1.SearchRequest
 	(*SearchOffsets)(nil),        // 1: millstream.v1.SearchOffsets
@@ -1556,13 +1591,14 @@ var file_millstream_v1_search_service_proto_goTypes = []any{
 	(*SearchCut)(nil),            // 10: millstream.v1.SearchCut
 	(*SearchProgress)(nil),       // 11: millstream.v1.SearchProgress
 	(*SearchFailure)(nil),        // 12: millstream.v1.SearchFailure
-	(*FieldList)(nil),            // 13: millstream.v1.FieldList
-	(*LogPattern)(nil),           // 14: millstream.v1.LogPattern
-	(*PatternSummary)(nil),       // 15: millstream.v1.PatternSummary
-	(*SubscribedRecord)(nil),     // 16: millstream.v1.SubscribedRecord
-	(ErrorReason)(0),             // 17: millstream.v1.ErrorReason
-	(*ListFieldsRequest)(nil),    // 18: millstream.v1.ListFieldsRequest
-	(*ListPatternsRequest)(nil),  // 19: millstream.v1.ListPatternsRequest
+	nil,                          // 13: millstream.v1.SearchHit.FieldsEntry
+	(*FieldList)(nil),            // 14: millstream.v1.FieldList
+	(*LogPattern)(nil),           // 15: millstream.v1.LogPattern
+	(*PatternSummary)(nil),       // 16: millstream.v1.PatternSummary
+	(*SubscribedRecord)(nil),     // 17: millstream.v1.SubscribedRecord
+	(ErrorReason)(0),             // 18: millstream.v1.ErrorReason
+	(*ListFieldsRequest)(nil),    // 19: millstream.v1.ListFieldsRequest
+	(*ListPatternsRequest)(nil),  // 20: millstream.v1.ListPatternsRequest
 }
 var file_millstream_v1_search_service_proto_depIdxs = []int32{
 	2,  // 0: millstream.v1.SearchRequest.count:type_name -> millstream.v1.SearchCounting
@@ -1570,28 +1606,29 @@ var file_millstream_v1_search_service_proto_depIdxs = []int32{
 	6,  // 2: millstream.v1.SearchResponse.hits:type_name -> millstream.v1.SearchHit
 	8,  // 3: millstream.v1.SearchResponse.counts:type_name -> millstream.v1.SearchCount
 	11, // 4: millstream.v1.SearchResponse.progress:type_name -> millstream.v1.SearchProgress
-	13, // 5: millstream.v1.ListFieldsResponse.list:type_name -> millstream.v1.FieldList
+	14, // 5: millstream.v1.ListFieldsResponse.list:type_name -> millstream.v1.FieldList
 	11, // 6: millstream.v1.ListFieldsResponse.progress:type_name -> millstream.v1.SearchProgress
-	14, // 7: millstream.v1.ListPatternsResponse.patterns:type_name -> millstream.v1.LogPattern
+	15, // 7: millstream.v1.ListPatternsResponse.patterns:type_name -> millstream.v1.LogPattern
 	11, // 8: millstream.v1.ListPatternsResponse.progress:type_name -> millstream.v1.SearchProgress
-	15, // 9: millstream.v1.ListPatternsResponse.summary:type_name -> millstream.v1.PatternSummary
-	16, // 10: millstream.v1.SearchHit.record:type_name -> millstream.v1.SubscribedRecord
+	16, // 9: millstream.v1.ListPatternsResponse.summary:type_name -> millstream.v1.PatternSummary
+	17, // 10: millstream.v1.SearchHit.record:type_name -> millstream.v1.SubscribedRecord
 	7,  // 11: millstream.v1.SearchHit.line:type_name -> millstream.v1.LogLine
-	9,  // 12: millstream.v1.SearchCount.statistics:type_name -> millstream.v1.SearchStatistic
-	12, // 13: millstream.v1.SearchProgress.failures:type_name -> millstream.v1.SearchFailure
-	10, // 14: millstream.v1.SearchProgress.cut:type_name -> millstream.v1.SearchCut
-	17, // 15: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
-	0,  // 16: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
-	18, // 17: millstream.v1.SearchService.ListFields:input_type -> millstream.v1.ListFieldsRequest
-	19, // 18: millstream.v1.SearchService.ListPatterns:input_type -> millstream.v1.ListPatternsRequest
-	3,  // 19: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
-	4,  // 20: millstream.v1.SearchService.ListFields:output_type -> millstream.v1.ListFieldsResponse
-	5,  // 21: millstream.v1.SearchService.ListPatterns:output_type -> millstream.v1.ListPatternsResponse
-	19, // [19:22] is the sub-list for method output_type
-	16, // [16:19] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	13, // 12: millstream.v1.SearchHit.fields:type_name -> millstream.v1.SearchHit.FieldsEntry
+	9,  // 13: millstream.v1.SearchCount.statistics:type_name -> millstream.v1.SearchStatistic
+	12, // 14: millstream.v1.SearchProgress.failures:type_name -> millstream.v1.SearchFailure
+	10, // 15: millstream.v1.SearchProgress.cut:type_name -> millstream.v1.SearchCut
+	18, // 16: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
+	0,  // 17: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
+	19, // 18: millstream.v1.SearchService.ListFields:input_type -> millstream.v1.ListFieldsRequest
+	20, // 19: millstream.v1.SearchService.ListPatterns:input_type -> millstream.v1.ListPatternsRequest
+	3,  // 20: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
+	4,  // 21: millstream.v1.SearchService.ListFields:output_type -> millstream.v1.ListFieldsResponse
+	5,  // 22: millstream.v1.SearchService.ListPatterns:output_type -> millstream.v1.ListPatternsResponse
+	20, // [20:23] is the sub-list for method output_type
+	17, // [17:20] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_search_service_proto_init() }
@@ -1615,7 +1652,7 @@ func file_millstream_v1_search_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_search_service_proto_rawDesc), len(file_millstream_v1_search_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

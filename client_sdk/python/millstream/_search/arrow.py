@@ -1,5 +1,6 @@
 """Converts the hits of a search to Arrow record batches, which all have the same schema."""
 
+import json
 from collections.abc import Sequence
 from typing import Any
 
@@ -7,11 +8,11 @@ from millstream._fetch.arrow import import_arrow
 from millstream._search.results import SearchHit
 
 
-def hits_schema() -> Any:
+def hits_schema(*, with_fields: bool = False) -> Any:
     """Return the ``pyarrow.Schema`` of hits. Raises ImportError without pyarrow."""
     arrow = import_arrow()
     text = arrow.string()
-    return arrow.schema(
+    schema = arrow.schema(
         [
             ("topic", text),
             ("partition", arrow.int32()),
@@ -32,6 +33,7 @@ def hits_schema() -> Any:
             ("headers", arrow.list_(arrow.struct([("name", text), ("value", arrow.binary())]))),
         ]
     )
+    return schema.append(arrow.field("fields", text)) if with_fields else schema
 
 
 def as_batch(hits: Sequence[SearchHit], schema: Any) -> Any:
@@ -49,4 +51,7 @@ def as_batch(hits: Sequence[SearchHit], schema: Any) -> Any:
         )
         for hit in hits
     ]
-    return import_arrow().record_batch(list(zip(*rows, strict=True)), schema=schema)
+    columns = list(zip(*rows, strict=True))
+    if "fields" in schema.names:
+        columns.append(tuple(json.dumps(hit.fields(), ensure_ascii=False) for hit in hits))
+    return import_arrow().record_batch(columns, schema=schema)

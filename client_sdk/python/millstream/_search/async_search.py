@@ -10,6 +10,7 @@ from millstream._client.options import ClientOptions
 from millstream._errors import ClientClosedError
 from millstream._search.arrow import as_batch, hits_schema
 from millstream._search.base import SearchBase
+from millstream._search.extractions import Extractions, extracting_query
 from millstream._search.request import Time, add_statistics, counts_request, hits_request
 from millstream._search.results import SearchCounts, SearchHit, SearchPage, SearchProgress
 from millstream._search.stream import new_stream
@@ -37,7 +38,7 @@ class AsyncSearch(SearchBase):
 
     async def arrow_batches(self) -> AsyncGenerator[Any, None]:
         """Yield the hits as ``pyarrow.RecordBatch`` objects, which all have the same schema."""
-        schema = hits_schema()
+        schema = hits_schema(with_fields=self._stream.state.has_fields)
         async with aclosing(self._read()) as pages:
             async for page in pages:
                 batch = as_batch(page.hits, schema) if page.hits else None
@@ -82,16 +83,20 @@ def async_search(
     *,
     since: Time | None = None,
     until: Time | None = None,
+    extract: Extractions = (),
+    extract_regex: Extractions = (),
     newest_first: bool = False,
     limit: int | None = None,
     follow: bool = False,
     cursor: bytes | None = None,
     highlight: bool = False,
     interpret: bool = True,
+    fields: str | Iterable[str] = (),
     allow_partial: bool = False,
     **settings: Unpack[ClientOptions],
 ) -> AsyncSearch:
     """Like ``search``, but for ``async for`` and ``async with``. Do not await the result."""
+    query = extracting_query(query, extract, extract_regex)
     request = hits_request(
         topics,
         query,
@@ -103,6 +108,7 @@ def async_search(
         cursor=cursor,
         highlight=highlight,
         interpret=interpret,
+        fields=fields,
     )
     return AsyncSearch(new_stream(request, allow_partial, settings))
 
@@ -120,11 +126,14 @@ async def async_search_counts(
     origin: datetime | int | None = None,
     since: Time | None = None,
     until: Time | None = None,
+    extract: Extractions = (),
+    extract_regex: Extractions = (),
     on_progress: Callable[[SearchProgress], object] | None = None,
     allow_partial: bool = False,
     **settings: Unpack[ClientOptions],
 ) -> SearchCounts:
     """Like ``search_counts``, but for asyncio."""
+    query = extracting_query(query, extract, extract_regex)
     request = counts_request(
         topics, query, by=by, every=every, origin=origin, since=since, until=until
     )

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Unpack
 
 from millstream._client.options import ClientOptions
+from millstream._search.extractions import Extractions, extracting_query
 from millstream._search.listing import ListingSearch, OnProgress
 from millstream._search.request import Time, fields_request
 from millstream.v1 import search_fields_pb2 as pb
@@ -73,6 +74,8 @@ def search_fields(
     *,
     since: Time | None = None,
     until: Time | None = None,
+    extract: Extractions = (),
+    extract_regex: Extractions = (),
     top: int = 5,
     fields: str | Iterable[str] = (),
     value_contains: str = "",
@@ -90,6 +93,7 @@ def search_fields(
         fields: List only these fields.
         value_contains: Count only the values that contain this text, in any letter case.
     """
+    query = extracting_query(query, extract, extract_regex)
     request = fields_request(
         topics, query, since=since, until=until, top=top, fields=fields, part=value_contains
     )
@@ -103,6 +107,8 @@ async def async_search_fields(
     *,
     since: Time | None = None,
     until: Time | None = None,
+    extract: Extractions = (),
+    extract_regex: Extractions = (),
     top: int = 5,
     fields: str | Iterable[str] = (),
     value_contains: str = "",
@@ -111,6 +117,7 @@ async def async_search_fields(
     **settings: Unpack[ClientOptions],
 ) -> FieldList:
     """Like ``search_fields``, but for asyncio."""
+    query = extracting_query(query, extract, extract_regex)
     request = fields_request(
         topics, query, since=since, until=until, top=top, fields=fields, part=value_contains
     )

@@ -15,6 +15,8 @@ from millstream._search.state import SearchState
 from millstream._search.stream import SearchStream
 from millstream._search.sync_search import Search
 from millstream.v1 import search_service_pb2 as pb
+from millstream.v1.search_fields_pb2 import ListFieldsRequest
+from millstream.v1.search_patterns_pb2 import ListPatternsRequest
 
 OnProgress = Callable[[SearchProgress], object] | None
 
@@ -22,7 +24,9 @@ OnProgress = Callable[[SearchProgress], object] | None
 class ListingSearch(SearchState):
     """One listing. It has no cursor, so it starts again if its broker fails."""
 
-    def __init__(self, request: Message, *, allow_partial: bool) -> None:
+    def __init__(
+        self, request: ListFieldsRequest | ListPatternsRequest, *, allow_partial: bool
+    ) -> None:
         super().__init__(pb.SearchRequest(), allow_partial=allow_partial)
         self._listing_request = request
         self._responses: list[Any] = []
@@ -30,6 +34,8 @@ class ListingSearch(SearchState):
         self.response_type = getattr(pb, f"{self.method}Response")
         things = self.method.removeprefix("List").lower()
         self.unsupported = f"cannot list {things}, which requires a broker newer than version 0.3.0"
+        names = request.fields if isinstance(request, ListFieldsRequest) else ()
+        self._note_derived_fields(request.query, names)
 
     def begin_call(self) -> Message:
         """Return the request, and forget the responses of a call that failed."""

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Literal, Unpack
 
 from millstream._client.options import ClientOptions
+from millstream._search.extractions import Extractions, extracting_query
 from millstream._search.listing import ListingSearch, OnProgress
 from millstream._search.request import Time, patterns_request
 from millstream.v1 import search_patterns_pb2 as pb
@@ -86,6 +87,8 @@ def search_patterns(
     *,
     since: Time | None = None,
     until: Time | None = None,
+    extract: Extractions = (),
+    extract_regex: Extractions = (),
     new_since: Time | None = None,
     include_unchanged: bool = False,
     limit: int = 1000,
@@ -105,6 +108,7 @@ def search_patterns(
         limit: The maximum number of patterns, up to 10,000. If there are more, up to half of the
             result is the errors that began last, and the rest is the most frequent patterns.
     """
+    query = extracting_query(query, extract, extract_regex)
     request = patterns_request(
         topics,
         query,
@@ -124,6 +128,8 @@ async def async_search_patterns(
     *,
     since: Time | None = None,
     until: Time | None = None,
+    extract: Extractions = (),
+    extract_regex: Extractions = (),
     new_since: Time | None = None,
     include_unchanged: bool = False,
     limit: int = 1000,
@@ -132,6 +138,7 @@ async def async_search_patterns(
     **settings: Unpack[ClientOptions],
 ) -> PatternList:
     """Like ``search_patterns``, but for asyncio."""
+    query = extracting_query(query, extract, extract_regex)
     request = patterns_request(
         topics,
         query,

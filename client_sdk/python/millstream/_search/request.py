@@ -58,6 +58,7 @@ def hits_request(
     cursor: bytes | None,
     highlight: bool,
     interpret: bool,
+    fields: str | Iterable[str] = (),
 ) -> pb.SearchRequest:
     """Return the request of a search for hits. Raises InvalidRequestError."""
     request = _request(topics, query, since, until)
@@ -68,6 +69,7 @@ def hits_request(
     request.cursor = cursor or b""
     request.newest_first, request.follow = bool(newest_first), bool(follow)
     request.highlight, request.interpret = bool(highlight), bool(interpret)
+    request.fields.extend(_texts("fields", fields))
     return request
 
 

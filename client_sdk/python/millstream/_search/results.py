@@ -30,6 +30,7 @@ class SearchHit(_HitTuple):
     # The broker's `LogLine`. It is outside the tuple, because programs unpack and compare hits. It
     # is serialized, because a part of a response would keep the whole response in memory.
     _line: bytes | None = None
+    _named_fields: tuple[tuple[str, str], ...] = ()
 
     @property
     def timestamp(self) -> int:
@@ -44,6 +45,10 @@ class SearchHit(_HitTuple):
     def json(self) -> dict[str, Any] | None:
         """Parse the value. Returns None if it is not a JSON object."""
         return json_object(self.text)
+
+    def fields(self) -> dict[str, str]:
+        """Return those of the search's ``fields`` that the line has, whatever its format."""
+        return dict(self._named_fields)
 
     def core_fields(self) -> CoreFields:
         """Return the level, message, service and other core fields, whichever sender wrote them."""
@@ -171,6 +176,8 @@ def hit_from_proto(hit: pb.SearchHit) -> SearchHit:
         record.leader_epoch,
         tuple(hit.matches),
     )
+    if hit.fields:
+        converted._named_fields = tuple(sorted(hit.fields.items()))
     return attach_line(converted, hit.line) if hit.HasField("line") else converted
 
 

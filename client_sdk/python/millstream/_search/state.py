@@ -1,6 +1,7 @@
 """Joins the responses of a search's calls into one result. This module does no I/O."""
 
 import re
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
@@ -26,6 +27,9 @@ _log = get_logger("millstream.search")
 _FAILURES_NAMED_MAX = 3
 _QUOTED = re.compile(r"""(?<![^\s(=<>~])(?:"(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+')""")
 _EXACT_TERM = re.compile(r"(?<![^\s(])(?:@pattern\s*+!?=|[\w@][\w.@/-]*+\s*+===)")
+_ROUTE_TERM = re.compile(r"(?<![^\s(])@route(?:\s*+(?:[=<>~]|![=~])|\s++(?:in|IN)\s*+\()")
+_PATTERN_GROUP = re.compile(r'@pattern==="(?:[^"\\]|\\.)*?…\[[0-9a-f]{16}\]…')
+_DERIVED_NAME = re.compile(r'@(?:route|pattern)|[^(]*+\(\s*+"?@(?:route|pattern)"?\s*+\)')
 
 
 class SearchState:
@@ -45,11 +49,27 @@ class SearchState:
         elif _has_exact_terms(request.query):
             self._needs_new_broker = True
             self.unsupported = "cannot search with @pattern or === before version 0.4.0"
+        self._needs_derived_fields = self.has_fields
+        if self.has_fields:
+            self.unsupported = "cannot return fields, which requires a version after 0.4.0"
+        self._note_derived_fields(request.query, [*request.count.fields, *request.count.statistics])
         self._allow_partial = allow_partial
         self._progress = SearchProgress()
         # The progress when the previous call failed.
         self._earlier = SearchProgress()
         self.counts = SearchCounts()
+
+    def _note_derived_fields(self, query: str, names: Iterable[str]) -> None:
+        """Version 0.4.0 silently misreads these fields. It rejects an extraction by itself."""
+        has_term = _ROUTE_TERM.search(_unquoted(query)) or _PATTERN_GROUP.search(query)
+        if has_term or any(map(_DERIVED_NAME.fullmatch, names)):
+            self._needs_derived_fields = True
+            self.unsupported = "cannot use @route or group by @pattern up to version 0.4.0"
+
+    @property
+    def has_fields(self) -> bool:
+        """True if the search asks for the fields of its hits."""
+        return bool(self._request.fields)
 
     @property
     def follows(self) -> bool:
@@ -71,6 +91,8 @@ class SearchState:
     def check_supported(self, response: pb.SearchResponse) -> None:
         """Raise UnsupportedError if the broker has ignored a part of the request."""
         if self._needs_new_broker and not response.progress.supports_statistics:
+            raise UnsupportedError("upgrade the broker")
+        if self._needs_derived_fields and not response.progress.supports_derived_fields:
             raise UnsupportedError("upgrade the broker")
 
     def take(self, response: pb.SearchResponse) -> SearchPage:
@@ -121,8 +143,13 @@ class SearchState:
 
 def _has_exact_terms(query: str) -> bool:
     """True if a query has ``@pattern`` or ``===``, which version 0.3.0 silently misreads."""
-    unquoted = _QUOTED.sub(lambda text: "@pattern" if text[0][1:-1] == "@pattern" else "_", query)
-    return _EXACT_TERM.search(unquoted) is not None
+    return _EXACT_TERM.search(_unquoted(query)) is not None
+
+
+def _unquoted(query: str) -> str:
+    """Replace each quoted text with one character, unless it is the name of a derived field."""
+    names = ("@pattern", "@route")
+    return _QUOTED.sub(lambda text: text[0][1:-1] if text[0][1:-1] in names else "_", query)
 
 
 def _place(failure: SearchFailure) -> TopicPartition:

@@ -12,6 +12,7 @@ from millstream._errors import ClientClosedError
 from millstream._fetch.arrow import import_arrow
 from millstream._search.arrow import as_batch, hits_schema
 from millstream._search.base import SearchBase
+from millstream._search.extractions import Extractions, extracting_query
 from millstream._search.request import Time, add_statistics, counts_request, hits_request
 from millstream._search.results import SearchCounts, SearchHit, SearchPage, SearchProgress
 from millstream._search.stream import SearchStream, new_stream
@@ -43,9 +44,10 @@ class Search(SearchBase):
     def arrow_batches(self) -> Any:
         """Return the hits as a ``pyarrow.RecordBatchReader``, which is an iterator of batches.
 
-        Its ``schema`` is the same for every search. Raises ImportError without pyarrow.
+        Its ``schema`` is the same for every search, except that ``fields`` adds a column of that
+        name with a JSON object. Raises ImportError without pyarrow.
         """
-        schema = hits_schema()
+        schema = hits_schema(with_fields=self._stream.state.has_fields)
         return import_arrow().RecordBatchReader.from_batches(schema, self._batches(schema))
 
     def _batches(self, schema: Any) -> Generator[Any, None, None]:
@@ -94,12 +96,15 @@ def search(
     *,
     since: Time | None = None,
     until: Time | None = None,
+    extract: Extractions = (),
+    extract_regex: Extractions = (),
     newest_first: bool = False,
     limit: int | None = None,
     follow: bool = False,
     cursor: bytes | None = None,
     highlight: bool = False,
     interpret: bool = True,
+    fields: str | Iterable[str] = (),
     allow_partial: bool = False,
     **settings: Unpack[ClientOptions],
 ) -> Search:
@@ -114,6 +119,8 @@ def search(
         since: The earliest timestamp: a datetime, an age as a timedelta, milliseconds since the
             Unix epoch, or text such as ``"1h"`` or ``"yesterday 14:00"``.
         until: The end of the time range (exclusive), in the same forms.
+        extract: Patterns such as ``"took <ms> ms"``, which define fields for this search.
+        extract_regex: The same as RE2 expressions with named groups.
         newest_first: Return the newest hits first.
         limit: The maximum number of hits among the stored records.
         follow: After the stored records, wait for new hits. With ``limit=0``, return only those.
@@ -121,6 +128,7 @@ def search(
         highlight: Set ``SearchHit.matches``.
         interpret: Have the brokers send each hit's core fields. If you use neither ``core_fields``
             nor Arrow batches, False speeds up a search with many hits.
+        fields: The fields for ``SearchHit.fields``, named as in a query, or ``"*"`` for all.
         allow_partial: Do not raise IncompleteSearchError. Check ``progress.failures`` instead.
         settings: The settings that every client has, such as ``bootstrap_servers``.
 
@@ -130,6 +138,7 @@ def search(
     IncompleteSearchError if a partition could not be searched. With ``follow``, it logs a warning
     instead, and it waits for a broker without a time limit once it has begun.
     """
+    query = extracting_query(query, extract, extract_regex)
     request = hits_request(
         topics,
         query,
@@ -141,6 +150,7 @@ def search(
         cursor=cursor,
         highlight=highlight,
         interpret=interpret,
+        fields=fields,
     )
     return Search(new_stream(request, allow_partial, settings))
 
@@ -158,6 +168,8 @@ def search_counts(
     origin: datetime | int | None = None,
     since: Time | None = None,
     until: Time | None = None,
+    extract: Extractions = (),
+    extract_regex: Extractions = (),
     on_progress: Callable[[SearchProgress], object] | None = None,
     allow_partial: bool = False,
     **settings: Unpack[ClientOptions],
@@ -180,6 +192,7 @@ def search_counts(
         on_progress: Called with the progress of each response. If the broker fails, the count and
             its progress start again on another broker.
     """
+    query = extracting_query(query, extract, extract_regex)
     request = counts_request(
         topics, query, by=by, every=every, origin=origin, since=since, until=until
     )

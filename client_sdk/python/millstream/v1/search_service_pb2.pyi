@@ -41,6 +41,7 @@ class SearchRequest(_message.Message):
     COUNT_FIELD_NUMBER: _builtins.int
     INTERPRET_FIELD_NUMBER: _builtins.int
     OFFSETS_FIELD_NUMBER: _builtins.int
+    FIELDS_FIELD_NUMBER: _builtins.int
     query: _builtins.str
     """The query, such as `service=shop level>=error "timed out"`. Empty: every record matches."""
     since: _builtins.str
@@ -83,6 +84,12 @@ class SearchRequest(_message.Message):
         version 0.3.0 ignore it.
         """
 
+    @_builtins.property
+    def fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Up to 100 fields for `SearchHit.fields`, named as in a query. `*` stands for all fields of the line and of the query's extractions.
+        Check `SearchProgress.supports_derived_fields`.
+        """
+
     def __init__(
         self,
         *,
@@ -99,10 +106,11 @@ class SearchRequest(_message.Message):
         count: Global___SearchCounting | None = ...,
         interpret: _builtins.bool = ...,
         offsets: Global___SearchOffsets | None = ...,
+        fields: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_limit", b"_limit", "count", b"count", "limit", b"limit", "offsets", b"offsets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_limit", b"_limit", "count", b"count", "cursor", b"cursor", "follow", b"follow", "highlight", b"highlight", "interpret", b"interpret", "limit", b"limit", "newest_first", b"newest_first", "offsets", b"offsets", "query", b"query", "since", b"since", "text", b"text", "topics", b"topics", "until", b"until"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_limit", b"_limit", "count", b"count", "cursor", b"cursor", "fields", b"fields", "follow", b"follow", "highlight", b"highlight", "interpret", b"interpret", "limit", b"limit", "newest_first", b"newest_first", "offsets", b"offsets", "query", b"query", "since", b"since", "text", b"text", "topics", b"topics", "until", b"until"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__limit: _TypeAlias = _typing.Literal["limit"]  # noqa: Y015
     _WhichOneofArgType__limit: _TypeAlias = _typing.Literal["_limit", b"_limit"]  # noqa: Y015
@@ -310,11 +318,32 @@ class SearchHit(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class FieldsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     TOPIC_FIELD_NUMBER: _builtins.int
     RECORD_FIELD_NUMBER: _builtins.int
     MATCHES_FIELD_NUMBER: _builtins.int
     LINE_FIELD_NUMBER: _builtins.int
     NANOS_FIELD_NUMBER: _builtins.int
+    FIELDS_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name of the topic."""
     nanos: _builtins.int
@@ -335,6 +364,10 @@ class SearchHit(_message.Message):
         and is unset if the hit would exceed 15 MiB with it. Show such a record as plain text.
         """
 
+    @_builtins.property
+    def fields(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Those of `SearchRequest.fields` that the line has, whatever its format. A field with several values has its first one."""
+
     def __init__(
         self,
         *,
@@ -343,10 +376,11 @@ class SearchHit(_message.Message):
         matches: _abc.Iterable[_builtins.str] | None = ...,
         line: Global___LogLine | None = ...,
         nanos: _builtins.int = ...,
+        fields: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["line", b"line", "record", b"record"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["line", b"line", "matches", b"matches", "nanos", b"nanos", "record", b"record", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["fields", b"fields", "line", b"line", "matches", b"matches", "nanos", b"nanos", "record", b"record", "topic", b"topic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -686,6 +720,7 @@ class SearchProgress(_message.Message):
     WARNINGS_FIELD_NUMBER: _builtins.int
     CUT_FIELD_NUMBER: _builtins.int
     SUPPORTS_STATISTICS_FIELD_NUMBER: _builtins.int
+    SUPPORTS_DERIVED_FIELDS_FIELD_NUMBER: _builtins.int
     partitions_total: _builtins.int
     """The number of partitions in the scope of the search."""
     partitions_done: _builtins.int
@@ -709,6 +744,10 @@ class SearchProgress(_message.Message):
     supports_statistics: _builtins.bool
     """True in every response, except from brokers of version 0.3.0. They ignore `SearchCounting.statistics` and the fields after it,
     and misread `@pattern` and `===` in a query.
+    """
+    supports_derived_fields: _builtins.bool
+    """True in every response, except from brokers up to version 0.4.0. They ignore `SearchRequest.fields`, and misread `@route` and a
+    count by `@pattern`.
     """
     @_builtins.property
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[Global___SearchFailure]:
@@ -757,10 +796,11 @@ class SearchProgress(_message.Message):
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         cut: Global___SearchCut | None = ...,
         supports_statistics: _builtins.bool = ...,
+        supports_derived_fields: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "cut", b"cut", "reached_ms", b"reached_ms", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "bytes_remaining", b"bytes_remaining", "bytes_searched", b"bytes_searched", "cut", b"cut", "failures", b"failures", "following", b"following", "hints", b"hints", "limit_reached", b"limit_reached", "negated_hints", b"negated_hints", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reached_ms", b"reached_ms", "since_ms", b"since_ms", "supports_statistics", b"supports_statistics", "transaction_hints", b"transaction_hints", "until_ms", b"until_ms", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "bytes_remaining", b"bytes_remaining", "bytes_searched", b"bytes_searched", "cut", b"cut", "failures", b"failures", "following", b"following", "hints", b"hints", "limit_reached", b"limit_reached", "negated_hints", b"negated_hints", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reached_ms", b"reached_ms", "since_ms", b"since_ms", "supports_derived_fields", b"supports_derived_fields", "supports_statistics", b"supports_statistics", "transaction_hints", b"transaction_hints", "until_ms", b"until_ms", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__reached_ms: _TypeAlias = _typing.Literal["reached_ms"]  # noqa: Y015
     _WhichOneofArgType__reached_ms: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms"]  # noqa: Y015

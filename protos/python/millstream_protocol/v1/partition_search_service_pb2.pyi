@@ -711,22 +711,28 @@ class HitOptions(_message.Message):
     TEXT_FIELD_NUMBER: _builtins.int
     HIGHLIGHT_FIELD_NUMBER: _builtins.int
     INTERPRET_FIELD_NUMBER: _builtins.int
+    FIELDS_FIELD_NUMBER: _builtins.int
     text: _builtins.bool
     """As in `SearchRequest`."""
     highlight: _builtins.bool
     """As in `SearchRequest`."""
     interpret: _builtins.bool
     """As in `SearchRequest`."""
+    @_builtins.property
+    def fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """As in `SearchRequest`."""
+
     def __init__(
         self,
         *,
         text: _builtins.bool = ...,
         highlight: _builtins.bool = ...,
         interpret: _builtins.bool = ...,
+        fields: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["highlight", b"highlight", "interpret", b"interpret", "text", b"text"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["fields", b"fields", "highlight", b"highlight", "interpret", b"interpret", "text", b"text"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -15,7 +15,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord, ChangeCatalog
 from millstream_server.alerts.delivery.payloads.kinds import DESTINATION_KINDS, alternatives
 from millstream_server.alerts.owners import owner_caller, owner_of
-from millstream_server.alerts.serving.validation import check_url, checked_rule
+from millstream_server.alerts.serving.validation import check_supported, check_url, checked_rule
 from millstream_server.catalog.limits import ITEMS_MAX
 from millstream_server.catalog.names import check_name, invalid
 from millstream_server.catalog.store import CatalogStore
@@ -104,6 +104,7 @@ class ApplyPlan:
 
     def _put_rule(self, rule: pb.AlertRule, change: ChangeCatalog) -> pb.AlertChange:
         self._permissions.check_reader(rule.topics)
+        check_supported(rule, self._image.metadata_version)
         for name in rule.destinations:
             if name not in self._destinations:
                 known = ", ".join(sorted(self._destinations)[:20]) or "none"

@@ -14,6 +14,7 @@ from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord, ChangeC
 from millstream_server.alerts.evaluator.evaluation import AlertEvaluator
 from millstream_server.alerts.serving.validation import (
     DAY_MS,
+    check_supported,
     checked_rule,
     time_range,
 )
@@ -130,6 +131,7 @@ class AlertServicer:
         image = await self._store.newest_image()
         if request.HasField("rule"):
             rule = checked_rule(request.rule)
+            check_supported(rule, image.metadata_version)
         elif request.name:
             rule = _visible_rule(image, request.name, self._store.permissions(caller)).rule
             await caller.access.check(_searched([rule]))

@@ -16,7 +16,12 @@ from millstream_server.erasure.planning.samples import SAMPLES_MAX
 from millstream_server.erasure.planning.selection import TargetTopic
 from millstream_server.erasure.wire import record_count
 from millstream_server.search.language.erasure_query import has_vacuous_term
-from millstream_server.search.language.parser import QueryError, hints_about, parse_query
+from millstream_server.search.language.parser import (
+    QueryError,
+    has_derived_fields,
+    hints_about,
+    parse_query,
+)
 from millstream_server.storage.model.offset_ranges import OffsetRange
 
 
@@ -31,6 +36,12 @@ def check_request(wanted: pb.PlanErasureRequest) -> list[str]:
             f"the query is invalid at character {error.position + 1}; put literal text in double "
             "quotes, or pass the query to `millstream search` for an explanation",
         ) from None
+    if has_derived_fields(wanted.query):
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            "an erasure cannot use extractions, @route or a group of @pattern; use words or "
+            "conditions on the lines' own fields, such as path~REGEX",
+        )
     if term is None:
         raise ServiceError(
             Reason.INVALID_REQUEST,

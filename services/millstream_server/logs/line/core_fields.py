@@ -90,12 +90,16 @@ _CORE_FIELDS: dict[LineField, Callable[[_Value], str | int | None]] = {
     **dict.fromkeys(_FROM_MESSAGE, _text),
     EXCEPTION: _exception,
 }
+CORE_NAMES = tuple(field.name for field in _CORE_FIELDS)
 
 
-def interpret(line: ParsedLine, timestamp_ms: int | None = None) -> pb.LogLine:
+def interpret(
+    line: ParsedLine, timestamp_ms: int | None = None, extracted: Fields | None = None
+) -> pb.LogLine:
     """Return the fields of a line. A query for the value of any core field matches the line.
 
-    A time without a zone is among the other fields, unless it repeats ``timestamp_ms``.
+    A time without a zone is among the other fields, unless it repeats ``timestamp_ms``. So are
+    the fields that a search has ``extracted``.
     """
     shown = shown_layers(line)
     core: dict[str, Any] = {}
@@ -135,6 +139,8 @@ def interpret(line: ParsedLine, timestamp_ms: int | None = None) -> pb.LogLine:
         other |= {name: value for name, value in fields.items() if name not in other}
     if "exception" in core:
         _remove_repetitions(other, core["exception"])
+    if extracted:
+        other |= extracted
     return pb.LogLine(structured=bool(shown), other_json=_encoded(other), **core)
 
 

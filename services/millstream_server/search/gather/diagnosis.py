@@ -14,8 +14,15 @@ from itertools import islice
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.levels import LEVEL
-from millstream_server.search.language.needs import Need, needs_of
-from millstream_server.search.language.terms import Term
+from millstream_server.search.derived_fields.fields import (
+    ROUTE,
+    ExtractedField,
+    PatternField,
+    derived_field,
+    field_for,
+)
+from millstream_server.search.language.needs import Need, need_to_match, needs_of
+from millstream_server.search.language.parser import extractions_in, parse_query
 from millstream_server.search.language.values import quoted_name
 from millstream_server.search.older_versions.leaders_0_3 import is_old_scan, old_scan_warning
 from millstream_server.search.statistics.partial import plan_for
@@ -49,12 +56,16 @@ class _Topic:
 class FieldDiagnosis:
     """Collects the evidence from the scans of one search."""
 
-    def __init__(self, query: Term | None, counting: search_pb.SearchCounting) -> None:
+    def __init__(self, query: str, counting: search_pb.SearchCounting) -> None:
+        """Raises ValueError if the query or a statistic is invalid."""
+        term = parse_query(query)
+        extractions = extractions_in(query)
         counted = [*counting.fields, *plan_for(*counting.statistics).fields]
-        needs = dict.fromkeys(needs_of(query, counted))
-        usable = (need for need in needs if len(need.name) <= _NAME_LENGTH_MAX)
+        names = [field_for(name, extractions).name for name in counted]
+        needs = dict.fromkeys([*map(need_to_match, extractions), *needs_of(term, names)])
+        usable = filter(_is_worth_probing, needs)
         self._probes = {need: need.probe for need in islice(usable, _NEEDS_MAX)}
-        self._interprets_lines = query is not None or bool(counting.fields)
+        self._interprets_lines = term is not None or bool(counting.fields)
         self._topics: defaultdict[str, _Topic] = defaultdict(_Topic)
         self._matched: set[str] = set()
         self._names: set[str] = set()
@@ -108,6 +119,8 @@ class FieldDiagnosis:
                 continue
             if need.kind == "number" and Need(need.name, "field").probe not in self._matched:
                 continue
+            if need.kind != "match" and self._lacks_matches(need):
+                continue
             lacking = [name for name, topic in sampled.items() if probe not in topic.matched]
             if not lacking:
                 continue
@@ -120,10 +133,18 @@ class FieldDiagnosis:
                 subject = _subject(named, is_certain=is_complete and not is_open)
                 self._unmet[need, named] = f"{subject} {self._predicate(need)}"
 
+    def _lacks_matches(self, need: Need) -> bool:
+        """True if the warnings about its extractions explain why a field is missing."""
+        field = derived_field(need.name)
+        if not isinstance(field, ExtractedField):
+            return False
+        return self._matched.isdisjoint(need_to_match(each).probe for each in field.extractions)
+
     @property
     def explained_fields(self) -> set[str]:
         """The fields that the warnings concern."""
-        return {need.name for need, _ in self._unmet}
+        unmet = [need for need, _ in self._unmet if need.kind != "match"]
+        return {need.shown_name for need in (*unmet, *filter(self._lacks_matches, self._probes))}
 
     @property
     def warnings(self) -> list[str]:
@@ -133,16 +154,27 @@ class FieldDiagnosis:
         return [old_scan_warning(_listed(sorted(self._topics_of_old_leaders)))]
 
     def _predicate(self, need: Need) -> str:
-        name = quoted_name(need.name)
+        name = quoted_name(need.shown_name)
+        derived = derived_field(need.name)
+        if derived and need.kind == "match":
+            return f"matches {derived.extractions[0].term}. Letter case and punctuation must agree."
         if need.kind == "level":
             where = "" if need.name == LEVEL.name else f" in the field {name}"
             return f"has a known level{where}. Search such lines for a word instead, such as error."
         if need.kind == "number":
-            others = _suggestion(need.name, self._numeric_names, "Fields with numbers")
+            others = _suggestion(need.shown_name, self._numeric_names, "Fields with numbers")
             return f"has a number in the field {name}.{others}"
-        if need.name == "@pattern":
-            return f"has the field {name}. To count lines by pattern, use `millstream patterns`."
-        return f"has the field {name}.{_suggestion(need.name, self._names, 'Their fields')}"
+        if need.shown_name == ROUTE:
+            return (
+                f"has {ROUTE}, which needs a field such as path or url, or a message such as "
+                "GET /orders/17. A parser or an extraction can supply the field path."
+            )
+        return f"has the field {name}.{_suggestion(need.shown_name, self._names, 'Their fields')}"
+
+
+def _is_worth_probing(need: Need) -> bool:
+    is_in_every_line = isinstance(derived_field(need.name), PatternField)
+    return len(need.shown_name) <= _NAME_LENGTH_MAX and not is_in_every_line
 
 
 def _subject(topics: Sequence[str], *, is_certain: bool) -> str:

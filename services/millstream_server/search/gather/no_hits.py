@@ -9,8 +9,14 @@ from itertools import islice
 from typing import NamedTuple
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.search.derived_fields.extractions import with_extractions
 from millstream_server.search.language.needs import Need, needs_of
-from millstream_server.search.language.parser import QueryError, parse_query, required_terms
+from millstream_server.search.language.parser import (
+    QueryError,
+    extractions_in,
+    parse_query,
+    required_terms,
+)
 from millstream_server.search.language.terms import Equals, Not
 from millstream_server.search.language.values import quoted_name
 
@@ -86,7 +92,7 @@ def _causes(query: str) -> Iterator[_Cause]:
             yield _Cause((need.probe,), text, f"has {text}. {advice}")
         others = [other for other, _ in terms if other != text]
         if others:
-            selection = " AND ".join(others)
+            selection = with_extractions(" AND ".join(others), extractions_in(query))
             predicate = f"that matches {' '.join(others)} has {_lack(need)}"
             yield _Cause((need.probe, selection), f"{selection} AND ({need.probe})", predicate)
 
@@ -96,7 +102,8 @@ def _lack(need: Need) -> str:
         return "a known level. Search such lines for a word instead, such as error."
     number = "a number in " if need.kind == "number" else ""
     return (
-        f"{number}the field {quoted_name(need.name)}. Leave it out to see the fields of such lines."
+        f"{number}the field {quoted_name(need.shown_name)}. "
+        "Leave it out to see the fields of such lines."
     )
 
 

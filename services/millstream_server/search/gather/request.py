@@ -9,6 +9,7 @@ from millstream_server.search.language.parser import QueryError, hints_about
 from millstream_server.search.statistics.partial import plan_for
 
 _COUNT_FIELDS_MAX = 4
+_HIT_FIELDS_MAX = 100
 _STATISTICS_MAX = 16
 _TOP_MAX = 10_000
 _FIELD_LENGTH_MAX = 500
@@ -30,6 +31,8 @@ def starting_position(request: pb.SearchRequest, now_ms: int) -> SearchPosition:
     INVALID_REQUEST if a field other than the topics and the query is invalid."""
     if request.HasField("count"):
         _check_counting(request)
+    if request.fields:
+        _check_hit_fields(request)
     if request.follow and request.HasField("offsets"):
         raise _invalid("follow: cannot be combined with offsets")
     if request.cursor:
@@ -43,6 +46,15 @@ def starting_position(request: pb.SearchRequest, now_ms: int) -> SearchPosition:
     if request.follow and position.until_ms is not None:
         raise _invalid("follow: cannot be combined with until")
     return position
+
+
+def _check_hit_fields(request: pb.SearchRequest) -> None:
+    if request.HasField("count"):
+        raise _invalid("fields: cannot be combined with count")
+    if len(request.fields) > _HIT_FIELDS_MAX:
+        raise _invalid(f"fields: at most {_HIT_FIELDS_MAX} can be named; * selects all")
+    if not all(0 < len(name) <= _FIELD_LENGTH_MAX for name in request.fields):
+        raise _invalid(f"fields: a field name has 1 to {_FIELD_LENGTH_MAX} characters")
 
 
 def _check_counting(request: pb.SearchRequest) -> None:

@@ -24,7 +24,7 @@ from millstream_server.search.gather.no_hits import NoHitsDiagnosis
 from millstream_server.search.gather.position import PartitionRange, SearchPosition
 from millstream_server.search.gather.scope import Scope
 from millstream_server.search.language.foreign_syntax import Hint
-from millstream_server.search.language.parser import has_exact_terms, parse_query
+from millstream_server.search.language.parser import has_exact_terms
 from millstream_server.search.older_versions.leaders_0_3 import interpret_hits, reject_old_scan
 from millstream_server.search.results.aggregation import Aggregation
 from millstream_server.search.results.counts.merge import CountTotals
@@ -94,7 +94,7 @@ class Search:
             or bool(request.count.statistics)
             or has_exact_terms(request.query)
         )
-        self._diagnosis = FieldDiagnosis(parse_query(request.query), request.count)
+        self._diagnosis = FieldDiagnosis(request.query, request.count)
         # The part of a search before its cursor may have had hits.
         self._no_hits = NoHitsDiagnosis("" if request.cursor else request.query)
         self._hints = hints
@@ -377,6 +377,7 @@ class Search:
             warnings=warnings,
             cut=self._totals.cut,
             supports_statistics=True,
+            supports_derived_fields=True,
             negated_hints=[hint.text for hint in self._hints if hint.is_negated],
             transaction_hints=_transaction_hints(position.ranges),
         )

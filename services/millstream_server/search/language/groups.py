@@ -10,6 +10,7 @@ from millstream_server.logs.columns.cells import CellReadings, CellTable, MatchV
 from millstream_server.logs.columns.text_tests import CellTest, TextPattern, TextTest
 from millstream_server.logs.line.fields import LineField, ParsedLine, without_surrogates
 from millstream_server.logs.line.levels import LEVELS, line_rank, rank_of
+from millstream_server.search.derived_fields.fields import PATTERN
 from millstream_server.search.language.requirements import Requirements
 from millstream_server.search.language.terms import Equals, Exists, FieldCondition
 from millstream_server.search.language.values import (
@@ -43,6 +44,9 @@ def label_of(cell: CellReadings) -> str:
 
 def condition_for(field: LineField, label: str) -> str:
     """Return the term that finds exactly the lines that count under a label."""
+    if field.name == PATTERN and not is_abbreviated(label):
+        # A group has every letter case of its label, but ``@pattern===text`` finds only one.
+        label = abbreviated(label)
     sign = "=" if field.is_level and rank_of(label) is not None else "==="
     return f"{quoted_name(field.name)}{sign}{quoted_value(label)}"
 

@@ -3,27 +3,61 @@
 from collections.abc import Iterable, Iterator
 from typing import Literal, NamedTuple
 
-from millstream_server.logs.line.fields import LineField
+from millstream_server.search.derived_fields.extractions import (
+    Extraction,
+    extracted_names,
+    with_extractions,
+)
+from millstream_server.search.derived_fields.fields import (
+    ExtractedField,
+    derived_field,
+    field_named,
+    shown_name_of,
+)
 from millstream_server.search.language.terms import Term
 from millstream_server.search.language.values import quoted_name
 
 # `field=*` misses null, which a comparison of texts finds.
 _PROBES = {"field": '{0}=* OR {0}>=""', "number": "{0}>=0 OR {0}<0", "level": "{0}>=trace"}
+_PROBED_NAMES_MAX = 100
 
 
 class Need(NamedTuple):
-    """A field, or a kind of value in it."""
+    """A field, a kind of value in it, or any match of the extraction that defines it."""
 
     name: str
-    kind: Literal["field", "number", "level"]
+    kind: Literal["field", "number", "level", "match"]
+
+    @property
+    def shown_name(self) -> str:
+        """The name of the field in a query."""
+        return shown_name_of(self.name)
 
     @property
     def probe(self) -> str:
         """The query for the lines that meet the need."""
+        field = derived_field(self.name)
+        if field is None:
+            return self._conditions
+        if self.kind == "match":
+            names = extracted_names(field.extractions)[:_PROBED_NAMES_MAX]
+            any_field = " OR ".join(f"{quoted_name(name)}=*" for name in names)
+            return with_extractions(any_field, field.extractions)
+        return with_extractions(self._conditions, field.extractions)
+
+    @property
+    def _conditions(self) -> str:
         probe = _PROBES[self.kind]
-        if self.kind == "field" and LineField(self.name).is_level:  # A format may imply the level.
+        if (
+            self.kind == "field" and field_named(self.name).is_level
+        ):  # A format may imply the level.
             probe = "{0}=* OR {0}=null OR {0}>=trace"
-        return probe.format(quoted_name(self.name))
+        return probe.format(quoted_name(self.shown_name))
+
+
+def need_to_match(extraction: Extraction) -> Need:
+    """Return the need that an extraction finds a field in some line."""
+    return Need(ExtractedField(extraction.names[0], [extraction]).name, "match")
 
 
 def needs_of(query: Term | None, counted: Iterable[str]) -> Iterator[Need]:

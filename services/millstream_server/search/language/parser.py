@@ -3,7 +3,8 @@
 ::
 
     query   = all { "OR" all }
-    all     = unary { [ "AND" ] unary }
+    all     = ( unary | extract ) { [ "AND" ] ( unary | extract ) }
+    extract = ( "extract=<" | "extract_regex=<" ) quoted ">"
     unary   = "NOT" unary | "(" query ")" | field operator value | list | word | JSON | value
     list    = name "in" "(" value "," value { "," value } ")"
     word    = "word=<" ( quoted | text up to ">" ) ">"
@@ -12,14 +13,28 @@
 
 In a value without quotes, ``*`` is a wildcard, except in a regular expression or a comparison.
 A list and a piece of JSON can also be text from a line, so they find that text as well.
-Every earlier version rejects ``word=<``, so no node gives a whole word another meaning.
+An extraction selects no lines, and defines its fields for the whole query.
+Every earlier version rejects ``=<``, so no node gives a whole word or an extraction another
+meaning.
 """
 
 import operator
 import re
+from functools import lru_cache
 
 from millstream_server.logs.line.fields import LineField
 from millstream_server.logs.line.levels import rank_of
+from millstream_server.search.derived_fields.extractions import (
+    EXTRACTIONS_MAX,
+    Extraction,
+    extraction_for,
+)
+from millstream_server.search.derived_fields.fields import (
+    PATTERN,
+    DerivedField,
+    field_for,
+    shown_name_of,
+)
 from millstream_server.search.language import foreign_syntax
 from millstream_server.search.language.groups import InGroup
 from millstream_server.search.language.numbers import number_in
@@ -69,6 +84,7 @@ _LIST = re.compile(
     rf"\((\s*+(?:{_ITEM.pattern})(?:\s*+,\s*+(?:{_ITEM.pattern}))++)\s*+\)(?![^\s)])"
 )
 _WORD_START = re.compile(r"word=<")
+_EXTRACTION_START = re.compile(r"(extract(?:_regex)?)=<")
 _BARE_WORD = re.compile(r"[^\s>*]*+")
 _WORD_END = re.compile(r">(?![^\s)])")
 _STATUS_CLASS = re.compile(r"[1-5](?:xx|XX)")
@@ -91,8 +107,27 @@ class QueryError(ValueError):
 
 
 def parse_query(text: str) -> Term | None:
-    """Return the query, or None if it is empty. Raises QueryError."""
-    return _Parser(text).parse()
+    """Return the query, or None if it has no conditions. Raises QueryError."""
+    return _Parser(text, extractions_in(text)).parse()
+
+
+def extractions_in(text: str) -> tuple[Extraction, ...]:
+    """Return the extractions of a query. Raises QueryError."""
+    return _parsed_extractions(text) if _EXTRACTION_START.search(text) else ()
+
+
+@lru_cache(maxsize=1024)
+def _parsed_extractions(text: str) -> tuple[Extraction, ...]:
+    parser = _Parser(text)
+    parser.parse()
+    return tuple(parser.extractions)
+
+
+def has_derived_fields(text: str) -> bool:
+    """True if a query has an extraction, or a condition on a derived field. Raises QueryError."""
+    term = parse_query(text)
+    fields = [condition.field for condition in term.conditions()] if term else []
+    return bool(extractions_in(text)) or any(isinstance(each, DerivedField) for each in fields)
 
 
 def hints_about(text: str) -> list[foreign_syntax.Hint]:
@@ -106,7 +141,7 @@ def hints_about(text: str) -> list[foreign_syntax.Hint]:
 def required_terms(text: str) -> list[tuple[str, Term]]:
     """Return the outermost terms with their texts, or nothing if OR joins any of them. Raises
     QueryError."""
-    parser = _Parser(text)
+    parser = _Parser(text, extractions_in(text))
     parser.parse()
     return parser.alternatives[0] if len(parser.alternatives) == 1 else []
 
@@ -127,9 +162,22 @@ def has_blank_value(text: str) -> bool:
     return parser.has_blank_value
 
 
+def _operand(term: Term | None, keyword: str, position: int) -> Term:
+    if term is None:
+        raise QueryError(
+            f"{keyword} needs a word or a condition, but an extraction only defines fields; "
+            "FIELD=* finds the lines that it matches",
+            position,
+        )
+    return term
+
+
 class _Parser:
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, defined: tuple[Extraction, ...] = ()) -> None:
+        """A condition may precede its extraction, so ``defined`` comes from an earlier pass."""
         self._text = text
+        self._defined = defined
+        self.extractions: list[Extraction] = []
         self._at = 0
         self._terms = 0
         self._patterns = 0
@@ -177,28 +225,35 @@ class _Parser:
             self._at += len(token)
         return found
 
-    def _any_of(self, depth: int) -> Term:
+    def _any_of(self, depth: int) -> Term | None:
+        """Like the methods below, this returns None for a part that has only extractions."""
+        start = self._at
         terms = [self._all_of(depth)]
         while self._skip("OR"):
             terms.append(self._all_of(depth))
-        return terms[0] if len(terms) == 1 else AnyOf(terms)
+        if len(terms) == 1:
+            return terms[0]
+        return AnyOf([_operand(term, "OR", start) for term in terms])
 
-    def _all_of(self, depth: int) -> Term:
-        spelled = [self._spelled_unary(depth)]
+    def _all_of(self, depth: int) -> Term | None:
+        parts = [self._spelled_unary(depth)]
         while self._next() not in ("", ")", "OR"):
             self._skip("AND")
-            spelled.append(self._spelled_unary(depth))
+            parts.append(self._spelled_unary(depth))
+        spelled = [(text, term) for text, term in parts if term is not None]
         if not depth:
             self.alternatives.append(spelled)
         terms = [term for _, term in spelled]
+        if not terms:
+            return None
         return terms[0] if len(terms) == 1 else AllOf(terms)
 
-    def _spelled_unary(self, depth: int) -> tuple[str, Term]:
+    def _spelled_unary(self, depth: int) -> tuple[str, Term | None]:
         start = self._at
         term = self._unary(depth)
         return self._text[start : self._at].strip(), term
 
-    def _unary(self, depth: int) -> Term:
+    def _unary(self, depth: int) -> Term | None:
         token = self._next()
         start = self._at
         if depth > _DEPTH_MAX:
@@ -210,14 +265,36 @@ class _Parser:
             self._negations += 1
             term = self._unary(depth + 1)
             self._negations -= 1
-            return Not(term)
+            return Not(_operand(term, "NOT", start))
         if self._skip("("):
             term = self._any_of(depth + 1)
             if not self._skip(")"):
                 raise QueryError("this parenthesis is not closed", start)
             return term
         self._count_terms(1, start)
+        if found := self._take(_EXTRACTION_START):
+            self._extraction(found[1])
+            return None
         return self._term()
+
+    def _extraction(self, keyword: str) -> None:
+        start = self._at
+        text = self._quoted() if start < len(self._text) and self._at_quote() else ""
+        if not text or not self._take(_WORD_END):
+            raise QueryError('write an extraction as extract=<"took <ms> ms">', start)
+        if any((each.keyword, each.text) == (keyword, text) for each in self.extractions):
+            return
+        if len(self.extractions) == EXTRACTIONS_MAX:
+            raise QueryError(f"a query has at most {EXTRACTIONS_MAX} extractions", start)
+        self._count_unicode_classes(text, start)
+        try:
+            self.extractions.append(extraction_for(keyword, text))
+        except ValueError as error:
+            raise QueryError(str(error), start) from None
+
+    def _field(self, name: str) -> LineField:
+        # Apart from ``_template``, a condition on this name concerns a line's own field.
+        return LineField(name) if name == PATTERN else field_for(name, self._defined)
 
     def _count_terms(self, count: int, start: int) -> None:
         self._terms += count
@@ -254,9 +331,9 @@ class _Parser:
             word = self._take(_NAME)
             name = word[0] if word else ""
         if name and (found := self._take(_OPERATOR)):
-            if name == "@pattern" and found[1] in ("=", "==", "===", "!="):
+            if name == PATTERN and found[1] in ("=", "==", "===", "!="):
                 return self._template(LineField(name), found[1])
-            return self._condition(LineField(name), found[1])
+            return self._condition(self._field(name), found[1])
         self._at = start
         is_quoted = self._at_quote()
         pieces = self._pieces()
@@ -300,7 +377,7 @@ class _Parser:
         return AllOf([HasMember(name, value) for name, value in pasted.values])
 
     def _list(self, found: re.Match[str]) -> Term:
-        field = LineField(found[1])
+        field = self._field(found[1])
         terms = []
         items = list(_ITEM.finditer(self._text, *found.span(2)))
         self._count_terms(len(items) - 1, found.start())
@@ -344,7 +421,10 @@ class _Parser:
         start = self._at
         term = self._condition(field, sign.removeprefix("!"))
         self._at = start
-        term = HasTemplate("*".join(self._pieces()), term, is_exact=sign == "===")
+        text = "*".join(self._pieces())
+        if sign == "===" and is_abbreviated(text):
+            return InGroup(field_for(PATTERN, ()), text)
+        term = HasTemplate(text, term, is_exact=sign == "===")
         return Not(term) if sign == "!=" else term
 
     def _equality(self, field: LineField, is_quoted: bool, pieces: list[str]) -> Term:
@@ -354,7 +434,7 @@ class _Parser:
         if field.is_level and len(pieces) == 1 and (rank := rank_of(pieces[0])) is not None:
             return ComparesLevel(field, operator.eq, rank)
         if not is_quoted:
-            hint = foreign_syntax.hint_about_value(field.name, "*".join(pieces))
+            hint = foreign_syntax.hint_about_value(shown_name_of(field.name), "*".join(pieces))
             if field.is_level and len(pieces) == 1 and number_in(pieces[0]) is None:
                 hint = hint or foreign_syntax.hint_about_level(pieces[0])
             self._hint(hint)
@@ -397,15 +477,18 @@ class _Parser:
                 f"{_PATTERN_LENGTH_MAX} characters",
                 start,
             )
+        self._count_unicode_classes(pattern, start)
+        try:
+            return MatchesPattern(field, pattern)
+        except ValueError as error:
+            raise QueryError(f"not a valid RE2 expression: {error}", start) from None
+
+    def _count_unicode_classes(self, pattern: str, start: int) -> None:
         self._unicode_classes += pattern.replace("\\\\", "").lower().count("\\p")
         if self._unicode_classes > _UNICODE_CLASSES_MAX:
             raise QueryError(
                 f"a query has at most {_UNICODE_CLASSES_MAX} Unicode classes such as \\pL", start
             )
-        try:
-            return MatchesPattern(field, pattern)
-        except ValueError as error:
-            raise QueryError(f"not a valid RE2 expression: {error}", start) from None
 
     def _pieces(self) -> list[str]:
         """Read a value, and split it at its wildcards."""

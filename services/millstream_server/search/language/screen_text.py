@@ -11,6 +11,8 @@ from typing import Any
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.line.fields import LineField, ParsedLine, without_surrogates
 from millstream_server.logs.line.folding import fold, unfolded
+from millstream_server.search.derived_fields.fields import DerivedField
+from millstream_server.search.language.derived_literals import required_for
 from millstream_server.search.language.requirements import Requirements
 from millstream_server.search.language.terms import AnyOf, FieldCondition, Term
 
@@ -59,7 +61,10 @@ class _ScreenText:
                 yield unfolded(text, folded, found.group())
 
     def required(self) -> Requirements:
-        return [[max((fold(part) for parts in self._pieces for part in parts[::2]), key=len)]]
+        literals = [[max((fold(part) for parts in self._pieces for part in parts[::2]), key=len)]]
+        if isinstance(self._field, DerivedField):
+            return required_for(self._field, literals)
+        return literals
 
     def conditions(self) -> Iterator[FieldCondition]:
         return iter(())

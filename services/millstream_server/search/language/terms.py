@@ -33,6 +33,8 @@ from millstream_server.logs.line.levels import (
     line_rank,
     rank_of,
 )
+from millstream_server.search.derived_fields.fields import DerivedField
+from millstream_server.search.language.derived_literals import required_for
 from millstream_server.search.language.numbers import number_in, scientific_parts
 from millstream_server.search.language.patterns import Regex
 from millstream_server.search.language.requirements import (
@@ -154,6 +156,8 @@ class FieldTerm:
         return ()
 
     def required(self) -> Requirements:
+        if isinstance(self.field, DerivedField):
+            return required_for(self.field, self._in_value())
         if not self.field.is_in_record:
             return ()
         decoding = list(map(FormatLiteral, self.field.decoding_literals))

@@ -12,7 +12,10 @@ from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.core_fields import interpret
 from millstream_server.logs.line.fields import without_surrogates
+from millstream_server.search.derived_fields.extractions import extracted_names
+from millstream_server.search.language.parser import extractions_in
 from millstream_server.search.language.terms import Term
+from millstream_server.search.results.hit_fields import values_of
 from millstream_server.search.scan.collectors import SortedCollector
 from millstream_server.storage.batches.plain_records import plain_record
 
@@ -33,7 +36,10 @@ class HitSelection:
 
     def __init__(self, request: search_pb.SearchRequest) -> None:
         self._options = pb.HitOptions(
-            text=request.text, highlight=request.highlight, interpret=request.interpret
+            text=request.text,
+            highlight=request.highlight,
+            interpret=request.interpret,
+            fields=request.fields,
         )
 
     def ask(self, request: pb.SearchSpanRequest) -> None:
@@ -52,6 +58,8 @@ class HitCollector(SortedCollector):
         super().__init__(term)
         self._request = request
         self._highlighted = term if request.hits.highlight else None
+        self._extractions = extractions_in(request.query)
+        self._extracted_names = extracted_names(self._extractions)
         self._as_text = request.hits.text
         self._hits: list[tuple[tuple[int, int, int], search_pb.SearchHit]] = []
         self._size_bytes = 0
@@ -109,7 +117,11 @@ class HitCollector(SortedCollector):
             )
             hit.matches.extend(list(filter(None, texts))[:_MATCHES_MAX])
         if request.hits.interpret:
-            hit.line.CopyFrom(interpret(rows.line(index), record.timestamp_ms))
+            line = rows.line(index)
+            extracted = values_of(line, self._extracted_names, self._extractions)
+            hit.line.CopyFrom(interpret(line, record.timestamp_ms, extracted))
+        if request.hits.fields:
+            hit.fields.update(values_of(rows.line(index), request.hits.fields, self._extractions))
         self._keep((rows.sort_ms.item(index), nanos, record.offset), hit)
 
     def _keep(self, position: tuple[int, int, int], hit: search_pb.SearchHit) -> None:

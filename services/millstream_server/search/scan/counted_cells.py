@@ -15,7 +15,6 @@ from millstream_server.logs.columns.lists import identical_to, objects_of
 from millstream_server.logs.columns.origins import label_fields
 from millstream_server.logs.columns.parsing.members.places import Place
 from millstream_server.logs.columns.parsing.parsed_lines import (
-    ParsedLines,
     counted_field,
     has_cells,
 )
@@ -23,8 +22,9 @@ from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.line.fields import LineField
 from millstream_server.logs.line.layers import MESSAGE
+from millstream_server.search.derived_fields.fields import derived_field
 from millstream_server.search.scan import selected_rows
-from millstream_server.search.scan.filtering.field_texts import LineMessages
+from millstream_server.search.scan.filtering.field_texts import LineMessages, counted_messages
 from millstream_server.search.scan.header_cells import counted_header_cells
 from millstream_server.search.scan.selected_rows import SelectedRows
 
@@ -37,7 +37,7 @@ def counted_table(
 ) -> FieldTable:
     """Like ``SelectedRows.table``, but the cells may be those of ``counted_cell``."""
     stored = rows.stored_table(names, as_numbers)
-    known = {*stored.columns, *label_fields(names)}
+    known = {*stored.columns, *label_fields(names), *filter(derived_field, names)}
     table = rows.table([name for name in names if name in known], as_numbers)
     if len(rows) <= selected_rows.HANDFUL:
         return table
@@ -58,18 +58,7 @@ def _named(rows: SelectedRows, name: str) -> Cells:
 
 
 def _messages(rows: SelectedRows) -> Cells:
-    lines = rows.lines
-    shown = LineMessages(lines).shown
-    texts = np.full(len(rows), None, object)
-    texts[shown.rows] = shown.texts
-    texts[lines.layers.is_unsure] = IRREGULAR
-    cells = Cells.of(texts.tolist())
-    # An object without a text as its message may still have a member or a header of that name.
-    others = np.flatnonzero(identical_to(texts, None))
-    if not len(others):
-        return cells
-    objects = lines if len(others) == len(lines) else ParsedLines(lines.raw.take(others))
-    return cells.replaced(others, objects.counted_cells(MESSAGE))
+    return counted_messages(rows.lines)
 
 
 def _exceptions(rows: SelectedRows) -> Cells:

@@ -21,6 +21,7 @@ from millstream_server.logs.columns.origins import RowOrigins
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.search.derived_fields.columns import table_of
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.block_cache import BlockMemory, ExtractedCells, ParsedRows
 from millstream_server.search.scan.messages import ScanFilter
@@ -169,7 +170,7 @@ class RecordBlock(ABC):
 
     def extracted_fields(self, rows: Integers, names: Sequence[str]) -> FieldTable:
         """Return the cells that the bulk parser finds in some rows. Each name must be a label's, or
-        that of a field that ``has_cells``."""
+        that of a field that is derived or ``has_cells``."""
         extracted = self._memory.extracted
         missing = [
             name
@@ -178,7 +179,7 @@ class RecordBlock(ABC):
         ]
         if missing:
             parsed = self._parsed_around(rows)
-            table = parsed.lines.table(missing)
+            table = table_of(parsed.lines, missing)
             extracted |= {name: ExtractedCells(parsed.rows, table.cells(name)) for name in missing}
         return FieldTable(len(rows), {name: _cells_at(extracted[name], rows) for name in names})
 

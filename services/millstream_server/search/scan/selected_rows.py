@@ -21,6 +21,7 @@ from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.streams import PUSHED_FIELD, derived_nanos, record_nanos
 from millstream_server.sealing.columns.nanos import line_nanos
+from millstream_server.search.derived_fields.fields import derived_field
 from millstream_server.search.scan.record_block import RecordBlock
 from millstream_server.storage.batches.kafka_records import Fields
 
@@ -224,7 +225,8 @@ class SelectedRows:
 
 def extractable(names: Collection[str]) -> list[str]:
     """Return the labels and fields whose cells the bulk parser can extract."""
-    return list(dict.fromkeys([*label_fields(names), *filter(has_cells, names)]))
+    fields = (name for name in names if derived_field(name) or has_cells(name))
+    return list(dict.fromkeys([*label_fields(names), *fields]))
 
 
 def _filled(cells: Cells, rows: Integers, found: Cells) -> Cells:

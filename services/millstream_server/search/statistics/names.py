@@ -4,10 +4,15 @@ import re
 from fractions import Fraction
 from typing import NamedTuple
 
+from millstream_server.search.derived_fields.fields import INTERNAL_PREFIX
+from millstream_server.search.language.values import quoted_name
+
 _CALL = re.compile(r'([\w.]+)\s*\(\s*+(?:"((?:[^"\\]|\\.)+)"\s*|([^"(),]+))\)')
 _PERCENTILE = re.compile(r"p([0-9]+(?:\.[0-9]+)?)")
 _FUNCTIONS = ("sum", "avg", "min", "max", "distinct")
 _LENGTH_MAX = 500
+# The internal name of a derived field includes its extractions.
+_INTERNAL_LENGTH_MAX = 5000
 
 
 class Statistic(NamedTuple):
@@ -20,9 +25,15 @@ class Statistic(NamedTuple):
     share: Fraction = Fraction(0)
 
 
+def with_field(text: str, field: str) -> str:
+    """Return the same statistic of another field."""
+    function, _, _ = text.partition("(")
+    return f"{function}({quoted_name(field)})"
+
+
 def parse_statistic(text: str) -> Statistic:
     """Return the statistic with a name. Raises ValueError with a message for users."""
-    if len(text) > _LENGTH_MAX:
+    if len(text) > (_INTERNAL_LENGTH_MAX if INTERNAL_PREFIX in text else _LENGTH_MAX):
         raise ValueError(f"a statistic has at most {_LENGTH_MAX} characters")
     if text.partition("(")[0].strip().lower() == "count":
         raise ValueError(f"leave out {text!r}, because every group has its count")

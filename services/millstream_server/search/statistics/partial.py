@@ -13,7 +13,8 @@ from functools import lru_cache
 from msgspec import Struct, msgpack
 
 from millstream.v1.search_service_pb2 import SearchStatistic
-from millstream_server.logs.line.fields import LineField, ParsedLine
+from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.search.derived_fields.fields import field_named
 from millstream_server.search.statistics.distinct import DistinctValues
 from millstream_server.search.statistics.field_values import FieldValues, texts_in_line
 from millstream_server.search.statistics.names import parse_statistic
@@ -52,7 +53,7 @@ class StatisticsInput:
     """A field whose numbers, or else whose distinct values, some statistics need."""
 
     def __init__(self, name: str, functions: set[str]) -> None:
-        self.field = LineField(name)
+        self.field = field_named(name)
         self.is_distinct = "distinct" in functions
         self.needs_total = not functions.isdisjoint(("sum", "avg"))
         self.needs_distribution = "percentile" in functions

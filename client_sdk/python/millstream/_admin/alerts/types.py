@@ -1,7 +1,9 @@
 """The immutable types of the admin methods for alerts. Times are milliseconds since 1970 UTC."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import KW_ONLY, dataclass, field
+from dataclasses import KW_ONLY, InitVar, dataclass, field
+
+from millstream._search.extractions import Extractions, extracting_query
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,6 +20,9 @@ class AlertRule:
     With ``group_by``, each combination of the fields' values fires separately. ``baseline_ms`` is
     how far the rule looks back for known patterns (by default a day), or for the groups that a new
     silence rule expects (by default five minutes). ``destinations`` has names.
+
+    ``extract`` and ``extract_regex`` define fields as in ``search``, and become a part of
+    ``query``.
     """
 
     name: str
@@ -33,8 +38,12 @@ class AlertRule:
     destinations: Sequence[str] = ()
     labels: Mapping[str, str] = field(default_factory=dict, hash=False)
     description: str = ""
+    extract: InitVar[Extractions] = ()
+    extract_regex: InitVar[Extractions] = ()
 
-    def __post_init__(self) -> None:
+    def __post_init__(self, extract: Extractions, extract_regex: Extractions) -> None:
+        if extract or extract_regex:
+            object.__setattr__(self, "query", extracting_query(self.query, extract, extract_regex))
         for name in ("topics", "group_by", "destinations"):
             _make_tuple(self, name)
 

@@ -13,6 +13,8 @@ from millstream_server.cli.commands.alerts.destination_options import (
     with_url_options,
 )
 from millstream_server.cli.commands.logs.arguments import (
+    Extract,
+    ExtractRegex,
     Query,
     Topics,
     query_of,
@@ -47,6 +49,8 @@ def create(
     statistic: options.Statistic = None,
     by: options.By = None,
     baseline: options.Baseline = None,
+    extract: Extract = None,
+    extract_regex: ExtractRegex = None,
     to: Annotated[
         list[str] | None,
         typer.Option(
@@ -90,7 +94,7 @@ def create(
     rule = AlertRule(
         name,
         topics_of(topics),
-        query_of(query),
+        query_of(query, extract, extract_regex),
         destinations=options.split(to or ()),
         labels=parse_assignments(labels or (), "--label"),
         description=description,
@@ -147,6 +151,8 @@ def backtest(
     statistic: options.Statistic = None,
     by: options.By = None,
     baseline: options.Baseline = None,
+    extract: Extract = None,
+    extract_regex: ExtractRegex = None,
     since: Annotated[
         str,
         typer.Option("--since", metavar="TIME", help="Test from this time on, instead of one day."),
@@ -169,6 +175,8 @@ def backtest(
     _check_name_is_first(name)
     condition = options.condition_of(above, silence, new_pattern, within, statistic, by, baseline)
     since_ms, until_ms = time_of("--since", since, now_ms()), time_of("--until", until, now_ms())
+    if extract or extract_regex:
+        condition |= {"extract": extract or (), "extract_regex": extract_regex or ()}
     rule: AlertRule | str = name
     if topics is not None:
         if "kind" not in condition:

@@ -58,6 +58,8 @@ class DeclaredRule(YamlMapping, frozen=True):
     to: _Names = ()
     labels: dict[str, str | bool | int] = field(default_factory=dict)
     description: str = ""
+    extract: str | tuple[str, ...] = ()
+    extract_regex: str | tuple[str, ...] = ()
 
     @classmethod
     def of(cls, rule: AlertRule) -> Self:
@@ -100,6 +102,8 @@ class DeclaredRule(YamlMapping, frozen=True):
                 for name, value in self.labels.items()
             },
             description=self.description,
+            extract=self.extract,
+            extract_regex=self.extract_regex,
         )
 
 

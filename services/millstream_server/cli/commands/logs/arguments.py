@@ -33,6 +33,22 @@ Since = Annotated[str, typer.Option("--since", metavar="TIME", help="Search from
 Until = Annotated[
     str, typer.Option("--until", metavar="TIME", help="Search only before this time.")
 ]
+Extract = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--extract",
+        metavar="PATTERN",
+        help="Define fields by a pattern, such as `'took <ms> ms'`. Can be repeated.",
+    ),
+]
+ExtractRegex = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--extract-regex",
+        metavar="REGEX",
+        help="Define fields by the named groups of an RE2 expression. Can be repeated.",
+    ),
+]
 
 # Other commands use these names for the same formats.
 _FORMAT_ALIASES = {"table": "text", "json": "jsonl"}
@@ -52,9 +68,13 @@ def topics_of(argument: str) -> list[str]:
     return entries
 
 
-def query_of(words: Sequence[str] | None) -> str:
-    """Join the words of the query. Raises UsageError if the shell has taken a comparison such as
-    ``level>=error`` for a redirection, which would silently change the query."""
+def query_of(
+    words: Sequence[str] | None, extract: Extract = None, extract_regex: ExtractRegex = None
+) -> str:
+    """Join the extractions and the words of the query. Raises UsageError if the shell has taken a
+    comparison such as ``level>=error`` for a redirection, which would silently change the query."""
+    from millstream._search.extractions import extracting_query
+
     with suppress(ImportError, OSError):  # the module does not load on Windows
         from millstream_server.runtime.system.platform import path_of
 
@@ -64,7 +84,7 @@ def query_of(words: Sequence[str] | None) -> str:
                 f"the shell took >{name} for a redirection, and created the file {name!r}; "
                 "put the query in quotes"
             )
-    return " ".join(words or ())
+    return extracting_query(" ".join(words or ()), extract or (), extract_regex or ())
 
 
 def exclusion_advice(option: str, given: Sequence[str]) -> str | None:

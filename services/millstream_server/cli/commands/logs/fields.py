@@ -5,6 +5,8 @@ from typing import Annotated
 import typer
 
 from millstream_server.cli.commands.logs.arguments import (
+    Extract,
+    ExtractRegex,
     Query,
     Since,
     Topics,
@@ -44,6 +46,8 @@ def fields(
             max=1000,
         ),
     ] = None,
+    extract: Extract = None,
+    extract_regex: ExtractRegex = None,
     format_: Annotated[
         str,
         typer.Option(
@@ -72,7 +76,8 @@ def fields(
     form = format_of(format_, _FORMATS, is_terminal=screen.is_terminal)
     since_ms, until_ms = time_range_of(since, until, now_ms())
     names = [name.strip() for names in field or () for name in names.split(",")]
-    with open_session(invocation, screen, topics_of(topics), query_of(query)) as session:
+    whole_query = query_of(query, extract, extract_regex)
+    with open_session(invocation, screen, topics_of(topics), whole_query) as session:
         count = _TOP_DEFAULT if top is None else top
         found = session.summary(
             search_fields, since=since_ms, until=until_ms, top=count, fields=names

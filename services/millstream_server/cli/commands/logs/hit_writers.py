@@ -38,13 +38,14 @@ class TextWriter:
 class JsonWriter:
     """Writes a JSON line for each record."""
 
-    def __init__(self, screen: Screen) -> None:
+    def __init__(self, screen: Screen, *, with_fields: bool = False) -> None:
+        self._object_of = _object_with_fields if with_fields else hit_object
         self._screen = screen
         self._groups = 0
 
     def write(self, hits: Sequence[SearchHit]) -> None:
         """Write the next hits."""
-        self._screen.write(json_lines(map(hit_object, hits)))
+        self._screen.write(json_lines(map(self._object_of, hits)))
 
     def write_groups(self, groups: Sequence[Group]) -> None:
         """Write the next hits with their context. The groups are numbered from 1."""
@@ -55,6 +56,10 @@ class JsonWriter:
         )
         self._screen.write(json_lines(objects))
         self._groups += len(groups)
+
+
+def _object_with_fields(hit: SearchHit) -> dict[str, object]:
+    return {**hit_object(hit), "fields": hit.fields()}
 
 
 def line_writer(screen: Screen, form: str) -> TextWriter | JsonWriter:

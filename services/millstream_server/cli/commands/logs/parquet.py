@@ -15,7 +15,7 @@ _ROW_GROUP_BYTES = 32 * 1024 * 1024
 class ParquetWriter:
     """Writes a Parquet file to stdout, with the columns of the SDK's Arrow batches."""
 
-    def __init__(self, screen: Screen) -> None:
+    def __init__(self, screen: Screen, *, with_fields: bool = False) -> None:
         """Raises UsageError if stdout is a terminal, or if pyarrow is not installed."""
         if screen.is_terminal:
             raise UsageError("--format parquet writes a binary file: add `> hits.parquet`")
@@ -27,7 +27,7 @@ class ParquetWriter:
             ) from None
         self._arrow = pyarrow
         self._screen = screen
-        self._schema = hits_schema()
+        self._schema = hits_schema(with_fields=with_fields)
         self._batches: list[Any] = []
         self._batch_bytes = 0
         self._encoded = io.BytesIO()

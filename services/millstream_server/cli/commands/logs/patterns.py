@@ -5,6 +5,8 @@ from typing import Annotated
 import typer
 
 from millstream_server.cli.commands.logs.arguments import (
+    Extract,
+    ExtractRegex,
     Query,
     Since,
     Topics,
@@ -52,6 +54,8 @@ def patterns(
             max=_LIMIT_MAX,
         ),
     ] = None,
+    extract: Extract = None,
+    extract_regex: ExtractRegex = None,
     format_: Annotated[
         str,
         typer.Option(
@@ -93,7 +97,8 @@ def patterns(
         )
     if new_ms is not None and until_ms is not None and new_ms >= until_ms:
         raise UsageError(f"--new-since {new_since} must be earlier than --until {until}")
-    with open_session(invocation, screen, topics_of(topics), query_of(query)) as session:
+    whole_query = query_of(query, extract, extract_regex)
+    with open_session(invocation, screen, topics_of(topics), whole_query) as session:
         found = session.summary(
             search_patterns,
             since=since_ms,

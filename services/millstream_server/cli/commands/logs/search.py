@@ -5,6 +5,8 @@ from typing import Annotated
 import typer
 
 from millstream_server.cli.commands.logs.arguments import (
+    Extract,
+    ExtractRegex,
     Query,
     Since,
     Topics,
@@ -20,7 +22,7 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.runtime.text.time_formats import parse_duration_ms, reject_months
 
-_FORMATS = ("text", "wide", "jsonl", "parquet")
+_FORMATS = ("text", "wide", "jsonl", "csv", "parquet")
 # The limits on a terminal.
 _HITS_SHOWN = 200
 _GROUPS_SHOWN = 50
@@ -102,13 +104,24 @@ def search(
     follow: Annotated[
         bool, typer.Option("-f", "--follow", help="Points to `millstream tail`.", hidden=True)
     ] = False,
+    extract: Extract = None,
+    extract_regex: ExtractRegex = None,
+    fields: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--fields",
+            metavar="FIELDS",
+            help="Add these fields of each hit to `jsonl`, `csv` or `parquet`, separated by "
+            "commas. `'*'` adds all.",
+        ),
+    ] = None,
     format_: Annotated[
         str,
         typer.Option(
             "--format",
             metavar="FORMAT",
             help="`text` (the default on a terminal), `wide` (text with every field in full), "
-            "`jsonl` (the default in a pipe) or `parquet`.",
+            "`jsonl` (the default in a pipe), `csv` or `parquet`.",
         ),
     ] = "",
 ) -> None:
@@ -127,7 +140,8 @@ def search(
         millstream search @logs --since 1h 'service=shop level>=error'
         millstream search @logs request_id=7f3a --context 5
         millstream search @logs level=error --count-by service --every 1h
-        millstream search @logs --count-by path --stats 'p95(duration_ms)'
+        millstream search @logs --count-by @route --stats 'p95(duration_ms)'
+        millstream search @logs --extract 'took <ms> ms' --stats 'p95(ms)'
     """
     from millstream_server.cli.commands.logs.hints import conclude
     from millstream_server.cli.commands.logs.session import open_session
@@ -146,10 +160,15 @@ def search(
     counts = count or count_by or every or stats
     if counts and (last or first or newest_first or context):
         raise UsageError("counts cannot be combined with -n, --first, --newest-first or --context")
-    if form == "parquet" and (counts or context):
-        raise UsageError("--format parquet cannot be combined with counts or --context")
+    if form in ("csv", "parquet") and (counts or context):
+        raise UsageError(f"--format {form} cannot be combined with counts or --context")
+    if fields and (counts or context):
+        raise UsageError("--fields cannot be combined with counts or --context")
+    if fields and form in ("text", "wide"):
+        raise UsageError("--fields needs --format jsonl, csv or parquet")
     has_default_limit = screen.is_terminal and not (last or first or everything or top)
-    with open_session(invocation, screen, topics_of(topics), query_of(query)) as session:
+    whole_query = query_of(query, extract, extract_regex)
+    with open_session(invocation, screen, topics_of(topics), whole_query) as session:
         if counts:
             from millstream._search.request import statistic_names
             from millstream_server.cli.commands.logs.counting import CountOptions, print_counts
@@ -157,7 +176,7 @@ def search(
             grouping = CountOptions(
                 since_ms,
                 until_ms,
-                fields=[name.strip() for names in count_by or () for name in names.split(",")],
+                fields=_names_in(count_by),
                 interval_ms=_interval_ms(every) if every else None,
                 rows_max=_GROUPS_SHOWN if has_default_limit else None,
                 stats=statistic_names(stats or (), top_by),
@@ -175,9 +194,14 @@ def search(
                 keeps_newest=not first,
                 is_default_limit=has_default_limit,
                 newest_first=newest_first,
+                fields=_names_in(fields),
             )
             print_hits(session, selection, form, context)
     conclude(session, query or ())
+
+
+def _names_in(lists: list[str] | None) -> list[str]:
+    return [name.strip() for names in lists or () for name in names.split(",")]
 
 
 def _interval_ms(text: str) -> int:

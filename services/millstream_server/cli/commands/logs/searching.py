@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from itertools import chain
 
 from millstream import SearchHit
-from millstream_server.cli.commands.logs.hit_writers import HitWriter, line_writer
+from millstream_server.cli.commands.logs.hit_writers import HitWriter, JsonWriter, line_writer
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
 from millstream_server.cli.commands.logs.session import SearchSession
 from millstream_server.runtime.text.quantities import counted
@@ -25,6 +25,8 @@ class HitSelection:
     # The limit is the terminal's default, so a note appears if it hides hits.
     is_default_limit: bool
     newest_first: bool
+    # The fields to add to each hit.
+    fields: Sequence[str] = ()
 
 
 def print_hits(session: SearchSession, selection: HitSelection, form: str, context: int) -> None:
@@ -33,9 +35,15 @@ def print_hits(session: SearchSession, selection: HitSelection, form: str, conte
     if form == "parquet":
         from millstream_server.cli.commands.logs.parquet import ParquetWriter
 
-        file = ParquetWriter(session.screen)
+        file = ParquetWriter(session.screen, with_fields=bool(selection.fields))
         _write_all(file, hit_lists)
         file.finish()
+    elif form == "csv":
+        from millstream_server.cli.commands.logs.csv_writer import CsvWriter
+
+        _write_all(CsvWriter(session.screen, selection.fields), hit_lists)
+    elif selection.fields:
+        _write_all(JsonWriter(session.screen, with_fields=True), hit_lists)
     elif context:
         from millstream_server.cli.commands.logs.context import groups_around
 
@@ -71,7 +79,8 @@ def _hit_lists(
         # One more hit shows whether the limit hides any.
         limit=None if limit is None else limit + selection.is_default_limit,
         highlight=form in ("text", "wide"),
-        interpret=form != "jsonl",
+        interpret=form not in ("jsonl", "csv"),
+        fields=selection.fields,
     )
     if limit is not None:
         found = _at_most(found, limit)

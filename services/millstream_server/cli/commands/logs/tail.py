@@ -5,6 +5,8 @@ from typing import Annotated
 import typer
 
 from millstream_server.cli.commands.logs.arguments import (
+    Extract,
+    ExtractRegex,
     Query,
     Topics,
     format_of,
@@ -46,6 +48,8 @@ def tail(
     follow: Annotated[
         bool, typer.Option("-f", "--follow", help="Has no effect, but is a habit.", hidden=True)
     ] = False,
+    extract: Extract = None,
+    extract_regex: ExtractRegex = None,
     format_: Annotated[
         str,
         typer.Option(
@@ -69,5 +73,6 @@ def tail(
     screen = Screen(invocation.output)
     form = format_of(format_, _FORMATS, is_terminal=screen.is_terminal)
     since_ms = time_of("--since", since or _SINCE, now_ms())
-    with open_session(invocation, screen, topics_of(topics), query_of(query)) as session:
+    whole_query = query_of(query, extract, extract_regex)
+    with open_session(invocation, screen, topics_of(topics), whole_query) as session:
         following.follow(session, form, since_ms, _LAST if last is None and not since else last)

@@ -2,7 +2,8 @@
 
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import LineField, ParsedLine
+from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.search.derived_fields.fields import field_named
 from millstream_server.search.language.terms import Term
 from millstream_server.search.language.values import ABBREVIATION_LENGTH
 from millstream_server.search.results.counts.scanned_groups import write_groups
@@ -12,6 +13,7 @@ from millstream_server.search.scan.counting.counter import (
     LineLimits,
     bucket_start_ms,
 )
+from millstream_server.search.scan.counting.internal_names import with_internal_names
 from millstream_server.search.scan.row_counts import GroupCollector
 from millstream_server.search.statistics.partial import plan_for
 from millstream_server.search.statistics.usage import total_usage
@@ -30,7 +32,7 @@ class CountCollector(GroupCollector):
 
     def __init__(self, request: pb.SearchSpanRequest, term: Term | None) -> None:
         super().__init__(term)
-        self.counting = counting = request.counts.counting
+        self.counting = counting = with_internal_names(request.counts.counting, request.query)
         self._interval_ms = counting.interval_ms
         self._origin_ms = counting.origin_ms
         # Only a count that may be cut can have more groups than the broker's table holds.
@@ -42,7 +44,7 @@ class CountCollector(GroupCollector):
         self._label_length_max = (
             ABBREVIATION_LENGTH * request.counts.groups_max * max(1, len(counting.fields))
         )
-        fields = [LineField(name) for name in counting.fields]
+        fields = [field_named(name) for name in counting.fields]
         plan = plan_for(*counting.statistics)
         width = len(fields) + len(plan.inputs)
         limits = LineLimits(_VALUES_PER_LINE_MAX // max(1, width), _ADDITIONS_PER_LINE_MAX)

@@ -12,9 +12,14 @@ from millstream_server.logs.columns.lists import lengths_of, mask_of
 from millstream_server.logs.columns.parsing.members.entries import numbered
 from millstream_server.logs.line.folding import fold
 from millstream_server.logs.line.formats.table import ALIASES
+from millstream_server.search.derived_fields.extractions import extracted_names
+from millstream_server.search.derived_fields.fields import DerivedField, field_for
 from millstream_server.search.language.groups import label_for
+from millstream_server.search.language.numbers import number_in
+from millstream_server.search.language.parser import extractions_in
 from millstream_server.search.language.terms import Term
 from millstream_server.search.language.values import ABBREVIATION_LENGTH
+from millstream_server.search.results.fields.tallying.derived import derived_values
 from millstream_server.search.results.fields.tallying.lookup import FoundField, fields_in
 from millstream_server.search.results.fields.tallying.members import is_constant
 from millstream_server.search.results.fields.tallying.names import TOPIC
@@ -69,6 +74,14 @@ class _Tally:
         for column in found.columns:
             self._count(column)
 
+    def add_derived(self, counts: Counter[str], *, with_values: bool) -> None:
+        self.lines += counts.total()
+        self.is_duplicate = False
+        for text, count in counts.items():
+            self.types["string" if number_in(text) is None else "number"] += count
+        if with_values:
+            self.values.update(counts)
+
     def _unpack_ids(self) -> None:
         if self.ids.count:
             self.values = self.ids.counts()
@@ -95,6 +108,12 @@ class FieldCollector(PortionCollector):
         self._topic = request.topic
         self._asked = request.fields.listing
         self._with_prefixes = request.fields.with_prefixes
+        extractions = extractions_in(request.query)
+        self._derived = {
+            name: field
+            for name in self._asked.fields or extracted_names(extractions)
+            if isinstance(field := field_for(name, extractions), DerivedField)
+        }
         self._tallies: dict[str, _Tally] = defaultdict(_Tally)
         self._total_lines = 0
         self._unnamed_lines = 0
@@ -109,6 +128,9 @@ class FieldCollector(PortionCollector):
         if not names:
             names = [*_ALWAYS_COUNTED, *self._chosen_names(records.value_counts)]
             self._unnamed_lines += int(records.is_unnamed.sum())
+        for name, counts in derived_values(portion.lines, self._derived.values()).items():
+            self._tallies[name].add_derived(counts, with_values=self._asked.top > 0)
+        names = [name for name in names if name not in self._derived]
         found_fields = fields_in(records, names, marks_duplicates=not self._asked.fields)
         for name, found in found_fields.items():
             self._tallies[name].add(found, with_values=self._asked.top > 0)

@@ -8,7 +8,13 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.patterns.clustering import Steps, template_of
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.logs.patterns.words import WILDCARD, Phrase
-from millstream_server.search.language.parser import QueryError, parse_query, required_terms
+from millstream_server.search.derived_fields.extractions import extracted_names
+from millstream_server.search.language.parser import (
+    QueryError,
+    extractions_in,
+    parse_query,
+    required_terms,
+)
 from millstream_server.search.language.templates import level_condition, template_condition
 
 _TERMS_MAX = 40
@@ -29,6 +35,11 @@ def query_prefix(query: str) -> str:
     query = query.strip()
     if not query:
         return ""
+    if "level" in extracted_names(extractions_in(query)):
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            "query: patterns use the lines' own levels, so give the extracted level another name",
+        )
     prefix = f"{query} " if required_terms(query) else f"({query}) "
     try:
         parse_query(f"{prefix}{level_condition('')} ({('a ' * _TERMS_MAX).ljust(_LENGTH_MAX)})")

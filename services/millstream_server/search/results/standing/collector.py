@@ -6,6 +6,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_protocol.v1.standing_scan_pb2 import StandingResults
 from millstream_server.logs.line.layers import compiled_formats
 from millstream_server.sealing.format.cached import NotCachedError
+from millstream_server.search.derived_fields.fields import derived_field
 from millstream_server.search.language.terms import Term
 from millstream_server.search.results.standing.query_count import QueryCount, SharedWork
 from millstream_server.search.scan.collectors import LineCollector
@@ -36,7 +37,9 @@ class StandingCollector(LineCollector):
                 self._counts.append(QueryCount(asked, request.topic, result))
             except ValueError as error:  # The broker that accepted it may have another version.
                 result.loss = f"the leader cannot parse the query: {error}"
-        self._field_names = sorted({name for count in self._counts for name in count.field_names})
+        names = {name for count in self._counts for name in count.field_names}
+        # Each query derives its fields from its own hits.
+        self._field_names = sorted(name for name in names if not derived_field(name))
 
     def add_rows(self, rows: SelectedRows) -> int:
         """Count the rows for each query, while there is time and space in the response."""

@@ -21,15 +21,17 @@ from millstream_protocol.v1 import standing_scan_pb2 as pb
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.signatures.line_signatures import signatures_of
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
-from millstream_server.logs.line.fields import LineField, ParsedLine
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.streams import label_field
 from millstream_server.logs.patterns.signatures import Signature, signature_of
+from millstream_server.search.derived_fields.fields import field_named
 from millstream_server.search.results.portions import stored_cells
 from millstream_server.search.results.standing.old_lines import AGE_MINUTES_MAX, OldLines
 from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.counting.columns import GroupedRows
 from millstream_server.search.scan.counting.counter import Group, GroupCounter, LineLimits
+from millstream_server.search.scan.counting.internal_names import with_internal_names
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.record_block import fields_named_by
 from millstream_server.search.scan.row_filter import RowFilter
@@ -48,7 +50,7 @@ _SIGNATURE_NAMES = [label_field(name, or_metadata=True) for name in ("@level", "
 
 # Every scan has all queries, so the small cache of searches would never have a hit.
 _compiled = lru_cache(maxsize=2048)(compiled)
-_field = lru_cache(maxsize=2048)(LineField)
+_field = lru_cache(maxsize=2048)(field_named)
 
 
 #: For each group, the timestamps and offsets of some lines, including the first and the newest.
@@ -79,14 +81,17 @@ class QueryCount:
         self._topic = topic
         term, prefilter = _compiled(self.filter)
         self._row_filter = RowFilter(term, prefilter)
-        self._fields = [_field(name) for name in asked.fields]
+        statistics = [asked.statistic] if asked.statistic else []
+        counting = SearchCounting(fields=asked.fields, statistics=statistics)
+        counting = with_internal_names(counting, asked.query)
+        self._fields = [_field(name) for name in counting.fields]
         self._by_signature = asked.by_signature
-        self._statistics = [asked.statistic] if asked.statistic else []
+        self._statistics = list(counting.statistics)
         self._plan = plan_for(*self._statistics)
         self._tiers = [Tier(tier.start_ms, tier.width_ms) for tier in asked.tiers]
         self._tallies_max = _LABELS_MAX // max(1, len(self._fields) + 3 * asked.by_signature)
-        self._counted_names = [*asked.fields, *self._plan.fields]
-        self._grouped_names = [*asked.fields, *(_SIGNATURE_NAMES if asked.by_signature else ())]
+        self._counted_names = [*counting.fields, *self._plan.fields]
+        self._grouped_names = [*counting.fields, *(_SIGNATURE_NAMES if asked.by_signature else ())]
         #: The fields whose columns save the parsing of lines.
         self.field_names = [*self._counted_names, *fields_named_by(term)]
         self._budget_s = _BUDGET_S

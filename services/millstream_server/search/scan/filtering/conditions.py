@@ -19,6 +19,8 @@ from millstream_server.logs.columns.text_column import TextColumn, accepted_text
 from millstream_server.logs.columns.text_tests import CellTest, TextTest
 from millstream_server.logs.line.fields import ZERO_IDS, LineField, ParsedLine
 from millstream_server.logs.line.layers import MESSAGE
+from millstream_server.search.derived_fields.columns import table_of
+from millstream_server.search.derived_fields.fields import DerivedField
 from millstream_server.search.language.groups import InGroup
 from millstream_server.search.language.pasted_json import HasMember
 from millstream_server.search.language.terms import ComparesLevel, Exists, MatchesPattern, ValueTerm
@@ -36,6 +38,8 @@ _ANY_TEXT = TextTest(re.compile("").match)
 
 def condition_by_bytes(term: Condition, block: LineBlock) -> MatchVerdict:
     """Decide the lines whose topic, key, headers or spelling suffice."""
+    if isinstance(term.field, DerivedField):
+        return block.undecided()
     if not term.field.is_in_record:
         matches = np.full(len(block), term.matches(ParsedLine(block.topic, None, None, ())))
         return MatchVerdict(matches, matches | isinstance(term, HasMember))
@@ -48,6 +52,8 @@ def condition_by_bytes(term: Condition, block: LineBlock) -> MatchVerdict:
 def condition_by_parsing(term: Condition, block: LineBlock) -> MatchVerdict:
     """Decide lines that ``condition_by_bytes`` has left open."""
     name = term.field.name
+    if isinstance(term.field, DerivedField):
+        return term.decide(table_of(block.lines, [name]))
     table = block.lines.table([name])
     if isinstance(term, HasMember):
         certain = table.test(name, CellTest(term.text_test)).certain

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from millstream_server.logs.columns.cells import Mask, MatchVerdict
+from millstream_server.logs.columns.cells import IRREGULAR, Mask, MatchVerdict
 from millstream_server.logs.columns.lists import (
     Objects,
     containing,
@@ -25,7 +25,7 @@ from millstream_server.logs.columns.parsing.layers.groups import LayerGroup
 from millstream_server.logs.columns.parsing.members.flat import MISSING
 from millstream_server.logs.columns.parsing.members.places import Place
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines, is_json
-from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.columns.table import Cells, Integers
 from millstream_server.logs.columns.text_column import accepted_texts
 from millstream_server.logs.columns.text_tests import TextTest
 from millstream_server.logs.columns.texts import visible_texts
@@ -108,6 +108,21 @@ class LineMessages:
         texts = texts.copy()
         texts[rows.searchsorted(self.before_traces.rows)] = self.before_traces.texts
         return RowTexts(rows, texts)
+
+
+def counted_messages(lines: ParsedLines) -> Cells:
+    """Return ``counted_cell`` of the message for each line."""
+    shown = LineMessages(lines).shown
+    texts = np.full(len(lines), None, object)
+    texts[shown.rows] = shown.texts
+    texts[lines.layers.is_unsure] = IRREGULAR
+    cells = Cells.of(texts.tolist())
+    # An object without a text as its message may still have a member or a header of that name.
+    others = np.flatnonzero(identical_to(texts, None))
+    if not len(others):
+        return cells
+    objects = lines if len(others) == len(lines) else ParsedLines(lines.raw.take(others))
+    return cells.replaced(others, objects.counted_cells(MESSAGE))
 
 
 def verdict_on_texts(

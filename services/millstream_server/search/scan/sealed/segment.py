@@ -50,6 +50,11 @@ from millstream_server.sealing.parquet.derived import (
 from millstream_server.sealing.parquet.reader import LruCache, SealedFile
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.schema import Rows
+from millstream_server.search.derived_fields.columns import (
+    has_stored_source,
+    stored_sources,
+    with_derived,
+)
 from millstream_server.search.scan.block_cache import header_sets_bytes, table_bytes
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.messages import ScanFilter
@@ -133,6 +138,8 @@ class SearchedSegment:
     ) -> FieldTable:
         """Return the cells of those fields that have a column, as ``from_arrow`` does, and of
         the fields that stand for labels."""
+        if has_stored_source(names):
+            return with_derived(self.fields(groups, stored_sources(names), as_numbers))
         labels = label_fields(names)
         if labels:
             table = self.fields(groups, line_fields(names), as_numbers)

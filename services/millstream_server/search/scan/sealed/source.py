@@ -10,6 +10,7 @@ from itertools import groupby
 import numpy as np
 
 from millstream_server.logs.columns.origins import line_fields
+from millstream_server.search.derived_fields.columns import stored_sources
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.counting.counter import GroupCounts
@@ -99,7 +100,7 @@ class SealedRecordSource:
         """True if the field columns show that a selected row matches."""
         term = compiled(selection.filter).term
         fields = fields_named_by(term)
-        if term is None or not self._segment.columns_for(fields):
+        if term is None or not self._segment.columns_for(stored_sources(fields)):
             return False
         for number in self._possible(selection):
             block = self._block([number])
@@ -175,7 +176,7 @@ class SealedRecordSource:
         """True if the file has a column for each field of a filter and its count."""
         assert selection.counting is not None
         filtered = fields_named_by(compiled(selection.filter).term)
-        names = set(line_fields([*filtered, *counted_fields(selection.counting).names]))
+        names = stored_sources(line_fields([*filtered, *counted_fields(selection.counting).names]))
         return len(self._segment.columns_for(names)) == len(names)
 
     def _read_counted_fields(self, block: SealedBlock, selection: Selection) -> bool:

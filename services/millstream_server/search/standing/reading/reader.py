@@ -8,7 +8,6 @@ from millstream_protocol.v1 import standing_scan_pb2 as pb
 from millstream_server.logs.patterns.novelty import pattern_id
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.search.gather.diagnosis import FieldDiagnosis
-from millstream_server.search.language.parser import parse_query
 from millstream_server.search.language.values import digest
 from millstream_server.search.standing.reading.coverage import Coverage
 from millstream_server.search.standing.reading.partitions import NEVER_MS, StandingPartition
@@ -32,7 +31,7 @@ class QueryReader:
         self._plan = StatisticsPlan(statistics) if statistics else None
         self._grid = BucketGrid(query)
         counting = SearchCounting(fields=query.fields, statistics=statistics)
-        self.diagnosis = FieldDiagnosis(parse_query(query.query), counting)
+        self.diagnosis = FieldDiagnosis(query.query, counting)
         self.buckets = TimeBuckets(self._grid.unit_ms, self._grid.tiers(oldest_end_ms), self._plan)
         self.coverage = Coverage()
         # The scans' warnings, each with the time until which it concerns lines.

@@ -99,7 +99,7 @@ async def test_a_field_with_any_name_can_be_probed(name):
     [
         ("service=web", "respnseTime", "Did you mean responseTime?"),
         ("", "responsetime", "Did you mean responseTime?"),
-        ("", "@pattern", "use `millstream patterns`."),
+        ("", "@route", "can supply the field path."),
     ],
 )
 async def test_the_advice_for_a_missing_field_does_not_depend_on_the_first_lines(

@@ -1,0 +1,56 @@
+"""Writes hits as CSV, for spreadsheets."""
+
+import csv
+import io
+import json
+import re
+from collections.abc import Iterable, Sequence
+from datetime import timedelta
+
+from millstream import SearchHit
+from millstream._search.core_fields import EPOCH
+from millstream_server.cli.commands.logs.screen import Screen
+
+_ALL = "*"
+# A spreadsheet would run such a cell as a formula.
+_FORMULA = re.compile(r"(?!-[0-9.]*\Z)[=+\-@\t\r]")
+# These could control the terminal on which the output is printed.
+_CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+
+
+class CsvWriter:
+    """Writes a column for each named field. The column ``fields`` has a JSON object for ``*``."""
+
+    def __init__(self, screen: Screen, fields: Sequence[str]) -> None:
+        self._screen = screen
+        self._fields = fields
+        names = ["fields" if name == _ALL else name for name in fields]
+        self._write_rows([["timestamp", "topic", "partition", "offset", *names, "line"]])
+
+    def write(self, hits: Sequence[SearchHit]) -> None:
+        """Write the next hits."""
+        self._write_rows(map(self._row, hits))
+
+    def _row(self, hit: SearchHit) -> list[object]:
+        values = hit.fields()
+        if _ALL in self._fields:
+            values[_ALL] = json.dumps(values)
+        texts = [*(values.get(name, "") for name in self._fields), hit.text]
+        return [_time(hit.timestamp_ms), hit.topic, hit.partition, hit.offset, *map(_cell, texts)]
+
+    def _write_rows(self, rows: Iterable[Sequence[object]]) -> None:
+        text = io.StringIO()
+        csv.writer(text, lineterminator="\n").writerows(rows)
+        self._screen.write(text.getvalue().encode("utf-8", "replace"))
+
+
+def _time(time_ms: int) -> str:
+    try:
+        return (EPOCH + timedelta(milliseconds=time_ms)).isoformat(timespec="milliseconds")
+    except OverflowError:
+        return str(time_ms)
+
+
+def _cell(text: str) -> str:
+    text = _CONTROL.sub(lambda found: f"\\x{ord(found[0]):02x}", text)
+    return f"'{text}" if _FORMULA.match(text) else text

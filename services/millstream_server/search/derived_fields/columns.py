@@ -1,0 +1,188 @@
+"""The cells of derived fields in many lines. Only workers import this module.
+
+An extraction runs as one call of RE2 on the messages, and one more for each depth of the texts
+around those that did not match. A route is computed once for each distinct path. If a sealed
+segment has a column for ``path``, its lines are not read for that.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from functools import cached_property
+from itertools import repeat
+from operator import attrgetter
+
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.logs.columns import buffers
+from millstream_server.logs.columns.cells import IRREGULAR, Cell, CellReadings, Mask, as_cell
+from millstream_server.logs.columns.lists import (
+    Objects,
+    are_texts,
+    identical_to,
+    mask_of,
+    objects_of,
+)
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines, counted_field
+from millstream_server.logs.columns.table import Cells, FieldTable
+from millstream_server.logs.columns.text_column import TextColumn
+from millstream_server.logs.columns.texts import visible_texts
+from millstream_server.logs.line.fields import LineField
+from millstream_server.logs.line.layers import MESSAGE
+from millstream_server.logs.line.levels import usual_name
+from millstream_server.search.derived_fields.extractions import Extraction
+from millstream_server.search.derived_fields.fields import (
+    DerivedField,
+    ExtractedField,
+    RouteField,
+    derived_field,
+)
+from millstream_server.search.derived_fields.routes import PATH, routes_in
+from millstream_server.search.scan.filtering.field_texts import (
+    LineMessages,
+    RowTexts,
+    counted_messages,
+)
+
+_PLAIN_ROUTE = RouteField(()).name
+
+
+def table_of(lines: ParsedLines, names: Sequence[str]) -> FieldTable:
+    """Like ``ParsedLines.table``, but the names may also be those of derived fields."""
+    table = lines.table([name for name in names if not derived_field(name)])
+    derivation = _Derivation(lines)
+    derived = {each.name: derivation.cells(each) for each in map(derived_field, names) if each}
+    return table._replace(columns={**table.columns, **derived})
+
+
+def has_stored_source(names: Collection[str]) -> bool:
+    """True if one of these fields can be derived from a stored column."""
+    return _PLAIN_ROUTE in names
+
+
+def stored_sources(names: Collection[str]) -> set[str]:
+    """Return the stored fields that supply these fields."""
+    return {PATH if name == _PLAIN_ROUTE else name for name in names}
+
+
+def with_derived(stored: FieldTable) -> FieldTable:
+    """Add the routes to a table of ``stored_sources``. A line without a path there is irregular,
+    because another field may have its route."""
+    if PATH not in stored.columns:
+        return stored
+    paths = stored.cells(PATH)
+    routes = _routes(PATH, paths.distinct)
+    routes[identical_to(routes, None)] = IRREGULAR
+    codes, distinct = Cells.of(routes.tolist())
+    cells = Cells(codes[paths.codes], distinct)
+    return stored._replace(columns={**stored.columns, _PLAIN_ROUTE: cells})
+
+
+class _Derivation:
+    """The fields of one extraction share its matches."""
+
+    def __init__(self, lines: ParsedLines) -> None:
+        self._lines = lines
+        self._found: dict[Extraction, dict[str, Objects]] = {}
+
+    def cells(self, field: DerivedField) -> Cells:
+        """Return the cells of a field. Their values may have any length."""
+        if isinstance(field, ExtractedField):
+            return self._extracted(field)
+        if isinstance(field, RouteField):
+            return self._route(field)
+        return self._pattern()
+
+    def _extracted(self, field: ExtractedField) -> Cells:
+        values = self._no_values()
+        for extraction in field.extractions:
+            if extraction not in self._found:
+                self._found[extraction] = self._matches(extraction)
+            found = self._found[extraction][field.shown_name]
+            values = np.where(identical_to(values, None), found, values)
+        values[self._lines.layers.is_unsure] = IRREGULAR
+        codes, distinct = Cells.of(values.tolist())
+        return Cells(codes, list(map(_level_cell, distinct)) if field.is_level else distinct)
+
+    def _matches(self, extraction: Extraction) -> dict[str, Objects]:
+        """Return ``Extraction.fields_in`` as a column for each field."""
+        columns = {name: self._no_values() for name in extraction.names}
+        is_open = ~self._lines.layers.is_unsure
+        for rows, texts in self._open_texts(is_open):
+            try:
+                found = buffers.kernels().extract_regex(_array_of(texts), extraction.expression)
+            except pa.ArrowInvalid:  # Arrow has its own version of RE2.
+                return dict.fromkeys(columns, np.full(len(self._lines), IRREGULAR, object))
+            matched = rows[buffers.flags_of(found.is_valid())]
+            is_open[matched] = False
+            found = found.drop_null()
+            for group, name in extraction.groups if len(matched) else ():
+                values = objects_of(TextColumn.decoded(found.field(group)).texts(), len(matched))
+                has_value = mask_of(values)
+                columns[name][matched[has_value]] = values[has_value]
+        return columns
+
+    def _open_texts(self, is_open: Mask) -> Iterator[RowTexts]:
+        """Yield the texts in the order in which an extraction tries them. The caller removes the
+        lines that match from ``is_open``."""
+        for place in reversed(self._messages.places):
+            if is_open[place.rows].any():
+                yield place.only(is_open[place.rows])
+        is_object = is_open.copy()
+        is_object[self._messages.places[0].rows] = False
+        rows = np.flatnonzero(is_object)
+        if len(rows):
+            whole = TextColumn.decoded(buffers.taken(self._lines.raw.values, rows)).texts()
+            yield RowTexts(rows, visible_texts(objects_of(whole, len(rows)))[0])
+
+    def _route(self, field: RouteField) -> Cells:
+        routes = self._no_values()
+        rows = np.arange(len(routes))
+        for name, source in field.sources.items():
+            codes, distinct = self._source_cells(source)
+            used, indexes = np.unique(codes[rows], return_inverse=True)
+            found = _routes(name, list(map(distinct.__getitem__, used.tolist())))
+            routes[rows] = found[indexes]
+            rows = rows[identical_to(found, None)[indexes]]
+            if not len(rows):
+                break
+        return Cells.of(routes.tolist())
+
+    def _source_cells(self, source: LineField) -> Cells:
+        if isinstance(source, ExtractedField):
+            return self._extracted(source)
+        if source.name == MESSAGE:
+            return counted_messages(self._lines)
+        return self._lines.cells(counted_field(source.name))
+
+    def _pattern(self) -> Cells:
+        # Loading the log patterns would delay the first search of every worker.
+        from millstream_server.logs.columns.signatures.line_signatures import signatures_of
+
+        signatures = signatures_of(self._lines)
+        codes, texts = Cells.of(list(map(attrgetter("text"), signatures.distinct)))
+        return Cells(codes[signatures.codes], texts)
+
+    @cached_property
+    def _messages(self) -> LineMessages:
+        return LineMessages(self._lines)
+
+    def _no_values(self) -> Objects:
+        return np.full(len(self._lines), None, object)
+
+
+def _routes(source: str, cells: Sequence[Cell]) -> Objects:
+    """Return the route in each cell of a field. An irregular cell stays irregular."""
+    routes = objects_of(map(getattr, cells, repeat("value"), cells), len(cells))
+    routes[identical_to(cells, IRREGULAR)] = IRREGULAR
+    is_text = are_texts(routes)
+    routes[is_text] = objects_of(routes_in(source, routes[is_text]), int(is_text.sum()))
+    return routes
+
+
+def _level_cell(cell: Cell) -> Cell:
+    return as_cell(CellReadings(usual_name(cell), (cell,), True)) if isinstance(cell, str) else cell
+
+
+def _array_of(texts: Objects) -> pa.Array:
+    encoded = list(map(str.encode, texts, repeat("utf-8"), repeat("replace")))
+    return buffers.binary_array(encoded).view(pa.string())

@@ -1,0 +1,141 @@
+"""Derived fields, as the line parser reads them. ``columns`` has the same results for many lines.
+
+Two searches may both extract a field ``ms``, with different patterns, and share a cached block. A
+derived field therefore has an *internal name* that holds its whole definition. ``field_for`` gives
+a query's name its field, and ``field_named`` turns the name of a column into the field again.
+"""
+
+import re
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from functools import lru_cache
+
+from millstream_server.logs.line.fields import LineField, ParsedLine
+from millstream_server.search.derived_fields.extractions import (
+    EXTRACTIONS_MAX,
+    Extraction,
+    extraction_for,
+)
+from millstream_server.search.derived_fields.routes import ROUTE_SOURCES, routes_in
+
+ROUTE = "@route"
+PATTERN = "@pattern"
+INTERNAL_PREFIX = "\0derived:"
+_SEPARATOR = "\0"
+
+
+class DerivedField(LineField, ABC):
+    """A field with at most one value, whose name no line needs to spell."""
+
+    def __init__(self, shown_name: str, extractions: Sequence[Extraction] = ()) -> None:
+        definitions = (f"{each.keyword}={each.text}" for each in extractions)
+        super().__init__(shown_name)
+        self.name = INTERNAL_PREFIX + _SEPARATOR.join([shown_name, *definitions])
+        #: The name in a query.
+        self.shown_name = shown_name
+        #: The extractions on which the value depends.
+        self.extractions = extractions
+
+    @abstractmethod
+    def first_text(self, line: ParsedLine) -> str | None:
+        """Return the value, which is never empty."""
+
+    @abstractmethod
+    def spelled_part(self, text: str) -> str:
+        """Return a text that a record contains if its value contains this text. It may be empty."""
+
+    def texts(self, line: ParsedLine) -> list[str]:
+        text = self.first_text(line)
+        return [] if text is None else [text]
+
+    def shown_texts(self, line: ParsedLine) -> list[str]:
+        return self.texts(line)
+
+    def exists(self, line: ParsedLine) -> bool:
+        return self.first_text(line) is not None
+
+    def enclosing_text(self, line: ParsedLine) -> None:
+        return None
+
+
+class ExtractedField(DerivedField):
+    """The value from the first extraction that has one. It hides a line's field of that name."""
+
+    def first_text(self, line: ParsedLine) -> str | None:
+        values = (each.fields_in(line).get(self.shown_name) for each in self.extractions)
+        return next(filter(None, values), None)
+
+    def spelled_part(self, text: str) -> str:
+        return max(re.split("[?\ufffd]", text), key=len)  # These replace invalid characters.
+
+
+class RouteField(DerivedField):
+    """``@route``"""
+
+    def __init__(self, extractions: Sequence[Extraction]) -> None:
+        relevant = [each for each in extractions if not set(each.names).isdisjoint(ROUTE_SOURCES)]
+        super().__init__(ROUTE, relevant)
+        self.sources = {name: _own_or_extracted(name, relevant) for name in ROUTE_SOURCES}
+
+    def first_text(self, line: ParsedLine) -> str | None:
+        for name, source in self.sources.items():
+            texts = source.shown_texts(line)
+            if texts and (route := next(filter(None, routes_in(name, texts)), None)):
+                return route
+        return None
+
+    def spelled_part(self, text: str) -> str:
+        return max(re.split("[/<*>?\ufffd]", text), key=len)
+
+
+class PatternField(DerivedField):
+    """``@pattern`` in a count, which is the text of the line's signature."""
+
+    def first_text(self, line: ParsedLine) -> str:
+        # Only a search with this field needs to compile the expressions for masking.
+        from millstream_server.logs.patterns.signatures import signature_of
+
+        return signature_of(line).text
+
+    def spelled_part(self, text: str) -> str:
+        return ""
+
+
+@lru_cache(maxsize=2048)
+def field_for(name: str, extractions: tuple[Extraction, ...]) -> LineField:
+    """Return the field that a name stands for in a search with these extractions."""
+    if name == ROUTE:
+        return RouteField(extractions)
+    if name == PATTERN:
+        return PatternField(PATTERN)
+    return _own_or_extracted(name, extractions)
+
+
+def field_named(name: str) -> LineField:
+    """Return the field whose attribute ``name`` is this one."""
+    return derived_field(name) or LineField(name)
+
+
+def shown_name_of(name: str) -> str:
+    """Return the name that users know, for any name of a field."""
+    field = derived_field(name)
+    return field.shown_name if field else name
+
+
+def derived_field(name: str) -> DerivedField | None:
+    """Return the field with an internal name, or None for any other name."""
+    if not name.startswith(INTERNAL_PREFIX):
+        return None
+    shown_name, *definitions = name.removeprefix(INTERNAL_PREFIX).split(_SEPARATOR)
+    parts = (definition.partition("=") for definition in definitions[:EXTRACTIONS_MAX])
+    try:
+        extractions = tuple(extraction_for(keyword, text) for keyword, _, text in parts)
+    except ValueError:  # A line's own field can have any name.
+        return None
+    field = field_for(shown_name, extractions)
+    return field if isinstance(field, DerivedField) and field.name == name else None
+
+
+def _own_or_extracted(name: str, extractions: Sequence[Extraction]) -> LineField:
+    defining = [extraction for extraction in extractions if name in extraction.names]
+    return ExtractedField(name, defining) if defining else field_named(name)

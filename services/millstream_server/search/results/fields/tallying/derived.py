@@ -1,0 +1,29 @@
+"""Counts the values of derived fields for a list of fields."""
+
+from collections import Counter
+from collections.abc import Collection
+
+import numpy as np
+
+from millstream_server.logs.columns.cells import IRREGULAR, as_readings, counted_cell
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
+from millstream_server.search.derived_fields.columns import table_of
+from millstream_server.search.derived_fields.fields import DerivedField
+
+
+def derived_values(lines: ParsedLines, fields: Collection[DerivedField]) -> dict[str, Counter[str]]:
+    """Return the number of lines with each value, for those fields that any line has."""
+    table = table_of(lines, [field.name for field in fields])
+    found = {}
+    for field in fields:
+        column = table.cells(field.name)
+        cells = Counter(column.at(np.arange(len(lines))))
+        for row in np.flatnonzero(column.irregular()).tolist():
+            cells[counted_cell(field, lines.line(row))] += 1
+        counts: Counter[str] = Counter()
+        for cell, count in cells.items():
+            if cell is not IRREGULAR and (value := as_readings(cell).value):
+                counts[value] += count
+        if counts:
+            found[field.shown_name] = counts
+    return found

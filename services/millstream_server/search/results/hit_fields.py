@@ -1,0 +1,35 @@
+"""The fields that a hit reports in addition to its core fields. No I/O."""
+
+from collections.abc import Sequence
+
+from millstream_server.logs.line.core_fields import CORE_NAMES
+from millstream_server.logs.line.fields import LineField, ParsedLine, without_surrogates
+from millstream_server.logs.line.levels import LEVELS, line_rank
+from millstream_server.search.derived_fields.extractions import Extraction, extracted_names
+from millstream_server.search.derived_fields.fields import field_for
+
+_ALL = "*"
+
+
+def values_of(
+    line: ParsedLine, names: Sequence[str], extractions: tuple[Extraction, ...]
+) -> dict[str, str]:
+    """Return the first value of each named field that a line has. ``*`` stands for all its own and
+    extracted fields."""
+    if _ALL in names:
+        names = sorted({*names, *CORE_NAMES, *line.names(), *extracted_names(extractions)})
+    values = {}
+    for name in names:
+        value = _value_of(field_for(name, extractions), line)
+        if value is not None:
+            values[without_surrogates(name)] = str(without_surrogates(value))
+    return values
+
+
+def _value_of(field: LineField, line: ParsedLine) -> str | None:
+    rank = line_rank(line, field)[0] if field.is_level else None
+    if rank is not None:
+        return LEVELS[rank][0].upper()
+    texts = field.shown_texts(line)
+    is_null = texts == ["null"] and not field.exists(line)
+    return texts[0] if texts and not is_null else None
