@@ -8,19 +8,14 @@ _MODULE = "millstream_server.search.worker"
 _NICENESS = 10
 _ALERT_NICENESS = 2
 _ALERT_WORKERS_MAX = 2
-# Arrow's own allocator returns freed pages to the kernel, so the next scan faults them in again.
-_ENVIRONMENT = {"ARROW_DEFAULT_MEMORY_POOL": "system"}
 
 
 class Workers:
     """Scans chunks on at most ``count`` processes. Alerts have further processes of their own."""
 
     def __init__(self, count: int) -> None:
-        self._searches = WorkerPool("search", _MODULE, count, _NICENESS, environment=_ENVIRONMENT)
-        alert_count = min(count, _ALERT_WORKERS_MAX)
-        self._alerts = WorkerPool(
-            "alert", _MODULE, alert_count, _ALERT_NICENESS, environment=_ENVIRONMENT
-        )
+        self._searches = WorkerPool("search", _MODULE, count, _NICENESS)
+        self._alerts = WorkerPool("alert", _MODULE, min(count, _ALERT_WORKERS_MAX), _ALERT_NICENESS)
 
     async def run(self, task: pb.ScanTask) -> pb.ScanResult:
         """Scan a chunk. Raises ServiceError."""

@@ -167,6 +167,7 @@ class _ChunkScan:
             self._has_first_hits = has_hits and self._should_pause(step)
             if collector.is_full or self._has_first_hits or self._is_late():
                 return self._far_border(step)
+            del step, rows  # Their blocks would stay in memory while the next ones are read.
         return None
 
     def _screened_steps(self) -> Iterator[ScreenedStep]:

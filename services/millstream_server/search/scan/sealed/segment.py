@@ -67,7 +67,7 @@ T = TypeVar("T")
 _SUMMARY_GROWTH = 12
 _ENTRY_BYTES = 4096
 _SUMMARY_CACHE_BYTES = 32 << 20
-_SMALL_COLUMN_CACHE_BYTES = 32 << 20
+_SMALL_COLUMN_CACHE_BYTES = 24 << 20
 # A refresh copies the whole file. It pays if at least this share of the row groups are suspects.
 _REFRESHED_SHARE_MIN = 0.1
 
