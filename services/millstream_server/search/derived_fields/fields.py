@@ -1,4 +1,4 @@
-"""Derived fields, as the line parser reads them. ``columns`` has the same results for many lines.
+"""Derived fields, as the line parser reads them. ``derived_cells`` does so for many lines.
 
 Two searches may both extract a field ``ms``, with different patterns, and share a cached block. A
 derived field therefore has an *internal name* that holds its whole definition. ``field_for`` gives

@@ -21,9 +21,9 @@ from millstream_server.logs.columns.origins import RowOrigins
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
-from millstream_server.search.derived_fields.columns import table_of
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.block_cache import BlockMemory, ExtractedCells, ParsedRows
+from millstream_server.search.scan.filtering.derived_cells import table_of
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.storage.batches.kafka_records import Fields
 

@@ -19,11 +19,11 @@ from millstream_server.logs.columns.text_column import TextColumn, accepted_text
 from millstream_server.logs.columns.text_tests import CellTest, TextTest
 from millstream_server.logs.line.fields import ZERO_IDS, LineField, ParsedLine
 from millstream_server.logs.line.layers import MESSAGE
-from millstream_server.search.derived_fields.columns import table_of
 from millstream_server.search.derived_fields.fields import DerivedField
 from millstream_server.search.language.groups import InGroup
 from millstream_server.search.language.pasted_json import HasMember
 from millstream_server.search.language.terms import ComparesLevel, Exists, MatchesPattern, ValueTerm
+from millstream_server.search.scan.filtering.derived_cells import table_of
 from millstream_server.search.scan.filtering.field_texts import LineMessages, verdict_on_texts
 from millstream_server.search.scan.filtering.line_block import LineBlock
 from millstream_server.search.scan.filtering.nested_names import has_spelled_path, may_have_path

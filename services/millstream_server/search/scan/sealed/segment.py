@@ -50,13 +50,13 @@ from millstream_server.sealing.parquet.derived import (
 from millstream_server.sealing.parquet.reader import LruCache, SealedFile
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.schema import Rows
-from millstream_server.search.derived_fields.columns import (
+from millstream_server.search.scan.block_cache import header_sets_bytes, table_bytes
+from millstream_server.search.scan.compiled import compiled
+from millstream_server.search.scan.filtering.derived_cells import (
     has_stored_source,
     stored_sources,
     with_derived,
 )
-from millstream_server.search.scan.block_cache import header_sets_bytes, table_bytes
-from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.prefilter.index_lookup import lookup_for
 from millstream_server.search.scan.sealed.read_ahead import ReadAhead

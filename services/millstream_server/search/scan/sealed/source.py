@@ -10,10 +10,10 @@ from itertools import groupby
 import numpy as np
 
 from millstream_server.logs.columns.origins import line_fields
-from millstream_server.search.derived_fields.columns import stored_sources
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.counting.counter import GroupCounts
+from millstream_server.search.scan.filtering.derived_cells import stored_sources
 from millstream_server.search.scan.record_block import fields_named_by, within
 from millstream_server.search.scan.row_counts import counted_fields
 from millstream_server.search.scan.sealed.block import SealedBlock, is_in_offsets, is_in_times

@@ -7,8 +7,8 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, as_readings, counted_cell
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.search.derived_fields.columns import table_of
 from millstream_server.search.derived_fields.fields import DerivedField
+from millstream_server.search.scan.filtering.derived_cells import table_of
 
 
 def derived_values(lines: ParsedLines, fields: Collection[DerivedField]) -> dict[str, Counter[str]]:

@@ -1,4 +1,4 @@
-"""The cells of derived fields in many lines. Only workers import this module.
+"""The cells of derived fields in many lines.
 
 An extraction runs as one call of RE2 on the messages, and one more for each depth of the texts
 around those that did not match. A route is computed once for each distinct path. If a sealed
