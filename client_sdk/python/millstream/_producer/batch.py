@@ -23,6 +23,8 @@ from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX, RecordHeaders
 # A record's overhead in bytes: the end positions of its key and value in the columns.
 RECORD_OVERHEAD_BYTES = 8
 _NO_HEADERS: RecordHeaders = ()
+# The largest distance from the first timestamp. After a split, any record may be the first.
+_DISTANCE_MS_MAX = TIMESTAMP_DELTA_MS_MAX // 2
 _DELTA = struct.Struct("i")
 T = TypeVar("T")
 
@@ -137,10 +139,7 @@ class BatchDraft:
 
     def fits_timestamp(self, timestamp_ms: int) -> bool:
         """True if this batch can hold a record of this timestamp."""
-        return (
-            not self.timestamps
-            or abs(timestamp_ms - self.timestamps[0][1]) <= TIMESTAMP_DELTA_MS_MAX
-        )
+        return not self.timestamps or abs(timestamp_ms - self.timestamps[0][1]) <= _DISTANCE_MS_MAX
 
     def take_timestamps(self, timestamps_ms: list[int]) -> int:
         """Give the next records one timestamp each, and return the number of these records.
@@ -149,7 +148,7 @@ class BatchDraft:
         """
         runs = self.timestamps
         base_ms = runs[0][1] if runs else timestamps_ms[0]
-        allowed = range(base_ms - TIMESTAMP_DELTA_MS_MAX, base_ms + TIMESTAMP_DELTA_MS_MAX + 1)
+        allowed = range(base_ms - _DISTANCE_MS_MAX, base_ms + _DISTANCE_MS_MAX + 1)
         taken = list(itertools.takewhile(allowed.__contains__, timestamps_ms))
         previous = [runs[-1][1] if runs else None, *taken]
         begins_run = map(operator.ne, taken, previous)

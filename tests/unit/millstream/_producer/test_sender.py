@@ -297,6 +297,20 @@ def test_a_batch_that_the_broker_finds_too_large_is_cut() -> None:
         batch.result_of(index)
 
 
+@pytest.mark.parametrize("days", [12, 20])
+def test_a_batch_with_timestamps_on_both_sides_of_its_first_can_be_split(days) -> None:
+    world = ProduceWorld()
+    given = [1_600_000_000_000 + side * days * 86_400_000 for side in (0, 0, -1, 1)]
+    for timestamp_ms in given:
+        world.accumulator.intake.append("t", b"x" * 200, partition=0, timestamp_ms=timestamp_ms)
+    world.logs[0].batch_bytes_max = 700
+    world.sender.flushing += 1
+    while requests := world.collect():
+        for sent in requests:
+            world.answer(sent)
+    assert [record.timestamp_ms for record in world.logs[0].records] == given
+
+
 def test_retries_are_limited() -> None:
     world = ProduceWorld(retries=1)
     batch, index = world.send(b"a")
