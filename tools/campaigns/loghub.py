@@ -87,17 +87,21 @@ _USUAL_NAMES = {
 }
 
 
-def has_time(hit: SearchHit, row: dict[str, str], columns: Columns) -> bool:
-    """True if a record's timestamp is the row's time, to the millisecond."""
+def time_of(row: dict[str, str], columns: Columns, year: int) -> datetime:
+    """Return the time of a row. ``year`` applies if the row has none."""
     text, notation = " ".join(row[name] for name in columns.time.split()), columns.notation
     if notation is None:
-        return hit.timestamp_ms == int(text) * 1000
+        return datetime.fromtimestamp(int(text), UTC)
     if notation.endswith(":%f"):  # a count of milliseconds, without leading zeros
         text = re.sub(r"\d+$", lambda count: count[0].zfill(3), text)
     if "%y" not in notation.lower():
-        year = datetime.fromtimestamp(hit.timestamp_ms / 1000, UTC).year
         text, notation = f"{year} {text}", f"%Y {notation}"
-    expected = datetime.strptime(text, notation).replace(tzinfo=UTC)
+    return datetime.strptime(text, notation).replace(tzinfo=UTC)
+
+
+def has_time(hit: SearchHit, row: dict[str, str], columns: Columns) -> bool:
+    """True if a record's timestamp is the row's time, to the millisecond."""
+    expected = time_of(row, columns, datetime.fromtimestamp(hit.timestamp_ms / 1000, UTC).year)
     return hit.timestamp_ms == int(expected.timestamp()) * 1000 + expected.microsecond // 1000
 
 
