@@ -37,6 +37,8 @@ _LEVEL_CLASSES = {
     "warning": "w|wrn|warn|warning",
     "error": "e|f|err|error|severe|crit|critical|fatal|alert|emerg|emergency|panic",
 }
+# The year of the dates that have none.
+_LEAP_YEAR = 2024
 # fail2ban's tests run in this zone.
 _FAIL2BAN_ZONE = ZoneInfo("Europe/Zurich")
 _CLOCK_OR_EPOCH = re.compile(r"\d:\d\d:\d|\d{8}")
@@ -104,8 +106,8 @@ def _lnav_time(text: str) -> datetime | None:
     text = re.sub(r"(?<=/\d{4}):", " ", text)
     text = re.sub(r"(?<=\d\d:\d\d:\d\d):", ".", text)
     text = re.sub(r"^(\d\d)\.?(\d\d) ", r"\1/\2 ", text)
-    time = dateutil_parser.parse(text, default=datetime(2024, 1, 1), yearfirst=True, tzinfos=_LNAV_ZONES)
-    return time if time.tzinfo else time.replace(tzinfo=UTC)
+    default = datetime(_LEAP_YEAR, 1, 1, tzinfo=UTC)
+    return dateutil_parser.parse(text, default=default, yearfirst=True, tzinfos=_LNAV_ZONES)
 
 
 def _lnav_level(definition: dict[str, Any], fields: dict[str, Any]) -> str | None:
@@ -146,7 +148,7 @@ def loghub_samples(checkout: Path) -> Iterator[Sample]:
         rows = csv.DictReader(_lines(Path(f"{path}_structured.csv")))
         for line, row in zip(_lines(path), rows, strict=True):
             level = level_class(row["Level"]) if columns.has_level else None
-            yield Sample(name, line, loghub.time_of(row, columns, year=2024), level)
+            yield Sample(name, line, loghub.time_of(row, columns, _LEAP_YEAR), level)
 
 
 def _lines(path: Path) -> list[str]:

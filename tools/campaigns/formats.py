@@ -84,7 +84,9 @@ def main() -> int:
         totals.update({verdict: len(names) for verdict, names in formats.items()})
         results[source.lower()] = {**formats, "right": len(formats["right"])}
     share = totals["right"] / totals.total()
-    print_result({"sources": results, "formats": totals.total(), **totals, "share": round(share, 3)})
+    print_result(
+        {"sources": results, "formats": totals.total(), **totals, "share": round(share, 3)}
+    )
     return 0 if totals.total() >= FORMATS_MIN and share >= SHARE_MIN and not totals["wrong"] else 1
 
 

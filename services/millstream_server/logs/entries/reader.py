@@ -47,6 +47,7 @@ from millstream_server.logs.entries.joining import (
 from millstream_server.logs.entries.lines import LineSplitter, NumberedLine
 from millstream_server.logs.entries.runs import RunFinder
 from millstream_server.logs.entries.split_ids import SplitIds
+from millstream_server.logs.entries.time_conventions import TimeConventions
 from millstream_server.logs.entries.timeline import SourceTimeline
 from millstream_server.logs.line.split_lines import SPLIT_HEADER, pieces_of
 
@@ -152,8 +153,8 @@ class EntryReader:
     ``now_ms`` is the time at which the bytes were written at the latest. It supplies missing years
     and times. To resume inside a source, pass its ``encoding`` and an earlier ``position``.
     The pieces of a long line keep their id if ``split_seed`` is the same as before, and
-    ``open_split_ids`` is the earlier result of that method. Without ``day_first``, the order of
-    day and month is learned from the lines.
+    ``open_split_ids`` is the earlier result of that method. Without ``conventions``, the meanings
+    of ambiguous times are learned only from the lines that are fed.
     """
 
     def __init__(
@@ -163,7 +164,7 @@ class EntryReader:
         *,
         encoding: str | None = None,
         position: int = 0,
-        day_first: bool | None = None,
+        conventions: TimeConventions | None = None,
         split_seed: str | None = None,
         open_split_ids: Iterable[tuple[str, str]] = (),
     ) -> None:
@@ -180,7 +181,7 @@ class EntryReader:
             self._splitter.split_ids[position] = continued.pop(_NO_STREAM)
         #: The parts of containers' lines, which may continue in the next file.
         self.cut_lines = CutLineAssembler(self._ids, continued)
-        self._timeline = SourceTimeline(zone, day_first)
+        self._timeline = SourceTimeline(zone, conventions)
         self._splits = 0
         self._drafts: deque[_EntryDraft | _EntryRun] = deque()
         # By stream, the draft that may continue.

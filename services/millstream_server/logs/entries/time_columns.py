@@ -51,11 +51,11 @@ _PLAIN_WITH_CLOCK = re.compile(r"(?!\s*+\{|\ufeff|.*\r|.*\x1b|.*#033).*:\d", re.
 
 
 def usual_times_ms(
-    texts: Sequence[str], zone: tzinfo, now_ns: int, day_first: bool
+    texts: Sequence[str], zone: tzinfo, now_ns: int, layouts: tuple[str, ...]
 ) -> list[int | None]:
     """Return the time of each line, or None if it surely has none. The result for an unusual line
     is not positive, and ``line_time_ns`` must decide."""
-    convert = partial(matched_time_ns, zone=zone, reference_ns=now_ns, day_first=day_first)
+    convert = partial(matched_time_ns, zone=zone, reference_ns=now_ns, layouts=layouts)
     lines = dict(enumerate(texts))
     objects = dict(compress(lines.items(), map(str.startswith, texts, repeat("{"))))
     members = _first_time_members(objects)

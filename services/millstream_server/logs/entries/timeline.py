@@ -11,9 +11,10 @@ from itertools import compress, count, groupby, repeat
 from operator import floordiv, is_, not_, or_
 from typing import cast
 
-from millstream_server.logs.entries.day_order import is_day_first
 from millstream_server.logs.entries.time_columns import usual_times_ms
-from millstream_server.logs.line.line_time import line_time_ns, unformatted_time_ns
+from millstream_server.logs.entries.time_conventions import TimeConventions
+from millstream_server.logs.entries.unformatted_times import unformatted_time_ns
+from millstream_server.logs.line.line_time import line_time_ns
 
 _NS_PER_MS = 1_000_000
 _MINUTE_MS = 60_000
@@ -23,16 +24,18 @@ _TIMES_MS = range(1, 7_258_118_400_000)
 _INHERITANCE_MS = 2000
 # Concurrent writers disorder lines by less than this, and the end of DST by more.
 _DISORDER_MS = 5 * 60_000
+# A source that began with this many unformatted times keeps them after a line that has a format.
+_UNFORMATTED_MIN = 2
 
 
 class SourceTimeline:
     """Reads the times of consecutive lines. ``now_ms`` is when a line was written at the latest."""
 
-    def __init__(self, zone: tzinfo, day_first: bool | None) -> None:
-        self._day_first = bool(day_first)
-        self._knows_day_order = day_first is not None
+    def __init__(self, zone: tzinfo, conventions: TimeConventions | None) -> None:
+        self._conventions = conventions or TimeConventions(zone)
         self._zone = zone
         self._has_format = False
+        self._unformatted_count = 0
         self._read_ms = 0
         self._minute = -1
         # The zone of the second pass, if the clock passes through ``_minute`` twice.
@@ -41,20 +44,14 @@ class SourceTimeline:
         self._last_arrived_ms = -_INHERITANCE_MS
 
     def preview(self, text: str, now_ms: int) -> None:
-        """Learn the order of day and month from the lines that are read next."""
-        if not self._knows_day_order:
-            order = is_day_first(text, self._zone, now_ms)
-            self._day_first = bool(order)
-            self._knows_day_order = order is not None
+        """Learn the meanings of ambiguous times from the lines that are read next."""
+        self._conventions.learn(text, now_ms)
 
     def read(self, text: str, now_ms: int) -> int | None:
         """Return the time that a line states, or None."""
         now_ns = now_ms * _NS_PER_MS
-        time_ns = line_time_ns(text, self._zone, now_ns, self._day_first)
-        if time_ns is not None:
-            self._has_format = True
-        elif not self._has_format:
-            time_ns = unformatted_time_ns(text, self._zone, now_ns, self._day_first)
+        (text,) = self._conventions.with_offsets((text,))
+        time_ns = self._time_ns(text, self._zone, now_ns)
         if time_ns is None:
             return None
         time_ms = time_ns // _NS_PER_MS
@@ -64,7 +61,7 @@ class SourceTimeline:
             self._minute = time_ms // _MINUTE_MS
             self._repeated_zone = self._second_pass_zone(self._minute)
         if self._repeated_zone is not None:
-            later_ns = line_time_ns(text, self._repeated_zone, now_ns, self._day_first) or time_ns
+            later_ns = self._time_ns(text, self._repeated_zone, now_ns) or time_ns
             later_ms = later_ns // _NS_PER_MS
             went_back = time_ms < self._read_ms - _DISORDER_MS
             is_current = self._read_ms < time_ms - _DISORDER_MS and abs(later_ms - now_ms) < 5000
@@ -73,9 +70,19 @@ class SourceTimeline:
         self._read_ms = time_ms
         return time_ms
 
+    def _time_ns(self, text: str, zone: tzinfo, now_ns: int) -> int | None:
+        time_ns = line_time_ns(text, zone, now_ns, self._conventions.layouts)
+        if time_ns is not None:
+            self._has_format = True
+        elif not self._has_format or self._unformatted_count >= _UNFORMATTED_MIN:
+            time_ns = unformatted_time_ns(text, zone, now_ns, self._conventions.layouts)
+            self._unformatted_count += time_ns is not None
+        return time_ns
+
     def read_all(self, texts: Sequence[str], now_ms: int) -> list[int | None]:
         """Like ``read`` for each line. Only the lines without a usual time are read one by one."""
-        times = usual_times_ms(texts, self._zone, now_ms * _NS_PER_MS, self._day_first)
+        texts = self._conventions.with_offsets(texts)
+        times = usual_times_ms(texts, self._zone, now_ms * _NS_PER_MS, self._conventions.layouts)
         usual_ms = _zero_for_none(times)
         is_usual = list(map(_TIMES_MS.__contains__, usual_ms))
         if not isinstance(self._zone, timezone):
@@ -105,11 +112,12 @@ class SourceTimeline:
 
     def states_time(self, text: str, now_ms: int) -> bool:
         """Return True if a text has a time, without affecting the times of later lines."""
-        return line_time_ns(text, self._zone, now_ms * _NS_PER_MS) is not None
+        layouts = self._conventions.layouts
+        return line_time_ns(text, self._zone, now_ms * _NS_PER_MS, layouts) is not None
 
     def each_states_time(self, texts: Sequence[str], now_ms: int) -> Iterable[bool]:
         """Like ``states_time`` for each text, but returns False for an unusual time."""
-        times = usual_times_ms(texts, self._zone, now_ms * _NS_PER_MS, self._day_first)
+        times = usual_times_ms(texts, self._zone, now_ms * _NS_PER_MS, self._conventions.layouts)
         return map(_TIMES_MS.__contains__, _zero_for_none(times))
 
     def complete(

@@ -2,16 +2,16 @@
 
 The event loop cannot interrupt a step, and a text may have a line in every byte, so a slice is
 small. Several slices are merged if they have few lines, because the reader then takes those in
-bulk. The reader looks ahead only within one slice: for the first time of a source, for the order of
-day and month, and for a stack trace in envelopes. Slices that need this are never merged, so
+bulk. The reader looks ahead only within one slice: for the first time of a source, for the meaning
+of a date, and for a stack trace in envelopes. Slices that need this are never merged, so
 merging changes no entry.
 """
 
 from collections.abc import Iterator
 
-from millstream_server.logs.entries.day_order import needs_day_order
 from millstream_server.logs.entries.envelopes import has_enveloped_trace
 from millstream_server.logs.entries.reader import EntryReader, TextEntry
+from millstream_server.logs.entries.time_conventions import has_ambiguous_time
 
 _SLICE_BYTES = 2 * 1024
 _MERGED_BYTES = 16 * _SLICE_BYTES
@@ -40,4 +40,4 @@ def _may_merge(text: bytes | bytearray, start: int, end: int) -> bool:
     lines = text[line_start:end].decode(errors="replace")
     if lines.count("\n") > _MERGED_LINES_MAX or "\0" in lines:  # Zeros indicate UTF-16.
         return False
-    return not (needs_day_order(lines) or has_enveloped_trace(lines))
+    return not (has_ambiguous_time(lines) or has_enveloped_trace(lines))

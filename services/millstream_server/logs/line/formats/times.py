@@ -8,59 +8,96 @@ and only the seconds are added for each line.
 import re
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from functools import lru_cache
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 SECOND_NS = 1_000_000_000
 _DAY_NS = 86_400 * SECOND_NS
 _MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
 _MONTH = f"(?:{'|'.join(_MONTHS)})"
-# Ambiguous abbreviations, such as CST, BST and IST, are absent: they mean the reader's zone.
+# CST and IST are absent, because only a whole source shows their meaning. In a single line, they
+# mean the reader's zone.
 _ZONE_HOURS = {
     "Z": 0,
     "UTC": 0,
     "GMT": 0,
     "WET": 0,
     "WEST": 1,
+    "BST": 1,
     "CET": 1,
     "CEST": 2,
     "EET": 2,
+    "SAST": 2,
+    "IDT": 3,
     "EEST": 3,
     "MSK": 3,
+    "WIB": 7,
+    "SGT": 8,
+    "AWST": 8,
     "HKT": 8,
     "JST": 9,
     "KST": 9,
+    "ACST": 9.5,
+    "ACDT": 10.5,
     "AEST": 10,
     "AEDT": 11,
     "NZST": 12,
     "NZDT": 13,
     "EST": -5,
     "EDT": -4,
+    "CDT": -5,
     "MST": -7,
     "MDT": -6,
     "PST": -8,
     "PDT": -7,
+    "AKST": -9,
+    "AKDT": -8,
+    "HST": -10,
 }
 _CLOCK = r"(?P<hour>\d\d?):(?P<minute>\d\d?):"
-_DAY_FIRST = rf"(?P<day>\d\d?)[-/.](?P<month>\d\d?)[-/.](?P<year>\d{{4}}),? {_CLOCK}"
+_WEEKDAY = "(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)"
+_AFTER_DATE = rf",? (?:- )?{_CLOCK}"
 # Each notation up to the seconds. If several fit, the first that gives a valid date applies.
 _MINUTES = (
-    r"(?P<year>\d{4})[-/.](?P<month>\d\d)[-/.](?P<day>\d\d)(?:[T_-]| - |  ?)"
+    r"(?P<year>\d{4})[-/.:](?P<month>\d\d)[-/.:](?P<day>\d\d)(?:[T_-]| - |  ?)"
     r"(?P<hour>\d\d?)[:.](?P<minute>\d\d)[:.]",
     rf"(?P<day>\d\d?)[-/ ](?P<month>{_MONTH})[-/ ](?P<year>\d{{4}})[: ]{_CLOCK}",
-    rf"(?:(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun) )?(?P<month>{_MONTH})  ?(?P<day>\d\d?)"
+    rf"(?:{_WEEKDAY} )?(?P<month>{_MONTH})  ?(?P<day>\d\d?)"
     rf"(?:,? (?P<year>\d{{4}}))? {_CLOCK}",
-    rf"(?P<month>\d\d?)/(?P<day>\d\d?)/(?P<year>\d{{4}}),? {_CLOCK}",
-    _DAY_FIRST,
+    rf"(?P<month>\d\d?)/(?P<day>\d\d?)/(?P<year>\d{{4}}){_AFTER_DATE}",
+    rf"(?P<day>\d\d?)[-/.](?P<month>\d\d?)[-/.](?P<year>\d{{4}}){_AFTER_DATE}",
     rf"(?P<year>\d\d)[-/](?P<month>\d\d)[-/](?P<day>\d\d) {_CLOCK}",
-    r"(?P<year>(?:20)?\d\d)(?P<month>[01]\d)(?P<day>[0-3]\d)[-T ]"
+    r"(?P<year>(?:20)?\d\d)(?P<month>[01]\d)(?P<day>[0-3]\d)(?:[-T ]|  (?=\d:))"
     r"(?P<hour>\d\d|\d(?=:)):?(?P<minute>\d\d|\d(?=:)):?",
     rf"(?P<month>[01]\d)[-.]?(?P<day>[0-3]\d) {_CLOCK}",
+    rf"(?P<month>\d\d?)/(?P<day>\d\d?)/(?P<year>\d\d),? {_CLOCK}",
+    rf"(?P<year>20\d\d)[- ](?P<month>{_MONTH})[- ] ?(?P<day>\d\d?) {_CLOCK}",
+    rf"(?P<month>{_MONTH})-(?P<day>\d\d)(?:-(?P<year>(?:20)?\d\d))? {_CLOCK}",
+    rf"(?:{_WEEKDAY}, )?(?P<day>\d\d) (?P<month>{_MONTH})(?: (?P<year>\d{{4}}))? {_CLOCK}",
 )
-_DAY_FIRST_MINUTES = (_DAY_FIRST, *_MINUTES)
+#: For each form of an ambiguous date, its layouts, the most frequent first.
+DATE_LAYOUTS: dict[str, tuple[str, ...]] = {
+    "0/0/0000": ("m/d/Y", "d/m/Y"),
+    "0-0-0000": ("d-m-Y", "m-d-Y"),
+    "0/0/00": ("y/m/d", "m/d/y", "d/m/y"),
+    "0-0-00": ("y-m-d", "d-m-y", "m-d-y"),
+}
+_LAYOUT_PARTS = str.maketrans(
+    {
+        "d": r"(?P<day>\d\d?)",
+        "m": r"(?P<month>\d\d?)",
+        "y": r"(?P<year>\d\d)",
+        "Y": r"(?P<year>\d{4})",
+    }
+)
 _GROUP = re.compile(r"\((?:\?P<\w+>|(?!\?))")
 _ANY_MINUTE = _GROUP.sub("(?:", "|".join(_MINUTES))
-_ZONE = rf"Z| ?[-+][01]\d(?::?[0-5]\d)?\b| (?:{'|'.join(_ZONE_HOURS)})\b(?:[-+][01]\d:?[0-5]\d)?"
+_REGION = "(?:Africa|America|Antarctica|Asia|Atlantic|Australia|Europe|Indian|Pacific|Etc|US)"
+_ZONE = (
+    rf"Z| ?[-+][01]\d(?::?[0-5]\d)?\b| (?:{'|'.join(_ZONE_HOURS)})\b(?:[-+][01]\d:?[0-5]\d)?"
+    rf"| {_REGION}/[A-Z][\w/+-]{{1,32}}+(?=\])"
+)
 # ctime writes the year last. In other notations, such a number is usually a process id.
-_CTIME = r"(?=(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun) )"
+_CTIME = rf"(?={_WEEKDAY} )"
 _SECONDS = rf"([0-6]?\d)(?!\d)([.,:]\d{{1,9}})?( [AP]M\b)?({_ZONE})?(?: (?:CST|CDT|BST|IST|UTC)\b)?"
 #: Matches a time for ``matched_time_ns``. The groups are the text up to the minute, the second, its
 #: fraction, AM or PM, the zone, and a number that may be the year.
@@ -77,16 +114,16 @@ _LEAP_YEAR_GAP_MAX = 8
 
 
 def parse_time_ns(
-    text: str, zone: tzinfo = UTC, reference_ns: int | None = None, day_first: bool = False
+    text: str, zone: tzinfo = UTC, reference_ns: int | None = None, layouts: tuple[str, ...] = ()
 ) -> int | None:
     """Return the nanoseconds since 1970 for a text that is a time, or else None.
 
     ``zone`` applies if the text has none. A time without a year gets the latest year in which it
-    is not after the day that follows ``reference_ns``. With ``day_first``, 01/12/2026 is in
-    December.
+    is not after the day that follows ``reference_ns``. ``layouts`` are those of
+    ``DATE_LAYOUTS`` to try first: with ``d/m/Y``, 01/12/2026 is in December.
     """
     found = TIME.fullmatch(text)
-    return matched_time_ns(found, zone, reference_ns, day_first) if found else _epoch_ns(text)
+    return matched_time_ns(found, zone, reference_ns, layouts) if found else _epoch_ns(text)
 
 
 def zoned_time_ns(text: str) -> int | None:
@@ -97,12 +134,12 @@ def zoned_time_ns(text: str) -> int | None:
 
 
 def matched_time_ns(
-    found: re.Match[str], zone: tzinfo, reference_ns: int | None, day_first: bool = False
+    found: re.Match[str], zone: tzinfo, reference_ns: int | None, layouts: tuple[str, ...] = ()
 ) -> int | None:
     """Like ``parse_time_ns``, for a match of ``TIME``."""
     minute, second, fraction, half, own_zone, year = found.groups()
     day = None if reference_ns is None else reference_ns // _DAY_NS
-    start = _minute_start(minute, half, year, own_zone or zone, day, day_first)
+    start = _minute_start(minute, half, year, own_zone, zone, day, layouts)
     if start is None:
         return None
     if not fraction:
@@ -122,13 +159,14 @@ def _minute_start(
     text: str,
     half: str | None,
     last_number: str | None,
-    zone: tzinfo | str,
+    own_zone: str | None,
+    zone: tzinfo,
     day: int | None,
-    day_first: bool,
+    layouts: tuple[str, ...],
 ) -> int | None:
     """Return the start of a minute. Consecutive lines share it, so few of them pay for this."""
-    zone = _zone(zone.strip()) if isinstance(zone, str) else zone
-    for notation in _DAY_FIRST_MINUTES if day_first else _MINUTES:
+    preferred = [layout.translate(_LAYOUT_PARTS) + _AFTER_DATE for layout in layouts]
+    for notation in (*preferred, *_MINUTES):
         found = re.fullmatch(notation, text)
         if not found:
             continue
@@ -141,23 +179,40 @@ def _minute_start(
                 start = datetime(
                     year, month, int(found["day"]), hour, int(found["minute"]), tzinfo=zone
                 )
+                if own_zone:
+                    start = _in_own_zone(start, own_zone.strip())
                 start_ns = int(start.timestamp()) * SECOND_NS
-            except (ValueError, OverflowError):
+            except (ValueError, OverflowError, ZoneInfoNotFoundError, OSError):
                 continue
             if written or (day is not None and start_ns < (day + 2) * _DAY_NS):
                 return start_ns
     return None
 
 
+def full_year(written: str) -> int:
+    """Return a year that has two or four digits."""
+    century = 0 if len(written) == 4 else 2000 if written < "69" else 1900  # as in POSIX
+    return century + int(written)
+
+
 def _years(written: str | None, reference_day: int | None) -> list[int]:
     """Return the years that a date may have, the latest first."""
     if written:
-        century = 0 if len(written) == 4 else 2000 if written < "69" else 1900  # as in POSIX
-        return [century + int(written)]
+        return [full_year(written)]
     if reference_day is None:
         return []
     latest = 1971 + int(reference_day / 365.2425)
     return list(range(latest, latest - _LEAP_YEAR_GAP_MAX - 2, -1))
+
+
+def _in_own_zone(local: datetime, name: str) -> datetime:
+    """Move a time of day from the reader's zone to the zone that its line names."""
+    if "/" in name:
+        named = local.replace(tzinfo=ZoneInfo(name))
+        # If the clock passes through this time twice, the reader's offset selects the pass.
+        return local if local.utcoffset() == named.replace(fold=1).utcoffset() else named
+    # For a reader in Manila, PST is not Pacific time.
+    return local if local.tzname() == name else local.replace(tzinfo=_zone(name))
 
 
 def _zone(text: str) -> tzinfo:

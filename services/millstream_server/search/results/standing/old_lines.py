@@ -13,6 +13,7 @@ from millstream_server.logs.columns.buffers import listed, taken
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import mask_of
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
+from millstream_server.logs.line.formats.times import DATE_LAYOUTS
 from millstream_server.logs.line.line_time import line_time_ns
 from millstream_server.search.scan.selected_rows import SelectedRows
 
@@ -21,6 +22,8 @@ _MINUTE_MS = 60_000
 _UNSET_MS = 365 * 86_400_000
 # A time without a zone is latest in this one.
 _LAST_ZONE = timezone(timedelta(hours=-12))
+# Together, these give every reading of an ambiguous date.
+_LAYOUT_CHOICES = [tuple(each[index] for each in DATE_LAYOUTS.values()) for index in (0, 1, -1)]
 
 
 class OldLines:
@@ -51,8 +54,8 @@ def is_old(value: bytes | None, timestamp_ms: int) -> bool:
         return False
     text = value.decode("utf-8", "replace")
     limit_ms = timestamp_ms - AGE_MINUTES_MAX * _MINUTE_MS
-    for day_first in (False, True):
-        time_ns = line_time_ns(text, _LAST_ZONE, timestamp_ms * NANOS_PER_MS, day_first)
+    for layouts in _LAYOUT_CHOICES:
+        time_ns = line_time_ns(text, _LAST_ZONE, timestamp_ms * NANOS_PER_MS, layouts)
         # Programs write the year 1 or 1970 for a time that was never set.
         if time_ns is None or not _UNSET_MS < time_ns // NANOS_PER_MS < limit_ms:
             return False

@@ -4,9 +4,9 @@ from datetime import UTC, tzinfo
 
 from millstream_server.cli.commands.logs.shipping.files.content import FileContent
 from millstream_server.cli.commands.logs.shipping.files.positions import MARK_BYTES
-from millstream_server.logs.entries.day_order import is_day_first, needs_day_order
 from millstream_server.logs.entries.encodings import decode
 from millstream_server.logs.entries.reader import EntryReader
+from millstream_server.logs.entries.time_conventions import TimeConventions, has_ambiguous_time
 
 _DAY_MS = 86_400_000
 _SAMPLES = 32
@@ -48,14 +48,18 @@ def end_of_old_copy_ms(content: FileContent, zone: tzinfo, now_s: float) -> int 
     return last[-1] if last and max(first) - last[-1] > 183 * _DAY_MS else None
 
 
-def has_day_first(content: FileContent, encoding: str, zone: tzinfo, now_s: float) -> bool | None:
-    """Return the order of day and month that samples from all over a file show, or None."""
+def conventions_of(
+    content: FileContent, encoding: str, zone: tzinfo, now_s: float
+) -> TimeConventions | None:
+    """Return what samples from all over a file show about its ambiguous times, if it has any."""
     samples = [decode(content.read(0, _SAMPLE_BYTES), encoding)]
-    if not needs_day_order(samples[0]):
+    if not has_ambiguous_time(samples[0]):
         return None
     size = content.size()
     ends = range(size, _SAMPLE_BYTES, -max(_SAMPLE_BYTES, size // _SAMPLES))
     for end in reversed(ends):
         data = content.read(end - end % 4 - _SAMPLE_BYTES, _SAMPLE_BYTES)  # whole code units
         samples.append(decode(data, encoding).partition("\n")[2])
-    return is_day_first("\n".join(samples), zone, modified_ms(content, now_s))
+    conventions = TimeConventions(zone)
+    conventions.learn("\n".join(samples), modified_ms(content, now_s))
+    return conventions

@@ -19,8 +19,8 @@ from millstream_server.cli.commands.logs.shipping.files.content import (
 )
 from millstream_server.cli.commands.logs.shipping.files.context import ShipContext
 from millstream_server.cli.commands.logs.shipping.files.dating import (
+    conventions_of,
     end_of_old_copy_ms,
-    has_day_first,
     modified_ms,
 )
 from millstream_server.cli.commands.logs.shipping.files.positions import (
@@ -352,7 +352,7 @@ class FileSource:
         head = content.read(0, MARK_BYTES)
         encoding = encoding_of(head) if len(head) > 3 else None
         zone = self._context.options.zone
-        day_first = has_day_first(content, encoding or UTF_8, zone, now_s)
+        conventions = conventions_of(content, encoding or UTF_8, zone, now_s)
         self.verify()
         mark = self.marks[-1]
         self._offset = mark.offset
@@ -369,7 +369,7 @@ class FileSource:
             space,
             encoding=encoding,
             position=self._offset,
-            day_first=day_first,
+            conventions=conventions,
             split_seed=self.position.split_seed,
             open_split_ids=mark.split_ids,
         )

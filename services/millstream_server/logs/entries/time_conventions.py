@@ -1,0 +1,159 @@
+"""Learns what the ambiguous dates and zone abbreviations of one source mean.
+
+``03/05/26`` is 5 March 2026, 3 May 2026 or 26 May 2003. Each of these readings is a *layout*, such
+as ``m/d/y``. A layout is ruled out if it gives an invalid date, or a date after the time at which
+the lines were written. If a file was modified on 6 March 2026, the first layout also fits far
+better than the last. Likewise, ``10:20 CST`` is Chinese time in a file that was modified at 02:20
+UTC, and American time in one that was modified at 16:20.
+"""
+
+import re
+from collections.abc import Sequence
+from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
+from functools import partial
+from itertools import chain
+
+from millstream_server.logs.entries.unformatted_times import unformatted_time_ns
+from millstream_server.logs.line.formats.times import DATE_LAYOUTS, SECOND_NS, TIME, full_year
+from millstream_server.logs.line.line_time import line_time_ns
+
+# Each starts with a literal, which makes a search fast.
+_DATE_SIGNS = [
+    re.compile(rf"{sign}\d\d?{sign}(?<!\d{{3}}.\d\d.)\d\d(?:\d\d)?,? (?:- )?\d\d?:", re.ASCII)
+    for sign in "/-"
+]
+_DATE = re.compile(r"(\d\d?)([-/])(\d\d?)\2(\d\d|\d{4})\b", re.ASCII)
+# The meanings of each abbreviation, the most frequent first.
+_OFFSETS = {"CST": ("-0600", "+0800"), "IST": ("+0530", "+0100", "+0200")}
+# Go writes an abbreviation after the offset.
+_ABBREVIATIONS = {
+    name: re.compile(rf" {name}\b(?<=[\dM] {name})(?<![-+]\d{{4}} {name})") for name in _OFFSETS
+}
+# Of a longer text, this many lines are examined. They are spread evenly, and include the last.
+_LINES_MAX = 64
+_RECENT = timedelta(days=7)
+_LAST_YEAR = timedelta(days=366)
+# Less than half of the smallest difference between two meanings of an abbreviation.
+_RECENT_NS = 20 * 60 * SECOND_NS
+
+
+def has_ambiguous_time(text: str) -> bool:
+    """Return True if a text may have a time whose meaning depends on its source."""
+    return _has_ambiguous_date(text) or any(map(text.__contains__, _OFFSETS))
+
+
+class TimeConventions:
+    """The meanings that the lines of a source have shown so far. ``zone`` is the reader's zone."""
+
+    def __init__(self, zone: tzinfo) -> None:
+        #: The argument of ``line_time_ns``.
+        self.layouts: tuple[str, ...] = ()
+        self._zone = zone
+        # For each group of ``DATE_LAYOUTS``, the layouts that are still possible, the best first.
+        self._possible: dict[str, Sequence[str]] = {}
+        # The offset for each abbreviation, or None if it means the reader's zone.
+        self._offsets: dict[str, str | None] = {}
+
+    def learn(self, text: str, now_ms: int) -> None:
+        """Examine some lines, which were written at ``now_ms`` at the latest."""
+        now_ns = now_ms * 1_000_000
+        if _has_ambiguous_date(text):
+            self._learn_layouts(list(filter(_has_ambiguous_date, text.split("\n"))), now_ns)
+        for name, pattern in _ABBREVIATIONS.items():
+            if name not in self._offsets and name in text:
+                self._learn_offset(name, list(filter(pattern.search, text.split("\n"))), now_ns)
+
+    def with_offsets(self, texts: Sequence[str]) -> Sequence[str]:
+        """Replace the ambiguous abbreviations by their offsets."""
+        for name, offset in self._offsets.items():
+            if offset:
+                texts = list(map(partial(_ABBREVIATIONS[name].sub, f" {offset}"), texts))
+        return texts
+
+    def _learn_layouts(self, lines: list[str], now_ns: int) -> None:
+        dates: dict[str, set[str]] = {}
+        for line in _some(lines):
+            time = TIME.search(line)
+            found = _DATE.match(time[0]) if time else None
+            if not found:
+                continue
+            group = found[2].join(("0", "0", "0" * len(found[4])))
+            layouts = DATE_LAYOUTS[group]
+            is_open = len(self._possible.get(group, layouts)) > 1
+            is_new = found[0] not in dates.get(group, ())
+            if is_open and is_new and any(_time_ns(line, now_ns, (each,)) for each in layouts):
+                dates.setdefault(group, set()).add(found[0])
+        today = datetime.fromtimestamp(now_ns // SECOND_NS, self._zone).date()
+        for group, texts in dates.items():
+            possible = self._possible.get(group, DATE_LAYOUTS[group])
+            self._possible[group] = _fitting_layouts(possible, texts, today)
+        self.layouts = tuple(chain(*self._possible.values()))
+
+    def _learn_offset(self, name: str, lines: list[str], now_ns: int) -> None:
+        if _is_name_of(self._zone, name, now_ns):
+            self._offsets[name] = None
+            return
+        for line in _some(lines):
+            ages_ns = {}
+            for offset in _OFFSETS[name]:
+                text = _ABBREVIATIONS[name].sub(f" {offset}", line)
+                ages_ns[offset] = now_ns - (_time_ns(text, now_ns, self.layouts) or 0)
+            if len(set(ages_ns.values())) > 1:  # The abbreviation belongs to the line's own time.
+                recent = [offset for offset, age in ages_ns.items() if abs(age) < _RECENT_NS]
+                past = [offset for offset, age in ages_ns.items() if age > 0]
+                self._offsets[name] = (recent or past or _OFFSETS[name])[0]
+                return
+
+
+def _has_ambiguous_date(text: str) -> bool:
+    with_slashes, with_hyphens = _DATE_SIGNS
+    return bool(with_slashes.search(text) or with_hyphens.search(text))
+
+
+def _some(lines: list[str]) -> list[str]:
+    """Return a sample of the lines, the last one first."""
+    return lines[:: -1 - len(lines) // _LINES_MAX] + lines[:1]
+
+
+def _time_ns(line: str, now_ns: int, layouts: tuple[str, ...]) -> int | None:
+    return line_time_ns(line, UTC, now_ns, layouts) or unformatted_time_ns(
+        line, UTC, now_ns, layouts
+    )
+
+
+def _is_name_of(zone: tzinfo, name: str, now_ns: int) -> bool:
+    """Return True if a zone has an abbreviation in winter or in summer."""
+    now = datetime.fromtimestamp(now_ns // SECOND_NS, zone)
+    if isinstance(zone, timezone):
+        return f"{now:%z}" in _OFFSETS[name]
+    return any(now.replace(month=month, day=1).tzname() == name for month in (1, 7))
+
+
+def _fitting_layouts(layouts: Sequence[str], texts: set[str], today: date) -> Sequence[str]:
+    """Return the layouts that some dates do not rule out, the best first."""
+    ages = {}
+    spans = {}
+    for layout in layouts:
+        try:
+            dates = [_date(text, layout) for text in texts]
+        except ValueError:
+            continue
+        ages[layout] = today - max(dates)
+        spans[layout] = max(dates) - min(dates)
+    # The writer's zone may be a day ahead.
+    past = [layout for layout in ages if ages[layout].days >= -1]
+    recent = [layout for layout in past if ages[layout] <= _RECENT]
+    # The time of a copied file says little. But a wrong layout spreads days over months or years.
+    fitting = sorted(
+        recent or past or ages, key=lambda layout: (spans[layout], ages[layout] > _LAST_YEAR)
+    )
+    return fitting or layouts
+
+
+def _date(text: str, layout: str) -> date:
+    """Raises ValueError if the text is no valid date in this layout."""
+    sign = layout[1]
+    parts = dict(zip(layout.lower().split(sign), text.split(sign), strict=True))
+    if len(parts["y"]) < 2:
+        raise ValueError("a year has at least two digits")
+    return date(full_year(parts["y"]), int(parts["m"]), int(parts["d"]))
