@@ -72,6 +72,38 @@ def test_the_lines_of_pythons_handler_stay_together_and_have_the_senders_address
     assert found == [f"<11>{text}".encode()]
 
 
+def trace_from(service):
+    """Return the messages of an unfinished traceback, and their record."""
+    header = f"<27>{service}[7]: ".encode()
+    lines = [b"ERROR failed", b"Traceback (most recent call last):", b'  File "a.py", line 3']
+    return [header + line for line in lines], header + b"\n".join(lines)
+
+
+@pytest.mark.parametrize("transport", ["udp", "tcp"])
+def test_a_trace_is_stored_as_one_record_when_its_sender_pauses_or_disconnects(node, transport):
+    messages, record = trace_from(f"trace-{transport}")
+    with node.connect(transport) as endpoint:
+        with frozen(node):
+            for message in messages:
+                endpoint.sendall(message + b"\n")
+        assert values_of(node, f"service=trace-{transport}", 1) == [record]
+    with frozen(node):
+        node.send(transport, messages)
+    assert values_of(node, f"service=trace-{transport}", 2) == [record] * 2
+
+
+def test_a_stopping_node_stores_the_unfinished_traces(tmp_path):
+    messages, record = trace_from("cart")
+    with syslog_node(tmp_path) as (node, _), node.connect("tcp") as tcp, node.connect("udp") as udp:
+        with frozen(node):
+            for message in messages:
+                tcp.sendall(message + b"\n")
+                udp.sendall(message)
+        node.stop()
+        node.start()
+        assert values_of(node, "service=cart", 2) == [record] * 2
+
+
 def test_the_facility_is_found_although_no_message_spells_it(node):
     node.send("tcp", [b"<22>postfix: queued", b"<38>sshd: mail accepted"] * 50)
     for query in ("facility=mail", "facility=mai*", "facility~^mail", "facility===mail"):

@@ -26,7 +26,7 @@ from millstream_server.logs.ingestion.json_cursor import PARSED_BYTES_MAX
 from millstream_server.logs.ingestion.loki.decoding import DECOMPRESSED_BYTES_MAX
 from millstream_server.logs.ingestion.loki.push import PAIRS_MAX, PARTS_MAX
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX, EXPORT_RECORDS_MAX
-from millstream_server.logs.ingestion.syslog import framing, messages, tcp
+from millstream_server.logs.ingestion.syslog import framing, intake, messages, tcp, traces
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.node.config import NodeConfig
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
@@ -169,6 +169,7 @@ A cluster has {node.offsets_topic_num_partitions} shards (`offsets.topic.num.par
 | Connections per port | {node.syslog_max_connections:,} (`syslog.max.connections`). A new connection then replaces one that has been idle for {readable(1000 * tcp.IDLE_S, "ms")}, or is rejected. |
 | UDP messages that wait to be stored | {_size(node.syslog_buffer_bytes)} (`syslog.buffer.bytes`) |
 | A message's own time | {readable(messages.BEHIND_MS_MAX, "ms")} before its arrival to {readable(messages.AHEAD_MS_MAX, "ms")} after it. Otherwise the record has the time of arrival. |
+| The messages of one stack trace | They must arrive within {readable(traces.TRACE_MS_MAX, "ms")}, and within about {_size(intake.HELD_BYTES_MAX)} of their sender's input. Further lines start another record. |
 | Storing the received messages at a shutdown | A quarter of `shutdown.timeout.ms` |
 
 ## Security

@@ -27,7 +27,17 @@ _SENDER_FIELDS = {
 _MESSAGE = re.compile(r'"MESSAGE" ?: ?"(?:[^"\\]++|\\.)*+(?=")')
 # rsyslog writes a tab as #011.
 _TAB = "#011"
-_FRAME = re.compile(r"at (?:(?<=  at )|(?<=\tat )|(?<=\\tat )|(?<=#011at ))")
+_FRAME = re.compile(r"at (?:(?<=  at )|(?<=\tat )|(?<=\\tat )|(?<=#011at )|(?<=panicked at ))")
+# The other lines that ``is_trace_line`` accepts contain one of these.
+_TRACE_LITERALS = (
+    PYTHON_HEADING,
+    "panic: ",
+    "goroutine ",
+    "rb:",
+    "** (",
+    "Stack trace:",
+    "[stacktrace]",
+)
 
 
 class LineEnvelope(NamedTuple):
@@ -54,8 +64,10 @@ def may_have_trace(text: str) -> bool:
 
 def each_may_have_trace(texts: Sequence[str]) -> Iterator[bool]:
     """Like ``may_have_trace`` for each text, with loops that run in C."""
-    has_heading = map(contains, texts, repeat(PYTHON_HEADING))
-    return map(or_, has_heading, map(bool, map(_FRAME.search, texts)))
+    signs: Iterator[bool] = map(bool, map(_FRAME.search, texts))
+    for literal in filter("\n".join(texts).__contains__, _TRACE_LITERALS):
+        signs = map(or_, signs, map(contains, texts, repeat(literal)))
+    return signs
 
 
 def has_enveloped_trace(text: str) -> bool:

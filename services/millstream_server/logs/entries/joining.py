@@ -22,6 +22,7 @@ from millstream_server.logs.line.levels import LEVEL, line_rank
 _EXAMINED_CHARS = 200
 # An exception's message or a statement may have this many consecutive lines without any sign.
 _FREE_LINES_MAX = 20
+_REPORT_LINES_MAX = 500
 _COLOR = re.compile(r"\x1b\[[0-9;]{0,32}m")
 _LEVEL = re.compile(
     r"\s*[\[<]?(?:TRACE|DEBUG|INFO|NOTICE|WARN|WARNING|ERROR|FATAL|CRITICAL|SEVERE)\b(?![.(_]| =)"
@@ -42,8 +43,8 @@ _EVENT_HEADER = re.compile(
 _PADDED_EVENT_HEADER = re.compile(rf"\s++\[?[\d/.: T-]*?{_CLOCK}.{{0,60}}?\b{_LEVEL_WORD}\b")
 _LEVEL_ANYWHERE = re.compile(rf"(?<![\w.]){_LEVEL_WORD}(?![\w.(])")
 _LEADING_TIME = re.compile(r"\s?\[?\w")
-_PYTHON = re.compile(r"(?:  \+ Exception Group )?(?:Traceback|Stack) \(most recent call last\):")
-_PYTHON_TOP_FRAME = re.compile(r'(?:  \| )?  File ".*, in (?:<module>|_run_module_as_main)$')
+_PYTHON = re.compile(r"(?:   ?\+ Exception Group )?(?:Traceback|Stack) \(most recent call last\):")
+_PYTHON_TOP_FRAME = re.compile(r' ?(?:  \| )?  File ".*, in (?:<module>|_run_module_as_main)$')
 _PYTHON_GROUP_END = "    +" + "-" * 36
 _PYTHON_CHAIN = ("During handling of the above exception", "The above exception was the direct")
 _PYTHON_EXCEPTION = re.compile(r"[\w.<>]+(?::|$)")
@@ -56,7 +57,9 @@ _UNCAUGHT = ("Exception in thread ", "Unhandled exception. ")
 _FRAME = re.compile(r'\s+(?:at |File "|\.\.\. \d)')
 _TRACE_PART = re.compile(
     r"Caused by:|Suppressed: |\.\.\. \d+ (?:more|common)|at [\w$.<>/]+\(|--- End of "
-    r"|Stack trace:|#\d+ (?:/|\{main|\[internal)|stack backtrace:|note: run with "
+    r"|Stack trace:|#\d+ (?:/|[A-Z]:\\|phar:|\{main|\[internal)"
+    r"|\[stacktrace\]|\[previous exception\] "
+    r"|stack backtrace:|note: (?:run with |Some details are omitted)"
     r"|\[SQL: |\[parameters: |\(Background on this error|(?:DETAIL|HINT|CONTEXT|LINE \d+): "
 )
 _GO = ("panic: ", "fatal error: ", "SIGQUIT: ", "SIGSEGV: ")
@@ -72,7 +75,22 @@ _CLAUSES = (
     "|(?:CREATE|ALTER|DROP) (?:TABLE|INDEX)"
 )
 _SQL_CLAUSE = re.compile(rf"(?:{_CLAUSES}|{_CLAUSES.lower()})\b|\)")
-_CLOSING = re.compile(r"[\])}]+[,;]?$")
+# The second form closes the context in which Monolog has written a trace.
+_CLOSING = re.compile(r'[\])}]+[,;]?$|"\}(?: \[\])? ?$')
+_RUST = re.compile(r"thread '[^']*+' (?:\(\d++\) )?panicked at ")
+_RUST_PARTS = ("stack backtrace:", "note: ")
+_ELIXIR = re.compile(r"\*\* \([\w.]++(?: from [^)]++)?\)")
+_ELIXIR_PARTS = ("Last message", "State: ", "Client ", "Function: ", "Server: ", "Request: ")
+# Elixir writes these between an error and its exception.
+_ELIXIR_REQUEST = re.compile(r"Server: \S++ \(https?\)$")
+# Rails puts the tags of a request before each line, and the name of a gem before its frames.
+_RAILS_TAGS = r"(?:\[[^\]]*+\] )*+"
+_RUBY_FRAME = re.compile(rf"{_RAILS_TAGS}(?:[\w-]++ \([\w.]++\) )?\S+?:\d++:in [`'][^']*+'?$")
+_RUBY_FILE = re.compile(r"[\w/.@-]++(?<=rb):\d|<internal:")
+# Rails reports an exception below a header without a message.
+_RAILS_HEADER = re.compile(rf"[EF], \[[^\]]++\] \w++ -- : (?P<tags>{_RAILS_TAGS})\s*$")
+_SPRING_BANNER = "*" * 27
+_OTHER_TRACE_STARTS = ("panic: ", "Stack trace:", "[stacktrace]")
 _LOGURU_FRAME = '> File "'
 _ZAP = re.compile(r"\S++\t(?:WARN|ERROR|D?PANIC|FATAL)\t")
 _ZAP_FUNCTION = re.compile(r"[\w/-]++\.[\w./%()*\[\]-]++$")
@@ -100,7 +118,11 @@ _ANY_SIGN = re.compile(
                 sign.pattern
                 for sign in (_TRACE_PART, _GOROUTINE, _SQL_CLAUSE, _JAVA_HEADER, _NODE_LOCATION)
             ),
-            *map(re.escape, (*_GO, *_UNCAUGHT, _SLOW_QUERY, _SLOW_QUERY_USER)),
+            *(
+                sign.pattern
+                for sign in (_RUST, _ELIXIR, _ELIXIR_REQUEST, _RUBY_FILE, _RAILS_HEADER)
+            ),
+            *map(re.escape, (_SPRING_BANNER, *_GO, *_UNCAUGHT, _SLOW_QUERY, _SLOW_QUERY_USER)),
         )
     )
 )
@@ -118,6 +140,9 @@ class _TracePart(Enum):
     # The message of a Java, .NET or JavaScript exception, which precedes its frames.
     MESSAGE = auto()
     GO = auto()
+    ELIXIR = auto()
+    # The report of a failure by Rails or Spring Boot, which ends only at the next event.
+    REPORT = auto()
 
 
 class LineJoiner:
@@ -132,21 +157,28 @@ class LineJoiner:
         self._count = 1
         self._free_lines = 0
         self._invalid_fields = 0
+        self._follows_blank = False
+        # Each line of a report begins with these.
+        self._tags = ""
         self._trace = _TracePart.NONE
         if _PYTHON.search(start):
             self._trace = _TracePart.PYTHON_FRAMES
         elif start.startswith(_GO) or _GOROUTINE.match(start):
             self._trace = _TracePart.GO
-        elif start.startswith(_UNCAUGHT) or _QUALIFIED_EXCEPTION.match(start):
+        elif start.startswith(_UNCAUGHT) or _QUALIFIED_EXCEPTION.match(start) or _RUST.match(start):
             self._trace = _TracePart.MESSAGE
+        elif header := _RAILS_HEADER.match(start):
+            self._trace = _TracePart.REPORT
+            self._tags = header["tags"].rstrip()
 
     @property
     def awaits_frame(self) -> bool:
         """True if the last accepted line continues the entry only in case that a frame follows."""
         return self._trace is _TracePart.MESSAGE and self._free_lines > 0
 
-    def accepts(self, text: str, has_time: bool) -> bool:
+    def accepts(self, text: str, has_time: bool, *, follows_blank: bool) -> bool:
         """Return True if the line continues the entry."""
+        self._follows_blank = follows_blank
         if self._is_json or not self._continues(text, has_time):
             return False
         self._previous = text
@@ -171,6 +203,8 @@ class LineJoiner:
             return has_time and self._is_postgresql_part(text)
         if self._start.startswith((_SLOW_QUERY, _SLOW_QUERY_USER)):
             return self._continues_slow_query(start)
+        if self._trace is _TracePart.REPORT:
+            return self._continues_report(start)
         if not has_time and self._is_logger_or_runtime_part(start):
             return True
         if _PYTHON.match(start):
@@ -184,6 +218,10 @@ class LineJoiner:
             invalid = _INVALID_FIELDS.search(start)
             self._invalid_fields = int(invalid[1]) if invalid else 0
             return self._enter(_TracePart.PYTHON_END)
+        if self._is_rust_part(start) or self._is_ruby_frame(start) or self._is_elixir_part(start):
+            return True
+        if start == _SPRING_BANNER and self._count == 1:
+            return self._has_level("error") and self._enter(_TracePart.REPORT)
         if _EXCEPTION.match(start):
             return self._announces_trace() and self._enter(_TracePart.MESSAGE)
         if _TRACE_PART.match(start):
@@ -204,6 +242,31 @@ class LineJoiner:
         if start.startswith(_SLOW_QUERY_USER):
             return self._previous.startswith(_SLOW_QUERY)
         return not start.startswith(_SLOW_QUERY)
+
+    def _continues_report(self, start: str) -> bool:
+        if self._count > _REPORT_LINES_MAX or not start.startswith(self._tags):
+            return False
+        return not (start.startswith(_GO + _UNCAUGHT) or _PYTHON.match(start))
+
+    def _is_rust_part(self, start: str) -> bool:
+        """Return True for the first line of a panic's message, and for the line after its last."""
+        if not _RUST.match(self._start) or _RUST.match(start):
+            return False
+        if start.startswith(_RUST_PARTS):
+            return self._enter(_TracePart.NONE)
+        return self._count == 1 and self._first.endswith(":")
+
+    def _is_ruby_frame(self, start: str) -> bool:
+        if not (_RUBY_FILE.match(start) or self._count > 1) or not _RUBY_FRAME.match(start):
+            return False
+        return self._count > 1 or bool(_RUBY_FRAME.match(self._start)) or self._has_level("warning")
+
+    def _is_elixir_part(self, start: str) -> bool:
+        if self._trace is _TracePart.ELIXIR:
+            return start.startswith(_ELIXIR_PARTS) or bool(_ELIXIR.match(start))
+        if not (_ELIXIR.match(start) or _ELIXIR_REQUEST.match(start)):
+            return False
+        return self._announces_trace() and self._enter(_TracePart.ELIXIR)
 
     def _is_logger_or_runtime_part(self, start: str) -> bool:
         """Return True for a line that only loguru, zap or Node.js writes in a stack trace."""
@@ -238,7 +301,7 @@ class LineJoiner:
         self._free_lines += 1
         if self._free_lines > _FREE_LINES_MAX or start.startswith(_GO + _UNCAUGHT):
             return False
-        if _LEVEL_ANYWHERE.search(start) or _states_level(start):
+        if _LEVEL_ANYWHERE.search(start) or _RUST.match(start) or _states_level(start):
             return False
         # No sign marks the end of a Python exception's message, except the next line's time.
         if self._trace is _TracePart.PYTHON_END:
@@ -251,7 +314,10 @@ class LineJoiner:
             return self._count == 1
         if self._trace is not _TracePart.NONE or _FRAME.match(self._previous):
             return False
-        return not _EXCEPTION.match(start) and self._has_level("warning")
+        # Spring Boot writes a blank line before the trace that belongs to a line of any level.
+        is_set_apart = self._follows_blank and self._has_time and self._count == 1
+        lowest = "trace" if is_set_apart else "warning"
+        return not _EXCEPTION.match(start) and self._has_level(lowest)
 
     def _has_level(self, lowest: str) -> bool:
         rank, _ = line_rank(ParsedLine("", None, self._start.encode(errors="replace"), ()), LEVEL)
@@ -281,8 +347,10 @@ def each_is_unrelated(texts: Sequence[str]) -> list[bool]:
 
 
 def is_trace_line(text: str) -> bool:
-    """Return True for the heading of a Python traceback, and for a frame."""
-    return bool(_PYTHON.match(text) or _FRAME.match(text))
+    """Return True for the heading of a stack trace, and for a frame."""
+    start = text[:_EXAMINED_CHARS]
+    signs = (_PYTHON, _FRAME, _GOROUTINE, _RUST, _ELIXIR, _RUBY_FRAME)
+    return start.startswith(_OTHER_TRACE_STARTS) or any(sign.match(start) for sign in signs)
 
 
 def _begins_event(start: str, has_time: bool) -> bool:

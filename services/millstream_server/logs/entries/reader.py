@@ -384,7 +384,7 @@ class EntryReader:
             line.offset = draft.last_offset
             line.envelope = draft.last_envelope
             return False
-        if not joiner.accepts(text, has_time):
+        if not joiner.accepts(text, has_time, follows_blank=bool(draft.blank_lines)):
             return False
         draft.lines.append(draft.blank_lines + text)
         draft.size = size

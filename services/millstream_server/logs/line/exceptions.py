@@ -1,7 +1,8 @@
 """Finds the type, message and innermost frame of an exception, and of its root cause.
 
-It reads the stack traces of Python, Go, Java, JavaScript and .NET. This text has the type
-``shop.NoStockException``, the message ``tea`` and the frame ``shop.Cart.pay (Cart.java)``::
+It reads the stack traces of Python, Go, Java, JavaScript and .NET, and, without causes, those of
+PHP, Ruby, Rust and Elixir. This text has the type ``shop.NoStockException``, the message ``tea``
+and the frame ``shop.Cart.pay (Cart.java)``::
 
     shop.NoStockException: tea
         at shop.Cart.pay(Cart.java:3)
@@ -43,8 +44,37 @@ _GO_HEADING = re.compile(r"\b(panic|fatal error)(?: serving \S+| recovered)?: ?(
 _GO_PLACE = re.compile(r"\s++(\S+\.go):\d")
 _GO_RUNTIME = ("runtime.", "runtime/", "internal/")
 
+_RUBY_FRAME = r"(?<!\S)(?P<path>[^\s:]++):\d++:in [`'](?P<function>[^'\n]*+)'"
+_RUBY_TYPE = r"(?P<type>[A-Z][\w:]*+)"
+# For each simple notation: a text that it contains, its heading, and a frame. The innermost frame
+# is the first one after the start of the heading.
+_NOTATIONS = (
+    (  # Monolog and Laravel
+        "[stacktrace]",
+        r"\[object\] \((?P<type>[\w\\]++)\(code: \w++\): (?P<message>.*) at /",
+        r"(?: at|^#\d++) (?P<path>/[^\s:(]++)[:(]\d",
+    ),
+    (  # PHP
+        "Stack trace:",
+        r"Uncaught (?P<type>[\w\\]++): (?P<message>.*) in /",
+        r"(?: in|^#\d++) (?P<path>/[^\s:(]++)[:(]\d",
+    ),
+    (":in ", rf"^(?:\[[^\]\n]*+\] )*+{_RUBY_TYPE} \((?P<message>.*)\):$", _RUBY_FRAME),  # Rails
+    (":in ", rf"^(?>\S+:in .*?': |.*? -- : |)(?P<message>.*) \({_RUBY_TYPE}\)$", _RUBY_FRAME),
+    (  # Rust
+        "panicked at ",
+        r"(?P<type>panic)ked at \S++(?<=:)\n(?P<message>.*)",
+        r"panicked at (?P<path>[^\s:]++):\d",
+    ),
+    (  # Elixir
+        "** (",
+        r"\*\* \((?P<type>[A-Z][\w.]*+)\) (?P<message>.*)",
+        r"^ ++(?:\([^)\n]++\) )?(?P<path>[^\s:]++):\d++: (?P<function>.++)",
+    ),
+)
+
 # These distinguish the frames of an application from those of its libraries and its runtime.
-_LIBRARY_PATH = re.compile(r"(?:site|dist)-packages/|node_modules/|/vendor/|@v\d|\.pyx$")
+_LIBRARY_PATH = re.compile(r"(?:site|dist)-packages/|node_modules/|/vendor/|/gems/|@v\d|\.pyx$")
 _RUNTIME_PATH = re.compile(
     r"^(?:<|node:|internal/)|/lib(?:64)?/python\d|/Lib/.*\.py$"
     r"|/(?:local/go|lib/go[^/]*+|libexec|x64)/src/"
@@ -121,7 +151,9 @@ def exceptions_in(text: str) -> list[ParsedException]:
     found = _python(lines) if 'File "' in text else []
     if not found and ".go:" in text:
         found = _go(lines)
-    return list(dict.fromkeys(found or _with_at_frames(lines)))
+    return list(
+        dict.fromkeys(found or _in_simple_notation("\n".join(lines)) or _with_at_frames(lines))
+    )
 
 
 def _python(lines: list[str]) -> list[ParsedException]:
@@ -172,6 +204,20 @@ def _go(lines: list[str]) -> list[ParsedException]:
         return [ParsedException(heading[1], heading[2], *_origin_of(frames))]
     has_panic = any(line.startswith("panic(") for line in lines)
     return [ParsedException("panic", "", *_origin_of(frames))] if has_panic else []
+
+
+def _in_simple_notation(text: str) -> list[ParsedException]:
+    for literal, heading_pattern, frame_pattern in _NOTATIONS:
+        if literal in text and (heading := re.search(heading_pattern, text, re.MULTILINE)):
+            places = re.finditer(frame_pattern, text[heading.start() :], re.MULTILINE)
+            frames = (
+                _StackFrame(place.groupdict().get("function", ""), place["path"])
+                for place in places
+            )
+            # Monolog escapes the backslashes of a namespace.
+            name = heading["type"].replace("\\\\", "\\")
+            return [ParsedException(name, heading["message"], *_origin_of(frames))]
+    return []
 
 
 def _with_at_frames(lines: list[str]) -> list[ParsedException]:

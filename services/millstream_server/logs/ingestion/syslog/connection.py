@@ -19,7 +19,11 @@ from millstream_server.logs.ingestion.syslog.framing import (
     NotSyslogError,
     SyslogFramer,
 )
-from millstream_server.logs.ingestion.syslog.intake import ReceivedMessages, SyslogIntake
+from millstream_server.logs.ingestion.syslog.intake import (
+    ReceivedMessages,
+    SyslogIntake,
+    stays_quiet,
+)
 from millstream_server.logs.ingestion.syslog.tls_session import TlsSession
 from millstream_server.runtime.network.addresses import client_host
 from millstream_server.runtime.rpc.refused_peers import OnRefused
@@ -61,6 +65,8 @@ class SyslogConnection(asyncio.BufferedProtocol):
         self._loop = asyncio.get_running_loop()
         self._buffer = shared_buffer(self._loop)
         self._framer = SyslogFramer()
+        self._joiner = intake.new_joiner()
+        self._is_quiet = False
         self._transport: asyncio.Transport
         self._peer = ""
         self._expiry: CertificateExpiry | None = None
@@ -103,6 +109,7 @@ class SyslogConnection(asyncio.BufferedProtocol):
             self._decrypt(self._tls, self._buffer[:nbytes])
         self._arrival_ms = self._intake.now_ms()
         self._idle_since_s = None
+        self._is_quiet = self._has_ended
         self._arrived.set()
         if self._framer.buffered_bytes >= self._read_bytes and not self._has_ended:
             self._is_paused = True
@@ -145,6 +152,7 @@ class SyslogConnection(asyncio.BufferedProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Note the end of the input. ``serve`` still stores the messages that were read."""
         self._has_ended = True
+        self._is_quiet = True
         self._end_handshake()
         self._framer.end()
         self._arrived.set()
@@ -153,7 +161,7 @@ class SyslogConnection(asyncio.BufferedProtocol):
 
     @property
     def idle_s(self) -> float:
-        """How long the connection has waited for input, with nothing left to store."""
+        """How long the connection has waited for input."""
         return 0.0 if self._idle_since_s is None else self._loop.time() - self._idle_since_s
 
     def has_unread_input(self) -> bool:
@@ -190,7 +198,9 @@ class SyslogConnection(asyncio.BufferedProtocol):
         try:
             caller.account.connect(self._peer)
             while True:
-                while await self._intake.store_batch(caller, self._take):
+                while await self._intake.store_batch(
+                    caller, self._take, self._joiner, is_quiet=self._is_quiet
+                ):
                     pass
                 if self._has_ended:
                     return
@@ -207,7 +217,8 @@ class SyslogConnection(asyncio.BufferedProtocol):
         if self._is_paused:
             self._is_paused = False
             self._transport.resume_reading()
-        await self._arrived.wait()
+        if await stays_quiet(self._arrived, self._joiner):
+            self._is_quiet = not self.has_unread_input()
 
     def _take(self, count_max: int, bytes_max: int) -> ReceivedMessages:
         framer = self._framer

@@ -6,6 +6,7 @@ retry after an indeterminate error can duplicate a batch.
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from datetime import tzinfo
 from itertools import compress, groupby
 from operator import attrgetter
@@ -15,6 +16,11 @@ from millstream_metadata.topics.topic_config import TimestampBounds
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.syslog.messages import SyslogRecord, convert_all
 from millstream_server.logs.ingestion.syslog.reports import SyslogReports
+from millstream_server.logs.ingestion.syslog.traces import (
+    RECORD_OVERHEAD_BYTES,
+    TraceJoiner,
+    size_of,
+)
 from millstream_server.logs.ingestion.writer import LineSource, LineStore
 from millstream_server.runtime.rpc.access import Operation
 from millstream_server.runtime.rpc.account import WRITING, Account
@@ -31,8 +37,8 @@ Take = Callable[[int, int], ReceivedMessages]
 
 # A batch fits into one portion of the writer, so that a retry repeats no successful write.
 _BATCH_BYTES = 256 * 1024
-# Covers the key, the header and the timestamp.
-_RECORD_OVERHEAD_BYTES = 160
+#: The most that a sender holds while it waits for the rest of a stack trace.
+HELD_BYTES_MAX = 128 * 1024
 # The event loop cannot interrupt the conversion of this many messages.
 _STEP_MESSAGES = 128
 _STEP_BYTES = 32 * 1024
@@ -79,42 +85,52 @@ class SyslogIntake:
         for resumed in self._throttled:
             resumed.set()
 
-    async def store_batch(self, caller: Caller, take: Take) -> bool:
-        """Store the next messages of a sender, or return False if there are none. If the call is
-        cancelled, it reports all remaining messages as dropped."""
+    def new_joiner(self) -> TraceJoiner:
+        """Return the joiner for a new sender. Its records count towards the next batch."""
+        return TraceJoiner(min(HELD_BYTES_MAX, self._batch_bytes // 2))
+
+    async def store_batch(
+        self, caller: Caller, take: Take, joiner: TraceJoiner, *, is_quiet: bool
+    ) -> bool:
+        """Store the next messages of a sender, or return False if there are none. The joiner keeps
+        the last ones, until the sender ``is_quiet`` and has no others. If the call is cancelled,
+        it reports all remaining messages as dropped."""
         batch: list[SyslogRecord] = []
         try:
-            size = await self._fill(batch, take)
+            has_taken = await self._fill(batch, take, joiner)
+            if is_quiet and not has_taken:
+                batch += joiner.flush()
             if batch:
                 await self._wait_for_quotas(caller.account)
                 caller.account.charge_write(sum(map(len, map(_value_of, batch))))
-                await self._write_with_retries(caller, batch, size)
-            return size > 0
+                await self._write_with_retries(caller, batch, size_of(batch))
+            return has_taken or bool(batch)
         except asyncio.CancelledError:
-            count = len(batch)
+            count = len(batch) + len(joiner.flush())
             while texts := take(_STEP_MESSAGES, _STEP_BYTES)[0]:
                 count += sum(map(bool, texts))
             reason = "the node stopped before it could store them"
             self.reports.note_drop("shutdown", caller.host, count, reason)
             raise
 
-    async def _fill(self, batch: list[SyslogRecord], take: Take) -> int:
-        """Fill a batch, and return the size that was taken, including that of empty messages."""
-        size = 0
+    async def _fill(self, batch: list[SyslogRecord], take: Take, joiner: TraceJoiner) -> bool:
+        """Fill a batch. Returns False if there was no message to take, not even an empty one."""
+        held_bytes = joiner.held_bytes
+        size = held_bytes
         while size < self._batch_bytes:
             # Half of the free space is for the overhead, and half for the texts.
             half_bytes = (self._batch_bytes - size + 1) // 2
-            count_max = min(_STEP_MESSAGES, 1 + half_bytes // _RECORD_OVERHEAD_BYTES)
+            count_max = min(_STEP_MESSAGES, 1 + half_bytes // RECORD_OVERHEAD_BYTES)
             texts, arrivals_ms = take(count_max, min(_STEP_BYTES, half_bytes))
             if not texts:
                 break
             present = list(filter(None, texts))
             records = convert_all(present, list(compress(arrivals_ms, texts)), self._zone)
-            batch += records
-            size += len(texts) * _RECORD_OVERHEAD_BYTES + sum(map(len, map(_value_of, records)))
+            batch += joiner.feed(records, arrivals_ms[-1])
+            size += len(texts) * RECORD_OVERHEAD_BYTES + sum(map(len, map(_value_of, records)))
             if time_is_up():
                 await yield_time_slice()
-        return size
+        return size > held_bytes
 
     async def _wait_for_quotas(self, account: Account) -> None:
         while self._applies_quotas and account.limited:
@@ -162,6 +178,14 @@ class SyslogIntake:
         error = writer.first_error
         if error is not None:
             self.reports.note_drop("rejected", caller.host, writer.rejected, error.message)
+
+
+async def stays_quiet(arrived: asyncio.Event, joiner: TraceJoiner) -> bool:
+    """Wait for a sender's next input. Returns True if the held records have waited long enough."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(joiner.quiet_s if joiner.held_bytes else None):
+            await arrived.wait()
+    return not arrived.is_set()
 
 
 def _within(bounds: TimestampBounds, times_ms: tuple[int, ...], now_ms: int) -> tuple[int, ...]:

@@ -18,7 +18,11 @@ from typing import Any
 from msgspec import Struct
 
 from millstream_server.logs.ingestion.syslog.framing import TERMINATORS
-from millstream_server.logs.ingestion.syslog.intake import ReceivedMessages, SyslogIntake
+from millstream_server.logs.ingestion.syslog.intake import (
+    ReceivedMessages,
+    SyslogIntake,
+    stays_quiet,
+)
 from millstream_server.runtime.network.addresses import client_host
 from millstream_server.runtime.system.platform import dropped_datagrams
 from millstream_server.runtime.transport.client_tasks import start_client_task
@@ -42,7 +46,8 @@ class _SenderQueue(Struct):
 
     #: Each message with the wall time of its arrival in milliseconds.
     messages: deque[tuple[bytes, int]]
-    #: The memory that the sender uses, and the part of it in the batch that is being written.
+    arrived: asyncio.Event
+    #: The memory that the sender uses, and the part of it that has left ``messages``.
     held_bytes: int = 0
     taken_bytes: int = 0
 
@@ -107,6 +112,8 @@ class UdpPort:
             self._timer.cancel()
             self._report_kernel_drops()
         self._sockets = []
+        for queue in self._queues.values():
+            queue.arrived.set()
         for endpoint in sockets:
             self._loop.remove_reader(endpoint)
             endpoint.close()
@@ -150,7 +157,7 @@ class UdpPort:
 
     def _enqueue(self, texts: list[bytes], address: tuple[Any, ...]) -> None:
         host = address[0]
-        queue = self._queues.get(host) or _SenderQueue(deque())
+        queue = self._queues.get(host) or _SenderQueue(deque(), asyncio.Event())
         is_new = not queue.held_bytes
         size = _memory_bytes(texts) + is_new * _SENDER_OVERHEAD_BYTES
         # A sender may hold as much as remains free, which leaves space for the others.
@@ -166,6 +173,7 @@ class UdpPort:
             self._intake.reports.note_drop("buffer_full", client_host(host), 1, reason)
             return
         queue.messages.extend(zip(texts, repeat(self._intake.now_ms())))
+        queue.arrived.set()
         self._hold(queue, size)
         if is_new:
             self._queues[host] = queue
@@ -180,9 +188,16 @@ class UdpPort:
     async def _drain(self, queue: _SenderQueue, address: tuple[Any, ...]) -> None:
         try:
             caller = self._intake.caller_at(address_of(address))
-            while await self._intake.store_batch(caller, queue.take):
-                self._hold(queue, -queue.taken_bytes)
-                queue.taken_bytes = 0
+            joiner = self._intake.new_joiner()
+            while queue.messages or joiner.held_bytes:
+                is_quiet = not queue.messages
+                if is_quiet and self._sockets:
+                    queue.arrived.clear()
+                    is_quiet = await stays_quiet(queue.arrived, joiner)
+                await self._intake.store_batch(caller, queue.take, joiner, is_quiet=is_quiet)
+                stored_bytes = max(0, queue.taken_bytes - joiner.held_bytes)
+                self._hold(queue, -stored_bytes)
+                queue.taken_bytes -= stored_bytes
         finally:
             self._hold(queue, -queue.held_bytes)
             del self._queues[address[0]]

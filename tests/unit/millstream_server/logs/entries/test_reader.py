@@ -9,6 +9,7 @@ import pytest
 
 from millstream_server.logs.entries import cut_lines
 from millstream_server.logs.entries.reader import EntryReader
+from tests.fakes.stack_traces import FAILURES
 
 NOW = "2026-01-10T00:00:00Z"
 INFO, WARNING, ERROR = (f"2026-01-05 08:00:00,123 {x} pay" for x in ("INFO", "WARNING", "ERROR"))
@@ -43,6 +44,10 @@ ZAP = f"{NOW}\tERROR\tm.go:7\tboom\nmain.main\n\t/m.go:7\nnet/http.(*conn).serve
 PG = "2026-01-05 08:00:00.123 UTC [71] app@shop "
 INVALID = PYTHON.replace("KeyError: 7", "pydantic_core.ValidationError: 2 validation errors for U")
 ENTRIES = {
+    **{name: [INFO, trace, trace, "done"] for name, trace in FAILURES.items()},
+    "failed start": [f"{ERROR}\n\n{'*' * 27}\nFAILED\n\nDescription:\n\nNo port.", INFO, "*" * 27],
+    "second panic": ["thread 'a' panicked at a.rs:1:2:\ntea"] * 2 + ["done"],
+    "uncaught ruby": [ERROR, "a.rb:6:in 'pay': tea (Gone)\n\tfrom a.rb:9:in '<main>'"],
     "pydantic": [f"ERROR:    failed\n{INVALID}\nage\n  Too low\npets.0\n  Field required", "done"],
     "python": [f"{ERROR}\n{PYTHON}", f"{WARNING}\n{PYTHON}", f"{ERROR}\n{CRASH}", INFO],
     "chained": [f"{ERROR}\n{PYTHON}{DURING}{PYTHON}{CAUSE}{PYTHON}", INFO],

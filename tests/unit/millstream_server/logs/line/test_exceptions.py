@@ -9,6 +9,7 @@ from millstream_server.logs.line.core_fields import interpret
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.patterns.signatures import signature_of
 from tests.fakes.memory_search import MemoryCluster
+from tests.fakes.stack_traces import FAILURES
 
 
 def lookup():
@@ -176,3 +177,20 @@ def test_an_exception_in_a_library_is_also_distinguished_by_the_frame_of_the_app
 async def test_a_signature_with_two_frames_finds_its_line(signature):
     cluster = MemoryCluster(logs=[list(IN_LIBRARIES.values())])
     assert len((await cluster.search(f'@pattern="{signature}"')).hits) == 1
+
+
+@pytest.mark.parametrize(
+    ("language", "name", "frame"),
+    [
+        ("laravel", "Shop\\Gone", "Cart.php"),
+        ("php", "Gone", "Cart.php"),
+        ("rails", "Shop::Gone", "pay (cart.rb)"),
+        ("ruby", "Gone", "pay (cart.rb)"),
+        ("rust", "panic", "cart.rs"),
+        ("elixir", "Shop.Gone", "Cart.pay/1 (cart.ex)"),
+    ],
+)
+def test_a_trace_in_a_simple_notation_has_a_type_a_message_and_a_frame(language, name, frame):
+    shown = interpret(line_of(FAILURES[language]))
+    assert (shown.exception_type, shown.exception_frame) == (name, frame)
+    assert shown.exception_message == "tea"
