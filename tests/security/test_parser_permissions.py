@@ -3,10 +3,12 @@
 from contextlib import ExitStack
 
 import pytest
+from structlog.testing import CapturingLogger
 
 from millstream import Admin, Parser, PermissionDeniedError, UnknownResourceError
 from millstream.v1.broker_service_pb2 import PublishRequest
 from millstream_server.cli.main import main
+from millstream_server.runtime.rpc import audit
 from tests.security.secured import acl, secured_cluster
 
 PATTERN = "<team>|<message>"
@@ -113,3 +115,17 @@ def test_the_command_creates_a_parser_for_a_user_who_may_not_read(secured, root,
     assert main([*command, "-b", secured.addresses[0], "-X", f"token={token}"]) == 0
     assert "permission READ" in capsys.readouterr().err
     assert root.describe_parser("blind").updated_by == "User:blind"
+
+
+def test_changes_of_parsers_are_audited_even_if_they_are_denied(user, monkeypatch):
+    carol = user("carol", ("ALTER", "topic:logs.open"))
+    log = CapturingLogger()
+    monkeypatch.setattr(audit, "_log", log)
+    carol.create_parser(parser("mine", "logs.open"))
+    with pytest.raises(PermissionDeniedError):
+        carol.apply_parsers([parser("mine", "*")])
+    carol.delete_parser("mine")
+    created, denied, deleted = (call.kwargs for call in log.calls)
+    assert (created["who"], created["topics"]) == ("carol", ["logs.open"])
+    assert (denied["parsers"], denied["result"]) == (["mine"], "refused")
+    assert (deleted["parser"], deleted["result"]) == ("mine", "done")

@@ -48,6 +48,7 @@ def templates(values):
         (f"{USER}=ann", "no effect without auth.enabled"),
         (f"{USER}=Hunter2!", "not the password itself"),
         (RULE, "exactly one of above, silence and newPattern"),
+        ("provisioning.parsers[0].name=a", "exactly one of pattern, regex"),
         (f"{HOOK}.name=a,{HOOK}.kind=slack", "exactly one of urlSecret and url"),
         (f"{HOOK}.name=a,{HOOK}.kind=slack,{HOOK}.urlSecret=https://a", "not the url itself"),
         ("tls.enable=true", "enable"),
@@ -343,6 +344,14 @@ def test_the_job_applies_alerts_with_urls_from_secrets(tmp_path):
     text = of_kind(objects, "ConfigMap")["millstream-provisioning"]["data"]["declaration.json"]
     [rule], [destination] = parse_declaration(text.encode(), "").alerts.resolved(tmp_path)
     assert (secret, item["key"], destination.url, rule.above) == ("hook", "url", "the URL", 0)
+
+
+def test_the_job_applies_parsers():
+    keys = ("name=a", "pattern=<level>|<message>", "levels.E=error")
+    objects = render_chart("--set", ",".join(f"provisioning.parsers[0].{key}" for key in keys))
+    text = of_kind(objects, "ConfigMap")["millstream-provisioning"]["data"]["declaration.json"]
+    [parser] = parse_declaration(text.encode(), "").parsers
+    assert (parser.pattern, parser.levels) == ("<level>|<message>", {"E": "error"})
 
 
 def test_notifications_link_to_the_first_origin_of_the_console():
