@@ -178,14 +178,14 @@ def test_pasted_formats_give_the_p95_by_route_in_every_tier_and_after_a_change(
             check()
 
         define("create", NGINX_FORMAT, PYTHON_FORMAT)
-        unsealed = {"segment.format": "raw", "remote.storage.enable": "false"}
+        unsealed = {"seal.enable": "false", "remote.storage.enable": "false"}
         admin.create_topics([NewTopic("logs", 2, configs=unsealed)])
         for service in ("nginx", "shop"):
             command(address, "ship", "--service", service, str(tmp_path / f"{service}.log"))
         check_with_a_change()
         assert not sealed_bytes()
 
-        admin.alter_configs({"logs": {"segment.format": "sealed"}})
+        admin.alter_configs({"logs": {"seal.enable": "true"}})
         wait_until_sealed(address, "logs")
         check_with_a_change()
 

@@ -71,7 +71,7 @@ from millstream_server.erasure.broker.feature import BrokerErasure
 from millstream_server.logs.ingestion.otlp import worker as conversion_worker
 from millstream_server.logs.ingestion.writer import LineStore
 from millstream_server.parsers.servicer import PARSER_SERVICE, ParserServicer
-from millstream_server.parsers.trial.runner import Trials, trial_workers
+from millstream_server.parsers.trials import Trials, trial_workers
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.rpc.table import CallTable

@@ -15,7 +15,7 @@ from millstream_server.catalog.names import check_name, invalid, printable_name
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.cluster.topic_parsers import decode_rule, records_for
 from millstream_server.parsers.permissions import ParserPermissions
-from millstream_server.parsers.trial.runner import Trials
+from millstream_server.parsers.trials import Trials
 from millstream_server.parsers.validation import record_of
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, Resource, always, topics
 from millstream_server.runtime.rpc.account import REQUESTS, SEARCH_TIME
@@ -148,7 +148,7 @@ def _entries(records: Iterable[ParserRecord]) -> list[str]:
 
 def _selected(parsers: Iterable[pb.Parser]) -> list[Resource]:
     entries = (entry for parser in parsers for entry in parser.topics[:PARSER_TOPICS_MAX])
-    return [*topics(filter(names_topic, entries)), ANY_TOPIC]
+    return [*topics(entry for entry in entries if names_topic(entry)), ANY_TOPIC]
 
 
 def _applied_names(request: pb.ApplyParsersRequest, names: Names) -> dict[str, Any]:

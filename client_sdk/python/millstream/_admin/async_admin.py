@@ -10,6 +10,7 @@ from millstream._admin import groups as _groups
 from millstream._admin import log_dirs as _log_dirs
 from millstream._admin import monitoring as _monitoring
 from millstream._admin import offsets as _offsets
+from millstream._admin import parser_calls as _parsers
 from millstream._admin import quorum as _quorum
 from millstream._admin import replicas as _replicas
 from millstream._admin import security as _security
@@ -33,7 +34,6 @@ from millstream._admin.monitoring_types import (
     TopicUsageReport,
 )
 from millstream._admin.operation import Operation, RequestSession
-from millstream._admin.parsers import calls as _parsers
 from millstream._admin.parsers.types import Parser, ParserInfo, ParserTrial
 from millstream._admin.security_types import (
     AccessDecision,

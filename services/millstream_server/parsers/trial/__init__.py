@@ -1,1 +1,1 @@
-"""``TestParser``. The broker collects the lines, and a worker process tries the parser on them."""
+"""The part of ``TestParser`` that runs in a worker process."""

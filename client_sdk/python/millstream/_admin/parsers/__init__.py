@@ -1,1 +1,1 @@
-"""Admin operations on parsers."""
+"""The types of parsers, and their messages."""
