@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from datetime import UTC
+from datetime import UTC, timedelta, timezone, tzinfo
 from itertools import islice
 from typing import NamedTuple
 
@@ -21,6 +21,7 @@ _SAMPLE_LENGTH_MAX = 2000
 _QUOTED_LENGTH_MAX = 60
 _QUOTED_LEVELS_MAX = 8
 _NS_PER_MS = 1_000_000
+_OTHER_ZONE = timezone(timedelta(hours=1))
 
 
 class _MatchedLine(NamedTuple):
@@ -35,7 +36,7 @@ def report_of(task: TrialTask) -> pb.TestParserResponse:
     unmatched = []
     for line, timestamp_ms in islice(_selected_lines(task), LINES_MAX):
         if match := matching.match_line(task.rule, line):
-            matched.append(_MatchedLine(line, match, _time_ms(task.rule, match, timestamp_ms)))
+            matched.append(_MatchedLine(line, match, _time_ms(task.rule, match, UTC, timestamp_ms)))
         else:
             unmatched.append(line)
     response = pb.TestParserResponse(
@@ -44,6 +45,7 @@ def report_of(task: TrialTask) -> pb.TestParserResponse:
         samples=map(_sample, matched[:_MATCHED_SAMPLES]),
         warnings=[
             *_unreadable_times(task.rule, matched),
+            *_assumed_zone(task.rule, matched),
             *_unknown_levels(matched),
             *_overlaps(task, matched),
         ],
@@ -60,9 +62,11 @@ def _selected_lines(task: TrialTask) -> Iterator[tuple[ParsedLine, int]]:
             yield line, record.timestamp_ms
 
 
-def _time_ms(rule: ParserRule, match: matching.RuleMatch, timestamp_ms: int) -> int | None:
+def _time_ms(
+    rule: ParserRule, match: matching.RuleMatch, zone: tzinfo, timestamp_ms: int
+) -> int | None:
     text = match.fields.get("time")
-    time_ns = rule_time_ns(rule, text, UTC, timestamp_ms * _NS_PER_MS) if text else None
+    time_ns = rule_time_ns(rule, text, zone, timestamp_ms * _NS_PER_MS) if text else None
     return None if time_ns is None else time_ns // _NS_PER_MS
 
 
@@ -96,6 +100,17 @@ def _unreadable_times(rule: ParserRule, matched: Sequence[_MatchedLine]) -> Iter
         f"The time of {counted(len(texts), 'line')} cannot be read, for example "
         f"{_quoted(texts[0])}. {advice}"
     )
+
+
+def _assumed_zone(rule: ParserRule, matched: Sequence[_MatchedLine]) -> Iterator[str]:
+    if any(
+        time_ms is not None and time_ms != _time_ms(rule, match, _OTHER_ZONE, time_ms)
+        for _, match, time_ms in matched[:_MATCHED_SAMPLES]
+    ):
+        yield (
+            "Neither the times nor the parser state a time zone. The samples assume UTC, but "
+            "`millstream ship` uses the zone of its machine."
+        )
 
 
 def _unknown_levels(matched: Sequence[_MatchedLine]) -> Iterator[str]:

@@ -38,6 +38,8 @@ def test_help_fits_the_terminal_and_shows_no_python_types(help_of, columns):
         text = help_of(path, columns)
         assert text.startswith(f"Usage: millstream {path}")
         assert max(map(len, text.splitlines())) <= columns, path
+        # Only a quoted pattern, such as 'took <ms> ms', may have angle brackets.
+        text = re.sub(r"(?<=\s)'(?:[\w |]*<\w+>)+[\w |]*'", "", text)
         assert not re.search(r"[<{}…\x1b\xa0]|>(?!=)|\bNone\b", text), path
 
 

@@ -32,9 +32,16 @@ def test_an_unreadable_time_and_an_unknown_level_are_reported_until_options_expl
     assert (explained.samples[0].time_ms, explained.samples[0].level) == (NOON_MS, "ERROR")
 
 
+def test_a_time_without_a_zone_is_read_as_utc_with_a_warning():
+    result = report("2025-01-31 12:00:00|INFO|paid")
+    [warning] = result.warnings
+    assert "assume UTC" in warning
+    assert result.samples[0].time_ms == NOON_MS
+
+
 def test_a_warning_names_the_parser_that_takes_the_lines():
     stored = (rule("early"), rule("mine"), rule("other", where="service=x"), rule("used"))
-    earlier, later = report("2025-01-31 12:00:00|INFO|paid", stored=stored).warnings
+    earlier, later = report("2025-01-31T12:00:00Z|INFO|paid", stored=stored).warnings
     assert earlier.endswith("which is early.")
     assert later.startswith("The parser used also matches 1")
     assert later.endswith("which is mine.")

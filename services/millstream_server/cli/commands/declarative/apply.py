@@ -52,7 +52,7 @@ def apply(
         parsers:
         - name: billing
           where: service=billing
-          pattern: <time> <level> <message>
+          pattern: '<time> <level> <message>'
 
     A topic can also have a `replicationFactor`. An ACL can also have `groups`, `transactionalIds`,
     `host`, `cluster` (true or false) and `permission` (allow or deny). A `passwordFile` is relative

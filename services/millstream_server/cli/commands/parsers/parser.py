@@ -48,8 +48,8 @@ def create(
     The parser applies to old and new lines, for all users. It needs the permission ALTER on its
     topics. For example:
 
-        millstream parser create pay --where service=pay --pattern '<level>|<message>'
-        millstream parser create edge --topics logs.edge --nginx '$status "$request"'
+        millstream parser create pay --where app=pay --pattern '<level>|<order>'
+        millstream parser create edge --topics edge --nginx '$status "$request"'
     """
     from millstream import Parser, ResourceAlreadyExistsError
 
