@@ -6,6 +6,8 @@ from types import SimpleNamespace
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS
+from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.gather.memory import MergeMemory
 from millstream_server.search.gather.position import PartitionRange
 from millstream_server.search.gather.request import starting_position
@@ -13,6 +15,9 @@ from millstream_server.search.gather.search import Search
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.scan import scan
 from tests.fakes.kafka_batches import NOW_MS
+from tests.fakes.parsed_lines import (
+    catalog_with,
+)
 from tests.fakes.stored_batches import framed, stored_batch
 
 _PER_BATCH = 25
@@ -30,6 +35,7 @@ class MemoryCluster:
 
     def __init__(self, **topics):
         self.metadata_version = LATEST_VERSION
+        self.parsers = NO_PARSERS
         self.memory_bytes = 1 << 24
         self.is_late = lambda: False
         #: The request and the response of each scan.
@@ -55,10 +61,11 @@ class MemoryCluster:
             position.ranges = [
                 PartitionRange(topic, b"id", number) for topic, number in self._records
             ]
-        image = SimpleNamespace(topics={b"id": None}, metadata_version=self.metadata_version)
+        image = self.image_with({b"id": None})
         context = SimpleNamespace(
             clock=SimpleNamespace(monotonic_ms=lambda: 0),
             memory_bytes=self.memory_bytes,
+            log_topics=LogTopics(),
             routing=SimpleNamespace(image=image),
         )
         memory = MergeMemory(self.memory_bytes)
@@ -70,6 +77,14 @@ class MemoryCluster:
             result.ClearField("progress")
             result.MergeFrom(response)
         return result
+
+    def image_with(self, topics):
+        return SimpleNamespace(
+            topics=topics,
+            topic={}.get,
+            catalog=catalog_with(self.parsers),
+            metadata_version=self.metadata_version,
+        )
 
     def count(self, ranges):
         return 1

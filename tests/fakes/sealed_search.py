@@ -9,6 +9,7 @@ from msgspec import msgpack
 
 from millstream.record import parse_header
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS
 from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.sealing.format.cached import (
     CachedExtent,
@@ -45,8 +46,11 @@ class UnsealedLog(MemoryCluster):
 
 
 class SealedLog(UnsealedLog):
-    def __init__(self, folder, batches, aborted=(), *, files=1, group_bytes=4000):
+    def __init__(
+        self, folder, batches, aborted=(), *, files=1, group_bytes=4000, parsers=NO_PARSERS
+    ):
         super().__init__(batches, aborted)
+        self.parsers = parsers
         #: The paths of each sealed segment, by its offsets.
         self.segments = {}
         for low, high in pairwise(len(batches) * part // files for part in range(files + 1)):
@@ -55,7 +59,15 @@ class SealedLog(UnsealedLog):
                 str(plain), plain.write_bytes(framed(*batches[low:high])), *offsets
             )
             paths = SealedPaths(*(f"{plain}.{kind}" for kind in SealedPaths.__struct_fields__))
-            job = RewriteJob((source,), paths, False, 0, self.aborted, group_bytes=group_bytes)
+            job = RewriteJob(
+                (source,),
+                paths,
+                False,
+                0,
+                self.aborted,
+                group_bytes=group_bytes,
+                parsers=parsers.encoded,
+            )
             assert isinstance(result := run_job(job, SystemFiles()), Rewritten), result
             self.segments[range(*offsets)] = paths
         self.restart_worker()

@@ -12,6 +12,7 @@ from millstream_metadata.image import TopicState
 from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.production import SystemClock
@@ -23,6 +24,7 @@ from millstream_server.search.service import Searches
 from millstream_server.search.standing.service import StandingQueries
 from millstream_server.search.standing.windows.model import StandingQuery
 from tests.fakes.kafka_batches import NOW_MS
+from tests.fakes.parsed_lines import catalog_with
 from tests.fakes.stored_batches import framed, stored_batch
 from tests.waiting import LIMIT_S, until
 
@@ -84,6 +86,7 @@ class _Image:
     metadata_version = LATEST_VERSION
 
     def __init__(self, topics, nodes):
+        self.catalog = catalog_with(NO_PARSERS)
         self.topics = {topic.topic_id: topic for topic in topics.values()}
         self.topic, self.node = dict(topics).get, nodes.get
 

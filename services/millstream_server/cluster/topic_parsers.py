@@ -6,15 +6,23 @@ import msgspec
 
 from millstream_metadata.image import Image
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.logs.line.parsers.rule import ParserRule
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS, matching
+
+_set_of = lru_cache(maxsize=256)(ParserSet)
 
 
 def rules_for(image: Image, topic_name: str, log_topics: LogTopics) -> tuple[ParserRule, ...]:
     """Return the compiled parsers of a topic, sorted by name."""
     records = records_for(image, topic_name, log_topics)
     return tuple(decode_rule(record.rule) for record in records)
+
+
+def parsers_for(image: Image, topic_name: str, log_topics: LogTopics) -> ParserSet:
+    """Return ``rules_for`` in the form with which lines are read."""
+    return _set_of(rules_for(image, topic_name, log_topics))
 
 
 def records_for(image: Image, topic_name: str, log_topics: LogTopics) -> list[ParserRecord]:

@@ -6,6 +6,7 @@ from functools import cache
 
 from millstream.record import CorruptBatchError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.search.results.split_pieces import examine_split_lines
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.block_cache import BlockCache
@@ -55,7 +56,7 @@ def _scan_batches(task: pb.ScanTask, is_late: Callable[[], bool]) -> pb.ScanResu
         log_append_time=segment.log_append_time,
         aborted=() if kind.is_for_erasure else segment.aborted,
         blocks=_BLOCKS if is_cached else None,
-        segment_id=(task.request.topic, segment.path),
+        segment_id=(task.request.topic, segment.path, ParserSet.decode(task.request.parsers)),
         position=segment.position,
     )
     return pb.ScanResult(response=scan(source, task.request, is_late))

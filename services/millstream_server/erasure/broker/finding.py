@@ -31,6 +31,7 @@ from millstream_server.erasure.planning.scanned_offsets import (
     aborted_offsets,
     intersections,
 )
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.line.split_lines import SPLIT_HEADER
 from millstream_server.search.broker.partition_search import PartitionSearch
 from millstream_server.search.workers import Workers
@@ -58,9 +59,12 @@ class WantedRecords(NamedTuple):
     pieces: pb.PieceListing | None = None
     #: If set, the scan reads only these ascending ranges.
     offsets: Sequence[range] | None = None
+    #: The topic's parsers, with which all scans of one partition read the lines.
+    parsers: ParserSet = NO_PARSERS
 
     def ask(self, request: pb.SearchSpanRequest) -> None:
         """Set the filter and the kind of result in the request for a scan."""
+        request.parsers = self.parsers.encoded
         if self.pieces is None:
             request.erasure.query = self.query
             request.erasure.anywhere = self.anywhere

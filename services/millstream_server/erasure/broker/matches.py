@@ -8,6 +8,7 @@ from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.resources.jobs import run_job
+from millstream_server.cluster.topic_parsers import parsers_for
 from millstream_server.erasure.broker.finding import FoundMatches, MatchFinder, WantedRecords
 from millstream_server.erasure.broker.places import has_unscanned_backup
 from millstream_server.erasure.broker.split_lines import SplitLineFinder
@@ -43,12 +44,14 @@ async def find_matches(
     key = LogKey(request.topic_id, request.partition)
     asked = request.wanted
     (topic,) = request.wanted.topics
+    image = await replicas.context.cluster.read_barrier()
     wanted = WantedRecords(
         asked.query,
         asked.since_ms if asked.HasField("since_ms") else None,
         asked.until_ms if asked.HasField("until_ms") else None,
         SAMPLES_MAX,
         asked.anywhere,
+        parsers=parsers_for(image, topic, replicas.context.config.log_topics),
     )
     response = pb.FindMatchesResponse()
     runs: list[ErasedRun] = []
@@ -76,7 +79,7 @@ async def find_matches(
     epoch = _EPOCH_MAX
     if not request.is_deleted:
         # A deposed leader lacks the records that its successor has acknowledged with acks=1.
-        newest = (await replicas.context.cluster.read_barrier()).partition(*key)
+        newest = image.partition(*key)
         if newest is None:
             raise ServiceError(Reason.UNKNOWN_TOPIC, "the topic has just been deleted; retry")
         replicas.context.check_session()

@@ -92,6 +92,7 @@ class SplitLineFinder:
         records = await self._read({piece for window in windows for piece in window})
         erasure = pb.ErasureFilter(query=self._wanted.query, anywhere=self._wanted.anywhere)
         task = pb.ScanTask(request=pb.SearchSpanRequest(topic=self._topic, erasure=erasure))
+        task.request.parsers = self._wanted.parsers.encoded
         split_ids = []
         for window in windows:
             contents = [records[piece] for piece in window if piece in records]

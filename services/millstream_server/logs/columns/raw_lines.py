@@ -10,6 +10,7 @@ from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.line.streams import Headers
 
 # A longer value is rarely a log line, and may take seconds to parse.
@@ -19,10 +20,14 @@ _HUGE_BYTES = 256 * 1024
 class RawLines:
     """Records before any parsing."""
 
-    def __init__(self, values: pa.Array, headers: HeaderSets) -> None:
+    def __init__(
+        self, values: pa.Array, headers: HeaderSets, parsers: ParserSet = NO_PARSERS
+    ) -> None:
         """``values`` is a binary array, which may have nulls."""
         self.values = values
         self.headers = headers
+        #: The parsers that users have defined for the topic.
+        self.parsers = parsers
         self._strings = strings_of(values)
 
     @classmethod
@@ -55,10 +60,14 @@ class RawLines:
 
     def take(self, rows: Integers) -> "RawLines":
         """Return a copy of some rows."""
-        return RawLines(taken(self.values, rows), self.headers.take(rows))
+        return RawLines(taken(self.values, rows), self.headers.take(rows), self.parsers)
+
+    def with_parsers(self, parsers: ParserSet) -> "RawLines":
+        """Return the same records, for reading with other parsers."""
+        return RawLines(self.values, self.headers, parsers)
 
     def line(self, row: int) -> ParsedLine:
         """Return one line, without its topic and key."""
         bounds, data, _ = self._strings
         value = data[bounds[row] : bounds[row + 1]].tobytes()
-        return ParsedLine("", None, value, self.headers.at(row))
+        return ParsedLine("", None, value, self.headers.at(row), self.parsers)

@@ -12,13 +12,13 @@ It also looks in the record's *envelope*, which is its key and its headers. A co
 aliases: ``LineField("level")`` finds ``severity`` in a line without ``level``.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
-from functools import lru_cache
+from collections.abc import Iterator, Sequence
 from itertools import repeat
-from typing import Any
+from typing import Any, Protocol
 
 from millstream_server.logs.line.formats.json_object import RepeatedValues, parse_object
 from millstream_server.logs.line.formats.pairs import parse_pairs
+from millstream_server.logs.line.formats.rows import ParserFormat
 from millstream_server.logs.line.formats.stack_traces import (
     STACK_KEY,
     STACK_TRACE_LITERALS,
@@ -37,10 +37,6 @@ from millstream_server.logs.line.layers import (
     object_layer,
     recognize,
 )
-from millstream_server.logs.line.parsers.compiled_rule import ParserFormat
-from millstream_server.logs.line.parsers.conditions import ConditionTexts
-from millstream_server.logs.line.parsers.own_texts import source_layers
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 
 #: The objects whose fields are also found by their bare names.
 NESTED = ("attributes", "extra")
@@ -73,6 +69,18 @@ Located = tuple[Any, Path]
 Fields = dict[str, Any]
 
 
+class LineParsers(Protocol):
+    """The parsers that users have defined for a topic. ``ParserSet`` implements this."""
+
+    #: The fields that a line may have without spelling their names.
+    field_names: frozenset[str]
+
+    def __len__(self) -> int: ...
+
+    def layers_of(self, plain: "ParsedLine") -> list[Layer]:
+        """Return the layers of a line, given the same line without any parser."""
+
+
 class ParsedLine:
     """One record. Filtering, counting and display all read it through this class.
 
@@ -99,9 +107,9 @@ class ParsedLine:
         key: bytes | None,
         value: bytes | None,
         headers: Sequence[tuple[str, bytes | None]],
-        parsers: ParserSet = NO_PARSERS,
+        parsers: LineParsers | None = None,
     ) -> None:
-        self.parsers = parsers
+        self.parsers = parsers or None
         self.topic = topic
         self.key = key
         self.value = value or b""
@@ -125,7 +133,7 @@ class ParsedLine:
     def outermost(self) -> Layer | None:
         """The first of ``layers``, which is cheaper than all of them."""
         if self._outermost is None and self._layers is None:
-            if self.parsers.rules:
+            if self.parsers is not None:
                 return next(iter(self.layers), None)
             self._outermost = recognize(self.text)
             if self._outermost is None:
@@ -137,10 +145,8 @@ class ParsedLine:
         """The line's layers, the outermost first."""
         if self._layers is not None:
             return self._layers
-        if self.parsers.rules:
-            plain = self.without_parsers()
-            texts = plain.condition_texts(self.parsers.tested_fields)
-            self._layers = self.parsers.layers_of(self.text, plain.layers, texts)
+        if self.parsers is not None:
+            self._layers = self.parsers.layers_of(self.without_parsers())
             self._outermost = next(iter(self._layers), None)
         else:
             self._layers = layers_from(self.outermost)
@@ -149,14 +155,14 @@ class ParsedLine:
     @property
     def parser_depth(self) -> int | None:
         """The index in ``layers`` of the layer that a user's parser has found, if there is one."""
-        for depth, layer in enumerate(self.layers if self.parsers.rules else ()):
+        for depth, layer in enumerate(self.layers if self.parsers is not None else ()):
             if type(layer.format) is ParserFormat:
                 return depth
         return None
 
     def without_parsers(self) -> "ParsedLine":
         """Return the line as the built-in formats alone read it."""
-        if not self.parsers.rules or self.is_too_deep:
+        if self.parsers is None or self.is_too_deep:
             return self
         plain = ParsedLine(self.topic, self.key, None, self.headers)
         plain.value = self.value
@@ -164,10 +170,6 @@ class ParsedLine:
         plain.json = self.json
         plain._outermost = self.json
         return plain
-
-    def condition_texts(self, names: Iterable[str]) -> ConditionTexts:
-        """Return ``LineField.condition_texts`` for some fields."""
-        return {name: _field_named(name).condition_texts(self) for name in names}
 
     @property
     def own_fields(self) -> Fields:
@@ -371,7 +373,7 @@ class LineField:
             is_named
             or (line.json and not own)
             or (self._literals and not _has_value(found))
-            or (line.parsers.rules and self._is_from_parser(line))
+            or self._is_from_parser(line)
         ):
             for layer in by_precedence(line.layers)[bool(own) :]:
                 values = self.locate_in(layer.fields)
@@ -394,22 +396,10 @@ class LineField:
         return found + envelope
 
     def _is_from_parser(self, line: ParsedLine) -> bool:
-        depth = None if line.parsers.field_names.isdisjoint(self.names) else line.parser_depth
+        if line.parsers is None or line.parsers.field_names.isdisjoint(self.names):
+            return False
+        depth = line.parser_depth
         return depth is not None and not line.layers[depth].fields.keys().isdisjoint(self.names)
-
-    def source_texts(self, line: ParsedLine) -> list[str]:
-        """Return the field's values in the ``source_layers``, and in the headers of its name."""
-        found = self.locate_in_envelope(line, has_own_value=True)
-        outermost = line.outermost
-        if outermost is not None:
-            for layer in source_layers(line.layers if outermost.format.is_wrapper else [outermost]):
-                found += self.locate_in(layer.fields)
-        return [as_text(value) for value, _ in found if isinstance(value, str | int)]
-
-    def condition_texts(self, line: ParsedLine) -> list[str]:
-        """Return the ``texts`` that the condition of a parser tests. If the line's source has the
-        field, a sentence such as "calling service=billing" does not select another parser."""
-        return (self.is_only_found_by_name and self.source_texts(line)) or self.texts(line)
 
     def first_text(self, line: ParsedLine) -> str | None:
         """Return the field's first value other than null."""
@@ -457,9 +447,6 @@ class LineField:
             return True
         absent = (None, ZERO_IDS.get(self.name))
         return any(value not in absent for value, _ in self._locate(line, every_reading=True))
-
-
-_field_named = lru_cache(maxsize=256)(LineField)
 
 
 def as_text(value: str | int | None) -> str:

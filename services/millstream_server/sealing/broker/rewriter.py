@@ -20,7 +20,12 @@ from millstream_server.broker.replicas.writer_jobs import run_on_writer
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.runtime.system.interfaces import Executor, T
 from millstream_server.runtime.system.worker_pool import CANCELLED_S
-from millstream_server.sealing.broker.rules import ample_bytes, free_bytes_min, sealed_format_for
+from millstream_server.sealing.broker.rules import (
+    ample_bytes,
+    free_bytes_min,
+    sealed_format_for,
+    sealing_parsers,
+)
 from millstream_server.sealing.format.jobs import Job, Result
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.log_sealer import SealPlan
@@ -95,8 +100,12 @@ class SegmentRewriter:
             raise ServiceError(Reason.DISK_FULL, f"the segments would grow, and {_NO_SPACE}")
 
     async def _rewrite(self, log: Log, plan: SealPlan) -> bool:
-        format_version = sealed_format_for(self._context.cluster.image.metadata_version)
-        rewrite = await run_job(self._thread, partial(log.sealer.begin, plan, format_version))
+        image = self._context.cluster.image
+        format_version = sealed_format_for(image.metadata_version)
+        parsers = sealing_parsers(image, log.key, self._context.config.log_topics)
+        rewrite = await run_job(
+            self._thread, partial(log.sealer.begin, plan, format_version, parsers)
+        )
         discard = partial(log.sealer.discard, rewrite)
         try:
             result = await self._run_within_space(log, plan, rewrite.job)

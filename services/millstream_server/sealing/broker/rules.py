@@ -1,9 +1,12 @@
 """Decides when to roll a log for sealing, which rewrite runs next, and how much disk space it may
 use, without I/O."""
 
+from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import HEADER_SETS_VERSION
 from millstream_server.broker.resources.disk_shares import short_below_bytes
+from millstream_server.cluster.topic_parsers import parsers_for
 from millstream_server.runtime.system.backoff import Backoff
+from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.sealing.format.manifest import FIRST_FORMAT_VERSION, FORMAT_VERSION
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.seal_plan import RewriteKind
@@ -84,6 +87,12 @@ def sealed_format_for(metadata_version: int) -> int:
     """Return the latest format of sealed files that every node can read. Nodes share these files
     through the archive."""
     return FORMAT_VERSION if metadata_version >= HEADER_SETS_VERSION else FIRST_FORMAT_VERSION
+
+
+def sealing_parsers(image: Image, key: LogKey, log_topics: LogTopics) -> bytes:
+    """Return ``RewriteJob.parsers`` for a log, whose topic may just have been deleted."""
+    topic = image.topics.get(key.topic_id)
+    return b"" if topic is None else parsers_for(image, topic.name, log_topics).encoded
 
 
 def ample_bytes(source_bytes: int, total_bytes: int) -> int:

@@ -70,6 +70,8 @@ class RewriteJob(Struct, frozen=True, tag=True):
     # The Parquet file before the sources. Similar lines get its field columns, so that a later
     # merge can copy the row groups of both. It is ignored if it cannot be read.
     previous_parquet: str | None = None
+    # The topic's ``ParserSet``, encoded. None: the parsers that the last sealed source records.
+    parsers: bytes | None = None
 
 
 class Rewritten(Struct, frozen=True, tag=True):

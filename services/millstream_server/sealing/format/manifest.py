@@ -103,12 +103,14 @@ class UndecodableBatch(Struct, frozen=True):
     reason: str
 
 
-class ParserRecord(Struct, frozen=True):
+class ParserRecord(Struct, frozen=True, omit_defaults=True):
     """The parser that derived a file's field columns, nanoseconds and summaries."""
 
     version: int
     # The recording of its table of formats, which is empty for the table of release 0.4.0.
     table: bytes = b""
+    # The encoded ``ParserSet`` that users had defined for the topic.
+    rules: bytes = b""
 
 
 class ParquetManifest(Struct, frozen=True, omit_defaults=True):
@@ -129,7 +131,7 @@ class ParquetManifest(Struct, frozen=True, omit_defaults=True):
         parser: ParserRecord,
     ) -> "ParquetManifest":
         """Return the manifest of a new file."""
-        if parser.table:
+        if parser.table or parser.rules:
             return cls(tuple(groups), tuple(undecodable), 0, parser)
         return cls(tuple(groups), tuple(undecodable), parser.version)
 

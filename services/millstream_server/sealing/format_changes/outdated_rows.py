@@ -24,6 +24,7 @@ from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import mask_of
 from millstream_server.logs.columns.parsing.layers.chains import LayerChains
 from millstream_server.logs.columns.parsing.layers.relaxed_patterns import relaxed
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.texts import Texts, matching
 from millstream_server.logs.line.layers import BYTES_KEY
@@ -55,6 +56,8 @@ def outdated_rows(changes: Sequence[TableChange], lines: RawLines) -> Mask:
     if len(rows):
         candidates = lines if len(rows) == len(lines) else lines.take(rows)
         is_outdated[rows] = _has_changed_format(text_changes, LayerChains(candidates))
+        if lines.parsers:  # Built-in formats also apply within the message that a parser finds.
+            is_outdated[rows] |= _has_changed_format(text_changes, ParsedLines(candidates).layers)
     return is_outdated
 
 

@@ -1,8 +1,9 @@
 """Keeps track of the row groups of one file that may have outdated rows.
 
-A row group is a *suspect* if neither the text index nor its start summary rules out all changes of
-the table. Its summaries cannot be used. Its lines are *examined* when its columns are first needed.
-If no row turns out to be outdated, the row group is cleared, and its summaries are valid again.
+A row group is a *suspect* if neither the text index nor its summaries rule out all changes of the
+table and of the parsers. Searches cannot use its summaries. Its lines are *examined* when its
+columns are first needed. If no row turns out to be outdated, the row group is cleared, and its
+summaries are valid again.
 """
 
 from collections import defaultdict
@@ -15,12 +16,26 @@ from numpy.typing import NDArray
 
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.raw_lines import RawLines
+from millstream_server.logs.line.parsers.conditions import required_texts
+from millstream_server.logs.line.parsers.rule import ParserRule
+from millstream_server.sealing.columns.summaries import ValueSummaries
 from millstream_server.sealing.format_changes.changes import TableChange, Word
 from millstream_server.sealing.format_changes.outdated_rows import outdated_rows
+from millstream_server.sealing.format_changes.parser_changes import (
+    FileChanges,
+    RuleChange,
+    affected_groups,
+    affected_rows,
+    parsed_groups,
+)
 from millstream_server.sealing.format_changes.starts import StartSummaries
 from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
-from millstream_server.sealing.parquet.derived import START_SUMMARIES, read_summaries
+from millstream_server.sealing.parquet.derived import (
+    START_SUMMARIES,
+    VALUE_SUMMARIES,
+    read_summaries,
+)
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows import schema
 
@@ -31,9 +46,7 @@ EXAMINED_COLUMNS = (schema.VALUE, schema.HEADERS)
 class SuspectGroups:
     """The suspects of one file. This object holds neither the file nor its index."""
 
-    def __init__(
-        self, changes: Sequence[TableChange], file: SealedFile, index: SearchIndex | None
-    ) -> None:
+    def __init__(self, changes: FileChanges, file: SealedFile, index: SearchIndex | None) -> None:
         """Raises NotCachedError for an archived index."""
         # The changes that may apply to each suspect.
         self._changes = dict.fromkeys(range(len(file.groups)), changes)
@@ -55,7 +68,11 @@ class SuspectGroups:
     def outdated_in(self, file: SealedFile, group: int) -> Mask:
         """Return the outdated rows of a row group. Raises the errors of reading the file."""
         if self.unexamined([group]):
-            is_outdated = outdated_rows(self._changes[group], _lines_in(file, group))
+            changes = self._changes[group]
+            lines = _lines_in(file, group).with_parsers(changes.recorded)
+            is_outdated = outdated_rows(changes.table, lines)
+            if changes.rules:
+                is_outdated |= affected_rows(changes.rules, lines)
             if is_outdated.any():
                 self._outdated[group] = np.packbits(is_outdated)
             else:
@@ -71,8 +88,32 @@ def _lines_in(file: SealedFile, group: int) -> RawLines:
 
 
 def _possible_changes(
-    changes: Sequence[TableChange], index: SearchIndex, group_count: int
+    changes: FileChanges, index: SearchIndex, group_count: int
+) -> dict[int, FileChanges]:
+    is_parsed = np.zeros(group_count, bool)
+    rules: dict[int, list[RuleChange]] = defaultdict(list)
+    if changes.rules or changes.recorded:
+        sections = read_summaries(index, VALUE_SUMMARIES)
+        if sections is None:
+            return dict.fromkeys(range(group_count), changes)
+        values = ValueSummaries(sections)
+        is_parsed = parsed_groups(values)
+        for change in changes.rules:
+            groups = np.flatnonzero(affected_groups(change, values)).tolist()
+            for group in _rule_lookup(change.rule).candidates(index, groups) if groups else ():
+                rules[group].append(change)
+    table = _possible_table_changes(changes.table, index, is_parsed) if changes.table else {}
+    return {
+        group: FileChanges(table.get(group, ()), rules.get(group, ()), changes.recorded)
+        for group in sorted({*table, *rules})
+    }
+
+
+def _possible_table_changes(
+    changes: Sequence[TableChange], index: SearchIndex, is_parsed: Mask
 ) -> dict[int, Sequence[TableChange]]:
+    """The starts of a row group that ``is_parsed`` lack the layers that its parsers replaced."""
+    group_count = len(is_parsed)
     starts = StartSummaries(read_summaries(index, START_SUMMARIES) or [b""] * group_count)
     # A new field of a text format also changes where the parser looks for it in some lines with
     # colour codes, although they do not have that format.
@@ -82,7 +123,7 @@ def _possible_changes(
     for change in changes:
         groups = list(range(group_count))
         if change.patterns:
-            groups = np.flatnonzero(starts.may_match(change.patterns)).tolist()
+            groups = np.flatnonzero(starts.may_match(change.patterns) | is_parsed).tolist()
         found = set(_lookup(change.words).candidates(index, groups))
         if change.patterns:
             found.update(np.flatnonzero(is_unsure).tolist())
@@ -94,3 +135,8 @@ def _possible_changes(
 @lru_cache(maxsize=256)
 def _lookup(words: tuple[Word, ...]) -> TextLookup:
     return TextLookup([word.text] for word in words)
+
+
+@lru_cache(maxsize=256)
+def _rule_lookup(rule: ParserRule) -> TextLookup:
+    return TextLookup([required_texts(rule)])

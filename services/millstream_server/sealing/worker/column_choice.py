@@ -15,6 +15,7 @@ from contextlib import suppress
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.columns.choice import choose_columns
 from millstream_server.sealing.columns.schema import FieldColumn, Kind, columns_for, merged_columns
@@ -35,7 +36,7 @@ _DISPLACING_SHARE_MIN = 0.25
 _LINES_PER_VALUE_MIN = 2
 
 
-def columns_for_job(job: RewriteJob, files: Files) -> list[FieldColumn]:
+def columns_for_job(job: RewriteJob, files: Files, parsers: ParserSet) -> list[FieldColumn]:
     """Return the field columns of a job's target. Raises JobError."""
     known = _source_columns(job, files)
     established: list[FieldColumn] = []
@@ -43,12 +44,14 @@ def columns_for_job(job: RewriteJob, files: Files) -> list[FieldColumn]:
         established = merged_columns(known, STORED.names)
         agreeing_rows = sum(row_count for columns, row_count in known if columns == established)
         offset_count = job.sources[-1].end_offset - job.sources[0].base_offset
-        if agreeing_rows >= _AGREEING_SHARE_MIN * offset_count:
+        if agreeing_rows >= _AGREEING_SHARE_MIN * offset_count and _has_same_parsers(
+            job, files, parsers
+        ):
             return established
     elif known is not None and job.previous_parquet:
         with suppress(JobError), reading(files, job.previous_parquet) as file:
             established = field_columns(SealedFile(file)) or []
-    sample = sample_lines(job, files)
+    sample = sample_lines(job, files).with_parsers(parsers)
     if not len(sample):
         return columns_for({}, STORED.names)
     return revised_columns(established, sample)
@@ -98,6 +101,16 @@ def _source_columns(job: RewriteJob, files: Files) -> list[tuple[list[FieldColum
             if columns is not None and is_full(weight_bytes, job.group_bytes):
                 known.append((columns, sum(group.row_count for group in sealed.groups)))
     return known
+
+
+def _has_same_parsers(job: RewriteJob, files: Files, parsers: ParserSet) -> bool:
+    """False if a source was sealed with other parsers, so that its lines may have new fields."""
+    for source in job.sources:
+        if isinstance(source, SealedSource):
+            with reading(files, source.paths.parquet) as file:
+                if SealedFile(file).manifest.parser.rules != parsers.encoded:
+                    return False
+    return True
 
 
 def _kind(old: dict[str, Kind], new: dict[str, Kind], field: str) -> Kind:

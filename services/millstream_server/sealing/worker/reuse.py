@@ -1,6 +1,6 @@
 """Decides which of the derived parts of a sealed source a rewrite can keep.
 
-The target records the current table of formats. A source with another table therefore keeps the
+The target records the current table of formats and parsers. A source with others keeps the
 columns and summaries of a row group only if none of its rows is outdated.
 """
 
@@ -9,9 +9,10 @@ from contextlib import closing, suppress
 from functools import cached_property
 from typing import NamedTuple
 
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.columns.schema import FieldColumn
-from millstream_server.sealing.format_changes.changes import changes_since
+from millstream_server.sealing.format_changes.parser_changes import file_changes
 from millstream_server.sealing.format_changes.suspects import SuspectGroups
 from millstream_server.sealing.index.layout import Bitmap
 from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
@@ -31,7 +32,10 @@ class ReusableParts(NamedTuple):
 class ReusableGroups:
     """The row groups of one source."""
 
-    def __init__(self, files: Files, index_path: str, sealed: SealedFile) -> None:
+    def __init__(
+        self, files: Files, index_path: str, sealed: SealedFile, parsers: ParserSet
+    ) -> None:
+        self._parsers = parsers
         self._files = files
         self._index_path = index_path
         self._sealed = sealed
@@ -55,8 +59,8 @@ class ReusableGroups:
 
     @cached_property
     def _suspects(self) -> SuspectGroups | None:
-        changes = changes_since(self._sealed.manifest.parser.table)
-        if not changes:
+        changes = file_changes(self._sealed.manifest.parser, self._parsers)
+        if changes is None:
             return None
         with (
             suppress(OSError, UnusableIndexError),

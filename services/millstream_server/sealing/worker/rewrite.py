@@ -11,11 +11,15 @@ placeholders are copied, and so are the later row groups if the field columns st
 """
 
 from collections.abc import Iterable
+from contextlib import suppress
 from functools import lru_cache
 from itertools import chain, pairwise
 
+from msgspec import ValidationError
+
 from millstream.record import BatchHeader, parse_header
 from millstream.record.batch import frame
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.format.jobs import FailureKind, RewriteJob, Rewritten, SealedSource
 from millstream_server.sealing.format.manifest import UndecodableBatch
@@ -50,8 +54,11 @@ def rewrite(job: RewriteJob, files: Files) -> Rewritten:
         writing(files, job.target.index) as index,
         writing(files, job.target.parquet) as parquet,
     ):
-        columns = columns_for_job(job, files)
-        rows = RowOutput(parquet, index, columns, _format_version(job, files), job.group_bytes)
+        parsers = _parsers(job, files)
+        columns = columns_for_job(job, files, parsers)
+        rows = RowOutput(
+            parquet, index, columns, _format_version(job, files), job.group_bytes, parsers
+        )
         sealed = _SegmentRewriter(job, files, outline, rows).run()
         with blaming(outline.path, FailureKind.BAD_OUTPUT):
             offsets = job.sources[0].base_offset, job.sources[-1].end_offset
@@ -62,6 +69,17 @@ def rewrite(job: RewriteJob, files: Files) -> Rewritten:
     return Rewritten(
         outline.size(), parquet.size(), index.size(), record_count, sealed.manifest.record_bytes
     )
+
+
+def _parsers(job: RewriteJob, files: Files) -> ParserSet:
+    if job.parsers is not None:
+        return ParserSet.decode(job.parsers)
+    for source in reversed(job.sources):
+        if isinstance(source, SealedSource):
+            # The rules of a later release cannot be kept.
+            with reading(files, source.paths.parquet) as file, suppress(ValidationError):
+                return ParserSet.decode(SealedFile(file).manifest.parser.rules)
+    return NO_PARSERS
 
 
 def _format_version(job: RewriteJob, files: Files) -> int:
@@ -158,7 +176,7 @@ class _SegmentRewriter:
         batches are copied."""
         start_offset = self._job.start_offset
         rows_start = start_offset  # The rows from here on have not been copied yet.
-        reusable = ReusableGroups(self._files, source.paths.index, sealed)
+        reusable = ReusableGroups(self._files, source.paths.index, sealed, self._rows.parsers)
         undecodable = {batch.next_offset: batch for batch in sealed.manifest.undecodable}
         filler = PlaceholderFiller(sealed)
         for batch, header in source_batches(self._files, source):

@@ -12,6 +12,7 @@ import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import number_array, numbers_of
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.logs.line.version import PARSER_VERSION
 from millstream_server.sealing.columns.arrow import (
     arrow_fields,
@@ -29,6 +30,7 @@ from millstream_server.sealing.format.manifest import (
     ParserRecord,
     UndecodableBatch,
 )
+from millstream_server.sealing.format_changes.parser_changes import with_parser_marks
 from millstream_server.sealing.format_changes.recording import current_recording
 from millstream_server.sealing.format_changes.starts import summarize_starts
 from millstream_server.sealing.index.bitmaps import build_bitmap
@@ -55,7 +57,9 @@ class RowOutput:
         columns: Sequence[FieldColumn],
         format_version: int,
         group_bytes: int,
+        parsers: ParserSet,
     ) -> None:
+        self.parsers = parsers
         self._index = index
         self._columns = columns
         self._thins_bitmaps = format_version > FIRST_FORMAT_VERSION
@@ -90,7 +94,7 @@ class RowOutput:
     def finish(self, undecodable: Sequence[UndecodableBatch]) -> SealedFile:
         """Complete and sync both files. Raises CorruptFileError if the rows do not read back."""
         self._flush()
-        parser = ParserRecord(PARSER_VERSION, current_recording())
+        parser = ParserRecord(PARSER_VERSION, current_recording(), self.parsers.encoded)
         sealed = self._writer.finish(undecodable, parser, footer_metadata(self._columns))
         self._index.write(index_file(sealed, self._bitmaps, self._summaries))
         self._index.finish()
@@ -109,7 +113,7 @@ class RowOutput:
     ) -> None:
         """``stored`` has the reusable columns, and ``encoded`` is the row group that had them."""
         rows = records.columns | stored
-        lines = cache(lambda: ParsedLines(lines_of(records)))
+        lines = cache(lambda: ParsedLines(lines_of(records).with_parsers(self.parsers)))
         derived, summaries = _derive(rows, lines, self._columns, reusable)
         lines.cache_clear()  # Parsed lines take several times the memory of their text.
         self._summaries.append(summaries)
@@ -143,7 +147,9 @@ def _derive(
         if reusable.summaries is None:  # A release without Loki's API may have sealed pushed lines.
             nanos = with_pushed_nanos(numbers_of(rows[schema.NANOS]), lines().raw.headers)
             derived[schema.NANOS] = number_array(nanos, pa.int32())
-    values = summarize_values(table)
+    values = summarize_values(
+        with_parser_marks(table, lines().layers) if lines().raw.parsers else table
+    )
     counts = summarize_counts(table, sort_ms)
     if reusable.columns is not None and reusable.summaries is not None:
         return derived, reusable.summaries._replace(values=values, counts=counts)

@@ -8,12 +8,15 @@ records then starts another round several times a second.
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from contextlib import aclosing
+from functools import cache, partial
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import FINE_ORDER_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.cluster.topic_parsers import parsers_for
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.runtime.transport.client_tasks import start_subtask
 from millstream_server.search.gather.context import SearchContext
 from millstream_server.search.gather.diagnosis import FieldDiagnosis
@@ -80,6 +83,7 @@ class Search:
         self._scope = scope
         self._position = position
         self._logql = logql
+        self._parsers_of = self._current_parsers()
         if not request.cursor:  # Any broker may have to scan for the search, or to continue it.
             position.sort_by_nanos = (
                 logql is not None or context.routing.image.metadata_version >= FINE_ORDER_VERSION
@@ -175,6 +179,7 @@ class Search:
             if image is not self._context.routing.image:
                 image = self._context.routing.image
                 position.add(self._scope.topics(image))
+                self._parsers_of = self._current_parsers()
                 self._permission_warnings = self._check_permissions(image)
             for partition, found in (
                 await self._leaders.log_ranges(position.ranges, wait=False)
@@ -264,6 +269,11 @@ class Search:
                 scan.cancel()
             await asyncio.gather(*scans, return_exceptions=True)
 
+    def _current_parsers(self) -> Callable[[str], ParserSet]:
+        """Fix the parsers of each topic, so that one result never mixes two versions of them."""
+        image = self._context.routing.image
+        return cache(partial(parsers_for, image, log_topics=self._context.log_topics))
+
     def _new_page(self) -> HitPage:
         # A larger cursor is spread over more hits.
         factor = size_factor(len(self._position.ranges))
@@ -291,6 +301,7 @@ class Search:
             may_omit_hits=self._hits_left <= _CHOSEN_BY_TIME_MAX,
             bytes_max=self._merge.share_bytes(chunk),
             sort_by_nanos=position.sort_by_nanos,
+            parsers=self._parsers_of(partition.topic).encoded,
         )
         if self._logql is None:
             request.query = self._request.query

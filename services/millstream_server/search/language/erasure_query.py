@@ -17,6 +17,8 @@ from typing import Any, NamedTuple
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.line.fields import STREAM_HEADER, ParsedLine
+from millstream_server.logs.line.formats.rows import ParserFormat
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.line.split_lines import SPLIT_HEADER
 from millstream_server.search.language.parser import QueryError, has_blank_value, parse_query
 from millstream_server.search.language.requirements import Requirements
@@ -70,16 +72,18 @@ class ErasureQuery:
         readings = _Readings(line)
         return _holds(self._term, reach, lambda leaf, limit: readings.reach(leaf, limit) <= limit)
 
-    def reaches_in(self, topic: str, pieces: Sequence[LineContent]) -> bytes:
+    def reaches_in(
+        self, topic: str, pieces: Sequence[LineContent], parsers: ParserSet = NO_PARSERS
+    ) -> bytes:
         """Return the narrowest reach with which each term matches consecutive pieces of a line."""
         joined = pieces[0]._replace(value=b"".join(piece.value or b"" for piece in pieces))
-        whole = _Readings(ParsedLine(topic, *joined))
+        whole = _Readings(ParsedLine(topic, *joined, parsers))
         reaches = [whole.reach(leaf) for leaf in self._leaves]
         # A term such as user==="" matches a piece only because another piece has the field.
         empty = ParsedLine(topic, None, None, ())
         numbers = [number for number, leaf in enumerate(self._leaves) if not leaf.matches(empty)]
         for piece in pieces:
-            readings = _Readings(ParsedLine(topic, *piece))
+            readings = _Readings(ParsedLine(topic, *piece, parsers))
             for number in numbers:
                 if reaches[number] != Reach.SEARCH:
                     reaches[number] = min(reaches[number], readings.reach(self._leaves[number]))
@@ -164,8 +168,11 @@ class _Readings:
     @cached_property
     def _anywhere(self) -> ParsedLine:
         line = self._line
+        # The names that a user's parser gives its fields are not part of the record.
+        layers = [*line.without_parsers().layers, *(line.layers if line.parsers else ())]
+        spelled = [layer for layer in layers if not isinstance(layer.format, ParserFormat)]
         texts = [line.text]
-        texts += _names_in([layer.fields for layer in line.layers])
+        texts += _names_in([layer.fields for layer in spelled])
         texts += (name for name, _ in line.headers if name not in _OWN_HEADERS)
         if line.key:
             key = ParsedLine(line.topic, None, line.key, ())

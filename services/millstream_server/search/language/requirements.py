@@ -5,8 +5,15 @@ For example, ``timeout (service=shop OR service=mail)`` requires ``timeout``, an
 them. A record that has the literals need not match, so a term can always require less, or nothing.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
+
+from millstream_server.logs.line.parsers.compiled_rule import STATUS_RANKS
+from millstream_server.logs.line.parsers.conditions import required_texts
+from millstream_server.logs.line.parsers.parser_set import ParserSet
+
+# A shorter name of a level, such as E, occurs in most lines.
+_USEFUL_LENGTH = 3
 
 
 class FormatLiteral(NamedTuple):
@@ -28,7 +35,42 @@ class LevelNumbers(NamedTuple):
     numbers: frozenset[str]
 
 
+class ParsedValue(NamedTuple):
+    """Stands for the lines to which a user's parser gives a field or a level that they do not
+    spell. A query does not know the parsers, so ``with_parsers`` replaces this for each topic."""
+
+    field_names: tuple[str, ...] = ()
+    ranks: frozenset[int] = frozenset()
+
+
 #: A ``str`` counts in any letter case, and regardless of escapes and colour codes.
-RequiredLiteral = str | FormatLiteral | LevelNumbers
+StoredLiteral = str | FormatLiteral | LevelNumbers
+RequiredLiteral = StoredLiteral | ParsedValue
 #: Sets of alternatives. A matching record contains at least one literal of every set.
 Requirements = Sequence[Sequence[RequiredLiteral]]
+
+
+def with_parsers(
+    required: Requirements, parsers: ParserSet, *, in_values: bool = False
+) -> Iterator[list[StoredLiteral]]:
+    """Yield the sets for a topic with these parsers. A line that a parser gives the field ``order``
+    need not spell that name, but it has a text of the parser's condition, such as ``billing``. That
+    text may be in a header, so ``in_values`` omits such sets."""
+    for literals in required:
+        stored = [each for each in literals if not isinstance(each, ParsedValue)]
+        parsed = [each for each in literals if isinstance(each, ParsedValue)]
+        added = sorted({text for each in parsed for text in _texts_for(each, parsers)})
+        if all(added) and not (added and in_values):
+            yield [*stored, *added]
+
+
+def _texts_for(wanted: ParsedValue, parsers: ParserSet) -> Iterator[str]:
+    for compiled in parsers.compiled:
+        rule = compiled.rule
+        level_names = [name for name, rank in compiled.ranks.items() if rank in wanted.ranks]
+        has_status = rule.has_status_level and not wanted.ranks.isdisjoint(STATUS_RANKS.values())
+        has_field = not compiled.field_names.isdisjoint(wanted.field_names)
+        if has_field or has_status or any(len(name) < _USEFUL_LENGTH for name in level_names):
+            yield from required_texts(rule)
+        else:
+            yield from level_names

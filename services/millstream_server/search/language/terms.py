@@ -40,6 +40,7 @@ from millstream_server.search.language.patterns import Regex
 from millstream_server.search.language.requirements import (
     FormatLiteral,
     LevelNumbers,
+    ParsedValue,
     RequiredLiteral,
     Requirements,
 )
@@ -165,7 +166,8 @@ class FieldTerm:
         names = self.field.stored_names
         if not names:
             return in_value
-        return [*in_value, [*names, *map(FormatLiteral, self.field.format_literals)]]
+        of_formats = map(FormatLiteral, self.field.format_literals)
+        return [*in_value, [*names, *of_formats, ParsedValue(self.field.names)]]
 
     def conditions(self) -> Iterator[FieldCondition]:
         yield FieldCondition(self.field, self._kind)
@@ -342,7 +344,7 @@ class ComparesLevel(FieldTerm):
             if numbers := frozenset(text for text, rank in ranks.items() if rank in self._ranks):
                 literals.append(LevelNumbers(key, numbers))
         of_formats = [FormatLiteral(*literal) for literal in level_literals(self._ranks)]
-        return [[*literals, *of_formats]]
+        return [[*literals, *of_formats, ParsedValue(ranks=frozenset(self._ranks))]]
 
 
 class MatchesPattern(ValueTerm):

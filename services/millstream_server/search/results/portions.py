@@ -18,6 +18,7 @@ from millstream_server.logs.columns.buffers import listed, string_array, taken
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.collectors import LineCollector
 from millstream_server.search.scan.selected_rows import HANDFUL, SelectedRows
@@ -73,10 +74,10 @@ class BlockPortion:
 class CopiedPortion:
     """Rows of several blocks, with the same attributes as a ``BlockPortion``."""
 
-    def __init__(self, rows: Sequence[_CopiedRow]) -> None:
+    def __init__(self, rows: Sequence[_CopiedRow], parsers: ParserSet) -> None:
         offsets, times_ms, records = zip(*sorted(rows), strict=True)
         _, _, keys, values, headers = zip(*records, strict=True)
-        self.lines = ParsedLines(RawLines.of(values, headers))
+        self.lines = ParsedLines(RawLines.of(values, headers).with_parsers(parsers))
         self.offsets: Integers = np.array(offsets)
         pairs_ms: Integers = np.array(times_ms, np.int64).reshape(-1, 2)
         self.sort_ms = pairs_ms[:, 0]
@@ -109,6 +110,7 @@ class PortionCollector(LineCollector):
         super().__init__(term)
         self._lines_max = lines_max
         self._bytes_max = bytes_max
+        self._parsers = NO_PARSERS
         self._copied: list[_CopiedRow] = []
         self._copied_bytes = 0
 
@@ -125,6 +127,7 @@ class PortionCollector(LineCollector):
         """Take the nearest of the rows that match, and return their number."""
         if len(rows) > _FEW_LINES and not self._copied:
             return self.add_portion(BlockPortion(_nearest(rows, self._lines_max, self._bytes_max)))
+        self._parsers = rows.context.parsers
         free_lines = COPIED_LINES_MAX - len(self._copied)
         copied = _nearest(rows, min(free_lines, _FEW_LINES), _COPIED_BYTES_MAX - self._copied_bytes)
         times_ms: Iterable[tuple[int, ...]] = repeat(())
@@ -145,7 +148,7 @@ class PortionCollector(LineCollector):
         self.write_result(response)
 
     def _add_copied(self) -> None:
-        self.add_portion(CopiedPortion(self._copied))
+        self.add_portion(CopiedPortion(self._copied, self._parsers))
         self._copied = []
         self._copied_bytes = 0
 

@@ -2,6 +2,7 @@
 
 from millstream.v1.broker_service_pb2 import SubscribedRecord
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.logs.line.split_lines import split_ids_in
 from millstream_server.search.language.erasure_query import ErasureQuery, LineContent
 from millstream_server.search.language.terms import Term
@@ -59,10 +60,11 @@ class SplitPieceCollector(LineCollector):
 def examine_split_lines(task: pb.ScanTask) -> pb.SplitLineFindings:
     """Try each term of an erasure's query on each line of a task."""
     query = ErasureQuery(task.request.erasure.query, anywhere=task.request.erasure.anywhere)
+    parsers = ParserSet.decode(task.request.parsers)
     findings = pb.SplitLineFindings()
     for line in task.split_lines.lines:
         pieces = [_content_of(piece) for piece in line.pieces]
-        findings.reaches.append(query.reaches_in(task.request.topic, pieces))
+        findings.reaches.append(query.reaches_in(task.request.topic, pieces, parsers))
     return findings
 
 

@@ -4,8 +4,8 @@ The console asks for the hits, the histogram and the fields of the same last min
 that stops within a block is soon continued. So a block keeps its columns, its parsed lines, its
 extracted cells and the verdicts of recent filters in a ``BlockMemory``, which outlives the scan.
 
-A source finds a memory by the content of its block, so it is never stale. Parsed lines are several
-times as large as everything else, so a full cache drops them first.
+A source finds a memory by the content of its block and by its topic's parsers, so it is never
+stale. Parsed lines are several times as large as everything else, so a full cache drops them first.
 """
 
 from collections import OrderedDict

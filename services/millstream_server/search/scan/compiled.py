@@ -30,4 +30,4 @@ def compiled(source: ScanFilter) -> CompiledFilter:
         term = ErasureQuery(source.text, anywhere=source.anywhere)
     else:
         term = parse_query(source.text)
-    return CompiledFilter(term, Prefilter(term.required() if term else ()))
+    return CompiledFilter(term, Prefilter(term.required() if term else (), source.parsers))

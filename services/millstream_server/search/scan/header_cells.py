@@ -34,6 +34,8 @@ def counted_header_cells(rows: SelectedRows, field: LineField) -> Cells | None:
         return None
     if not any(block.headers.distinct.named(field.header_names)):
         return None
+    if not rows.context.parsers.field_names.isdisjoint(field.names):
+        return None
     naming = _naming_lines(rows, field.name)
     if is_most(len(naming), len(rows)):
         return None

@@ -4,6 +4,7 @@ from typing import Literal, NamedTuple
 
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 
 #: The value of ``SearchSpanResponse.scan_version``.
 SCAN_VERSION = 2
@@ -18,16 +19,18 @@ class ScanFilter(NamedTuple):
     language: Literal["query", "logql", "erasure"] = "query"
     #: As in ``ErasureFilter``.
     anywhere: bool = False
+    parsers: ParserSet = NO_PARSERS
 
 
 def filter_of(request: pb.SearchSpanRequest) -> ScanFilter:
     """Return the filter of a scan."""
+    parsers = ParserSet.decode(request.parsers)
     match request.WhichOneof("filter"):
         case "logql":
-            return ScanFilter(request.logql, "logql")
+            return ScanFilter(request.logql, "logql", parsers=parsers)
         case "erasure":
-            return ScanFilter(request.erasure.query, "erasure", request.erasure.anywhere)
-    return ScanFilter(request.query)
+            return ScanFilter(request.erasure.query, "erasure", request.erasure.anywhere, parsers)
+    return ScanFilter(request.query, parsers=parsers)
 
 
 def searched_times(request: pb.SearchSpanRequest) -> range:

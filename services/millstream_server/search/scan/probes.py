@@ -13,6 +13,7 @@ from itertools import chain, islice
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import LineField, ParsedLine
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.search.language.numbers import number_in
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.compiled import compiled
@@ -46,12 +47,15 @@ class Probes:
         self._offsets = range(request.start_offset, request.end_offset)
         self._times_ms = times_ms
         self._is_late = is_late
+        self._parsers = ParserSet.decode(request.parsers)
         self._work_left = 0
         # A line for each name that may be suggested in place of a missing field.
         self._examples: dict[str, ParsedLine] = {}
         #: The probes that no line has matched yet.
         self.pending = {
-            text: term for text in self._asked.queries if (term := compiled(ScanFilter(text)).term)
+            text: term
+            for text in self._asked.queries
+            if (term := compiled(self._filter(text)).term)
         }
 
     def try_on(self, rows: SelectedRows) -> None:
@@ -60,13 +64,13 @@ class Probes:
             return
         rows = rows.within(rows.context.for_side_work(self._is_late))
         for text, term in list(self.pending.items()):
-            if _first_row_matches(term, rows) or _has_match(ScanFilter(text), rows):
+            if _first_row_matches(term, rows) or _has_match(self._filter(text), rows):
                 del self.pending[text]
 
     def finish(self, source: RecordSource, results: pb.ProbeResults) -> None:
         """Look for lines that match the remaining probes, and write the results."""
         for text in list(self.pending):
-            if source.has_known_match(self._selection(ScanFilter(text))):
+            if source.has_known_match(self._selection(self._filter(text))):
                 del self.pending[text]
         if self.pending and not self._asked.hits_only and not self._begins_late(source):
             if not self._asked.without_sample:
@@ -112,7 +116,7 @@ class Probes:
         share = _CANDIDATES_WORK_MAX // max(1, len(self.pending))
         for text, term in list(self.pending.items()):
             self._work_left = share
-            lines = self._lines(source, ScanFilter(text))
+            lines = self._lines(source, self._filter(text))
             first = list(islice(lines, 1))
             if any(map(term.matches, chain(first, lines))):
                 del self.pending[text]
@@ -120,6 +124,9 @@ class Probes:
             self._note_names(first)  # A candidate may have the name in another letter case.
             if self._work_left > 0:
                 results.excluded.append(text)
+
+    def _filter(self, probe: str) -> ScanFilter:
+        return ScanFilter(probe, parsers=self._parsers)
 
     def _selection(self, wanted: ScanFilter) -> Selection:
         return Selection(self._offsets, self._times_ms, wanted, backwards=False)
@@ -129,7 +136,11 @@ class Probes:
         may be missing, no work is left afterwards."""
         request = self._request
         context = ScanContext(
-            request.topic, request.partition, backwards=False, is_late=self._is_late
+            request.topic,
+            request.partition,
+            backwards=False,
+            is_late=self._is_late,
+            parsers=self._parsers,
         )
         bytes_left = _DECODED_BYTES_MAX
         for step in source.steps(self._selection(wanted)):

@@ -21,6 +21,7 @@ from millstream_server.logs.columns.origins import RowOrigins
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.block_cache import BlockMemory, ExtractedCells, ParsedRows
 from millstream_server.search.scan.filtering.derived_cells import table_of
@@ -153,14 +154,15 @@ class RecordBlock(ABC):
             verdicts[term] = self._first_verdict(term)
         return verdicts[term]
 
-    def parsed(self, rows: Integers) -> ParsedLines:
-        """Return the lines of exactly these rows."""
+    def parsed(self, rows: Integers, parsers: ParserSet) -> ParsedLines:
+        """Return the lines of exactly these rows. All scans that share a block's memory have the
+        same parsers."""
         recent = self._memory.parsed
         for index, parsed in enumerate(recent):
             if np.array_equal(parsed.rows, rows):
                 recent.append(recent.pop(index))
                 return parsed.lines
-        raw = RawLines(self.values, self.headers)
+        raw = RawLines(self.values, self.headers, parsers)
         lines = ParsedLines(raw if len(rows) == self.row_count else raw.take(rows))
         if len(recent) >= _PARSED_SELECTIONS_MAX:
             costs = [each.size_bytes for each in recent]
@@ -168,7 +170,9 @@ class RecordBlock(ABC):
         recent.append(ParsedRows(rows, lines))
         return lines
 
-    def extracted_fields(self, rows: Integers, names: Sequence[str]) -> FieldTable:
+    def extracted_fields(
+        self, rows: Integers, names: Sequence[str], parsers: ParserSet
+    ) -> FieldTable:
         """Return the cells that the bulk parser finds in some rows. Each name must be a label's, or
         that of a field that is derived or ``has_cells``."""
         extracted = self._memory.extracted
@@ -178,7 +182,7 @@ class RecordBlock(ABC):
             if name not in extracted or not _includes(extracted[name].rows, rows)
         ]
         if missing:
-            parsed = self._parsed_around(rows)
+            parsed = self._parsed_around(rows, parsers)
             table = table_of(parsed.lines, missing)
             extracted |= {name: ExtractedCells(parsed.rows, table.cells(name)) for name in missing}
         return FieldTable(len(rows), {name: _cells_at(extracted[name], rows) for name in names})
@@ -187,13 +191,13 @@ class RecordBlock(ABC):
         certain, possible = term.decide(self.stored_fields(fields_named_by(term)))
         return MatchVerdict(certain.copy(), possible.copy())
 
-    def _parsed_around(self, rows: Integers) -> ParsedRows:
+    def _parsed_around(self, rows: Integers, parsers: ParserSet) -> ParsedRows:
         """Return lines that include these rows. Further rows cost little if they are parsed."""
         for parsed in self._memory.parsed:
             is_cheaper = parsed.has_layers and len(parsed.rows) <= _PARSING_FACTOR * len(rows)
             if is_cheaper and _includes(parsed.rows, rows):
                 return parsed
-        return ParsedRows(rows, self.parsed(rows))
+        return ParsedRows(rows, self.parsed(rows, parsers))
 
 
 def fields_named_by(term: Term | None) -> list[str]:

@@ -19,6 +19,7 @@ from millstream_server.logs.columns.origins import RowOrigins, label_fields
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines, has_cells
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.line.streams import PUSHED_FIELD, derived_nanos, record_nanos
 from millstream_server.sealing.columns.nanos import line_nanos
 from millstream_server.search.derived_fields.fields import derived_field
@@ -35,11 +36,18 @@ _SHARED_LINE_BYTES_MAX = 2048
 
 
 class ScanContext:
-    """The partition, the direction and the deadline that all rows of one scan share."""
+    """The partition, the parsers, the direction and the deadline of one scan."""
 
     def __init__(
-        self, topic: str, partition: int, *, backwards: bool, is_late: Callable[[], bool]
+        self,
+        topic: str,
+        partition: int,
+        *,
+        backwards: bool,
+        is_late: Callable[[], bool],
+        parsers: ParserSet = NO_PARSERS,
     ) -> None:
+        self.parsers = parsers
         self.topic = topic
         self.partition = partition
         self.backwards = backwards
@@ -51,7 +59,13 @@ class ScanContext:
 
     def for_side_work(self, is_late: Callable[[], bool]) -> "ScanContext":
         """Return a context that shares the parsed lines, but has its own limit and findings."""
-        context = ScanContext(self.topic, self.partition, backwards=self.backwards, is_late=is_late)
+        context = ScanContext(
+            self.topic,
+            self.partition,
+            backwards=self.backwards,
+            is_late=is_late,
+            parsers=self.parsers,
+        )
         context.lines = self.lines
         return context
 
@@ -149,7 +163,7 @@ class SelectedRows:
     @cached_property
     def lines(self) -> ParsedLines:
         """The values and headers of exactly these rows. They may be parsed already."""
-        return self.block.parsed(self.rows)
+        return self.block.parsed(self.rows, self.context.parsers)
 
     @cached_property
     def is_pushed(self) -> Mask:
@@ -193,7 +207,9 @@ class SelectedRows:
         missing = np.flatnonzero(is_missing)
         if len(missing) <= HANDFUL:
             return table
-        extracted = self.block.extracted_fields(self.rows[missing], missing_names)
+        extracted = self.block.extracted_fields(
+            self.rows[missing], missing_names, self.context.parsers
+        )
         columns = dict(table.columns)
         for name in missing_names:
             columns[name] = _filled(table.cells(name), missing, extracted.cells(name))
@@ -210,7 +226,7 @@ class SelectedRows:
         line = lines.get(offset)
         if line is None:
             _, _, key, value, headers = self.record(index)
-            line = ParsedLine(self.context.topic, key, value, headers)
+            line = ParsedLine(self.context.topic, key, value, headers, self.context.parsers)
             if len(lines) >= _SHARED_LINES_MAX:
                 lines.clear()
             if len(value or b"") <= _SHARED_LINE_BYTES_MAX:

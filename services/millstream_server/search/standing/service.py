@@ -7,6 +7,7 @@ from contextlib import suppress
 from millstream.v1.search_service_pb2 import SearchHit
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.cluster.topic_parsers import parsers_for
 from millstream_server.runtime.rpc.callers import ANONYMOUS, Caller
 from millstream_server.search.gather.context import SearchContext
 from millstream_server.search.gather.position import PartitionRange
@@ -24,6 +25,7 @@ class StandingQueries:
     its error, and the object must be replaced."""
 
     def __init__(self, context: SearchContext) -> None:
+        self._context = context
         self._progress = StandingProgress(context.log_topics, is_live=True)
         # Queries of different owners share scans, so the node makes the calls for itself.
         node = Caller(ANONYMOUS, "", context.routing.node_id)
@@ -76,6 +78,7 @@ class StandingQueries:
         await self._calls.close()
 
     async def _read_line(self, line: LineRef, timeout_s: float) -> Sequence[SearchHit]:
+        parsers = parsers_for(self._context.routing.image, line.topic, self._context.log_topics)
         request = pb.SearchSpanRequest(
             topic_id=line.topic_id,
             topic=line.topic,
@@ -89,6 +92,7 @@ class StandingQueries:
             bytes_max=1,
             hits=pb.HitOptions(text=True, interpret=True),
             is_urgent=True,
+            parsers=parsers.encoded,
         )
         place = PartitionRange(line.topic, line.topic_id, line.partition)
         with suppress(ServiceError, TimeoutError):

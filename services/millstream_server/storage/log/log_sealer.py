@@ -317,7 +317,9 @@ class LogSealer:
         return plan
 
     # -- rewriting --------------------------------------------------------------------------------
-    def begin(self, plan: SealPlan, format_version: int = FORMAT_VERSION) -> StartedRewrite:
+    def begin(
+        self, plan: SealPlan, format_version: int = FORMAT_VERSION, parsers: bytes = b""
+    ) -> StartedRewrite:
         """Return the job for a plan. This abandons any earlier rewrite of the log."""
         files, segments = self._files, plan.segments
         files.check()
@@ -346,6 +348,7 @@ class LogSealer:
             erased=plan.erased or ErasedOffsets(),
             format_version=format_version,
             previous_parquet=self._parquet_before(base),
+            parsers=parsers,
         )
         return StartedRewrite(plan, job, name._replace(seal_id=seal_id))
 

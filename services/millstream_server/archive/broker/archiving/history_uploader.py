@@ -18,7 +18,7 @@ from millstream_server.archive.store.errors import StoreError
 from millstream_server.backup.format.manifest import BackupEntry
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.broker.resources.jobs import run_job
-from millstream_server.sealing.broker.rules import sealed_format_for
+from millstream_server.sealing.broker.rules import sealed_format_for, sealing_parsers
 from millstream_server.sealing.format.jobs import Failed, PlainSource, RewriteJob, SealedSource
 from millstream_server.storage.model.errors import StorageError
 
@@ -130,13 +130,15 @@ class HistoryUploader(SegmentTransfers):
                 await run_job(context.thread, write)
                 position += len(frames)
             source = PlainSource(plain.outline, position, offsets.start, offsets.stop)
+            image = context.broker.cluster.image
             job = RewriteJob(
                 (source,),
                 target,
                 config.log_append_time,
                 config.producer_expiry_ms,
                 aborted,
-                format_version=sealed_format_for(context.broker.cluster.image.metadata_version),
+                format_version=sealed_format_for(image.metadata_version),
+                parsers=sealing_parsers(image, log.key, context.broker.config.log_topics),
             )
             result = await context.broker.sealing.rewrites.run(job)
             if isinstance(result, Failed):

@@ -8,7 +8,7 @@ asks the parser about a few typical lines, and derives the other cells from its 
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import cached_property
-from itertools import chain, repeat
+from itertools import chain
 
 import numpy as np
 
@@ -25,7 +25,6 @@ from millstream_server.logs.columns.lists import (
     containing,
     identical_to,
     mask_of,
-    objects_of,
 )
 from millstream_server.logs.columns.origins import (
     RowOrigins,
@@ -38,13 +37,16 @@ from millstream_server.logs.columns.parsing.layers.groups import LayerGroup
 from millstream_server.logs.columns.parsing.layers.priorities import overruled_pair_depths
 from millstream_server.logs.columns.parsing.members.flat import MISSING
 from millstream_server.logs.columns.parsing.members.pairs import TextPairs, may_name
-from millstream_server.logs.columns.parsing.members.places import FieldInputs, Place
+from millstream_server.logs.columns.parsing.members.places import FieldInputs, Place, header_places
+from millstream_server.logs.columns.parsing.parsers.carriers import Carriers
+from millstream_server.logs.columns.parsing.parsers.parser_layers import parser_layers, source_cells
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.line.fields import FIELD_SIGNS, HOST, LineField, ParsedLine
 from millstream_server.logs.line.formats.rows import JsonFormat
 from millstream_server.logs.line.layers import JSON
 from millstream_server.logs.line.levels import CODED_LEVELS, DEFAULT_LEVEL_KEYS, LEVEL
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS
 
 # Each dot in a name doubles the number of places that may hold the field.
 _DOTS_MAX = 7
@@ -117,7 +119,28 @@ class ParsedLines:
     @cached_property
     def layers(self) -> LayerChains:
         """The layers of each line."""
-        return LayerChains(self.raw)
+        return self.new_chains(LayerChains)
+
+    def new_chains(self, kind: type[LayerChains]) -> LayerChains:
+        """Return chains that include the layers of the lines' parsers."""
+        chains = kind(self.raw)
+        if self.raw.parsers:
+            carriers = Carriers(chains)
+            names = self.raw.parsers.tested_fields
+            chains.tested_cells = {name: self._tested_cells(name, carriers) for name in names}
+            chains.insert(parser_layers(self.raw, carriers, chains.tested_cells))
+        return chains
+
+    def _tested_cells(self, name: str, carriers: Carriers) -> Cells:
+        """Return cells whose texts are ``condition_texts``."""
+        if not has_cells(name):
+            return Cells(np.zeros(len(self), np.intp), [IRREGULAR])
+        plain = self.raw.with_parsers(NO_PARSERS)
+        cells = source_cells(LineField(name), plain, carriers)
+        others = np.flatnonzero(identical_to(cells.distinct, None)[cells.codes])
+        if not len(others):
+            return cells
+        return cells.replaced(others, ParsedLines(plain.take(others)).cells(name))
 
     @cached_property
     def origins(self) -> RowOrigins:
@@ -217,7 +240,7 @@ class ParsedLines:
                     is_implied[rows] |= not group.spells_names
         for place in (
             *pairs.places(field.names),
-            *self._header_places(field),
+            *header_places(self.raw.headers, field),
             *further_places,
         ):
             inputs.add(place)
@@ -237,16 +260,6 @@ class ParsedLines:
         if field.name == LEVEL.name:
             contexts.append(overruled_pair_depths(self.layers.depths, len(self)))
         return inputs.cells(contexts, unsure, cell_at)
-
-    def _header_places(self, field: LineField) -> Iterator[Place]:
-        headers = self.raw.headers
-        for _, sets, values in headers.distinct.named(field.header_names):
-            inputs = objects_of(repeat(MISSING), len(headers.distinct))
-            has_value = ~identical_to(values, None)
-            present = objects_of(values, len(values))[has_value]
-            decoded = map(bytes.decode, present, repeat("utf-8"), repeat("replace"))
-            inputs[sets[has_value]] = objects_of(decoded, int(has_value.sum()))
-            yield Place(np.arange(len(self)), inputs.tolist(), headers.codes)
 
 
 def counted_field(name: str) -> str:

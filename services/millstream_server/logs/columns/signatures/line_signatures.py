@@ -75,7 +75,7 @@ _BY_TRACE = _KnownTexts()
 def signatures_of(lines: ParsedLines, levels: Cells | None = None) -> LineSignatures:
     """Return the signature of each line. ``levels`` are the stored cells of ``level``, if there
     are any. They save parsing the messages. The parser reads each line with an irregular cell."""
-    shown = ShownColumns(lines.raw, ShownChains(lines.raw) if levels else lines.layers)
+    shown = ShownColumns(lines.raw, lines.new_chains(ShownChains) if levels else lines.layers)
     traced_rows, traced_texts = _traced_texts(shown)
     has_trace = np.zeros(len(lines), bool)
     has_trace[traced_rows] = True

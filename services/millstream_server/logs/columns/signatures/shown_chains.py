@@ -24,10 +24,12 @@ _WHOLE_LINE_START = re.compile(r"\s*+\{|\ufeff|[\w.-]++=")
 class ShownChains(LayerChains):
     """Each chain begins with the line's ``shown_layers``."""
 
-    def _within(
-        self, outer: Sequence[LayerGroup], outer_texts: Objects
+    def _at_depth(
+        self, depth: int, outer: Sequence[LayerGroup]
     ) -> tuple[list[LayerGroup], Objects]:
-        return super()._within([group.only(~_is_last(group)) for group in outer], outer_texts)
+        has_parser = self.parser_depths >= depth
+        continued = [group.only(~_is_last(group) | has_parser[group.rows]) for group in outer]
+        return super()._at_depth(depth, continued)
 
 
 def _is_last(group: LayerGroup) -> Mask:

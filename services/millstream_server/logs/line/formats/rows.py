@@ -96,6 +96,10 @@ class TextFormat(Format, frozen=True, kw_only=True):
         return fields_of_groups(self.pattern)
 
 
+class ParserFormat(Format, frozen=True, kw_only=True):
+    """The format of the layers that a user's parser has found."""
+
+
 def fields_of_groups(pattern: str) -> dict[str, str]:
     """Return ``TextFormat.groups`` for a pattern."""
     return dict(re.findall(r"\(\?P<(([a-z][a-z_]*)\d*)>", pattern))

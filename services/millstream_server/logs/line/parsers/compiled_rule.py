@@ -9,7 +9,7 @@ from typing import Any
 
 from millstream_server.logs.line.folding import fold
 from millstream_server.logs.line.formats.level_names import RANKS, rank_of
-from millstream_server.logs.line.formats.rows import Format
+from millstream_server.logs.line.formats.rows import ParserFormat
 from millstream_server.logs.line.layers import ABSENT_VALUES, MESSAGE, Layer
 from millstream_server.logs.line.parsers.rule import ParserRule
 
@@ -23,10 +23,6 @@ STATUS_RANKS = {
     )
     for status in statuses
 }
-
-
-class ParserFormat(Format, frozen=True, kw_only=True):
-    """The format of the layers that a user's parser has found."""
 
 
 class CompiledRule:

@@ -1,12 +1,39 @@
 """Evaluates the conditions that select the lines of a parser."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import lru_cache
 
+from millstream_server.logs.line.fields import LineField, ParsedLine, as_text
 from millstream_server.logs.line.folding import fold
+from millstream_server.logs.line.formats.table import TEXT_FORMATS
+from millstream_server.logs.line.parsers.own_texts import source_layers
 from millstream_server.logs.line.parsers.rule import FieldTest, ParserRule
 
-#: ``LineField.condition_texts`` of one line, by field.
+#: The values of one line that conditions test, by field.
 ConditionTexts = Mapping[str, Sequence[str]]
+# A line does not spell the values of these fields, such as the facility of syslog.
+_DECODED_FIELDS = {row.decoded.name for row in TEXT_FORMATS if row.decoded}
+_field_named = lru_cache(maxsize=256)(LineField)
+
+
+def condition_texts(plain: ParsedLine, names: Iterable[str]) -> ConditionTexts:
+    """Return the values of some fields in a line without parsers. If the line's source has a field,
+    a sentence such as "calling service=billing" does not add a value."""
+    texts = {}
+    for field in map(_field_named, names):
+        at_source = source_texts(field, plain) if field.is_only_found_by_name else []
+        texts[field.name] = at_source or field.texts(plain)
+    return texts
+
+
+def source_texts(field: LineField, plain: ParsedLine) -> list[str]:
+    """Return a field's values in the ``source_layers``, and in the headers of its name."""
+    found = field.locate_in_envelope(plain, has_own_value=True)
+    outermost = plain.outermost
+    if outermost is not None:
+        for layer in source_layers(plain.layers if outermost.format.is_wrapper else [outermost]):
+            found += field.locate_in(layer.fields)
+    return [as_text(value) for value, _ in found if isinstance(value, str | int)]
 
 
 def is_selected(rule: ParserRule, texts: ConditionTexts) -> bool:
@@ -27,7 +54,10 @@ def required_texts(rule: ParserRule) -> list[str]:
     list has the empty text if the condition requires none."""
     texts = []
     for tests in rule.alternatives:
-        pieces = [piece for test in tests if not test.is_negated for piece in test.pieces]
+        spelled = [
+            test for test in tests if not test.is_negated and test.field not in _DECODED_FIELDS
+        ]
+        pieces = [piece for test in spelled for piece in test.pieces]
         texts.append(max(pieces, key=len, default=""))
     return texts
 

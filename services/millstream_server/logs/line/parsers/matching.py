@@ -6,7 +6,7 @@ from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.layers import Layer
 from millstream_server.logs.line.levels import layer_rank
 from millstream_server.logs.line.parsers.compiled_rule import compiled_rule
-from millstream_server.logs.line.parsers.conditions import is_selected
+from millstream_server.logs.line.parsers.conditions import condition_texts, is_selected
 from millstream_server.logs.line.parsers.own_texts import own_texts
 from millstream_server.logs.line.parsers.rule import ParserRule
 
@@ -42,4 +42,4 @@ def unwrapped_text(line: ParsedLine) -> str:
 def meets_condition(rule: ParserRule, line: ParsedLine) -> bool:
     """True if the condition of a rule selects a line."""
     names = {test.field for tests in rule.alternatives for test in tests}
-    return is_selected(rule, line.without_parsers().condition_texts(names))
+    return is_selected(rule, condition_texts(line.without_parsers(), names))

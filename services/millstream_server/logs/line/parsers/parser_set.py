@@ -12,10 +12,15 @@ from operator import attrgetter
 
 from msgspec import msgpack
 
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.folding import fold
 from millstream_server.logs.line.layers import LAYERS_MAX, Layer, layers_from
 from millstream_server.logs.line.parsers.compiled_rule import compiled_rule
-from millstream_server.logs.line.parsers.conditions import ConditionTexts, is_selected
+from millstream_server.logs.line.parsers.conditions import (
+    ConditionTexts,
+    condition_texts,
+    is_selected,
+)
 from millstream_server.logs.line.parsers.own_texts import own_texts
 from millstream_server.logs.line.parsers.rule import ParserRule
 
@@ -28,7 +33,6 @@ class ParserSet:
         self.compiled = tuple(map(compiled_rule, self.rules))
         #: The form in which scans, jobs and sealed files have the rules. Empty if there are none.
         self.encoded = msgpack.encode(self.rules) if self.rules else b""
-        #: The fields that a line may have without spelling their names.
         self.field_names = frozenset(name for each in self.compiled for name in each.field_names)
         #: The fields that the conditions test.
         self.tested_fields = sorted(
@@ -68,10 +72,11 @@ class ParserSet:
                 numbers.update(self._by_value.get((field, fold(value)), ()))
         return [number for number in sorted(numbers) if is_selected(self.rules[number], texts)]
 
-    def layers_of(self, text: str, built_in: list[Layer], texts: ConditionTexts) -> list[Layer]:
-        """Return the layers of a line, given those that it has without any parser."""
-        for number in self.selecting(texts):
-            for own in own_texts(text, built_in):
+    def layers_of(self, plain: ParsedLine) -> list[Layer]:
+        """Return the layers of a line, given the same line without any parser."""
+        built_in = plain.layers
+        for number in self.selecting(condition_texts(plain, self.tested_fields)):
+            for own in own_texts(plain.text, built_in):
                 layer = self.compiled[number].layer_of(own.text)
                 if layer is not None:
                     inner = [layer] if layer.inner == own.text else layers_from(layer)

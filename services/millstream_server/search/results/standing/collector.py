@@ -5,6 +5,7 @@ import time
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_protocol.v1.standing_scan_pb2 import StandingResults
 from millstream_server.logs.line.layers import compiled_formats
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.sealing.format.cached import NotCachedError
 from millstream_server.search.derived_fields.fields import derived_field
 from millstream_server.search.language.terms import Term
@@ -31,10 +32,11 @@ class StandingCollector(LineCollector):
         self._results = StandingResults()
         # The queries that have counted all blocks so far.
         self._counts: list[QueryCount] = []
+        parsers = ParserSet.decode(request.parsers)
         for asked in request.standing.queries:
             result = self._results.results.add()
             try:
-                self._counts.append(QueryCount(asked, request.topic, result))
+                self._counts.append(QueryCount(asked, request.topic, parsers, result))
             except ValueError as error:  # The broker that accepted it may have another version.
                 result.loss = f"the leader cannot parse the query: {error}"
         names = {name for count in self._counts for name in count.field_names}
@@ -48,7 +50,9 @@ class StandingCollector(LineCollector):
         if block.is_sealed:
             block.stored_fields(self._field_names)
         elif block.row_count * len(self._counts) > _SINGLE_EVALUATIONS_MAX:
-            block.extracted_fields(block.all_rows(), extractable(self._field_names))
+            block.extracted_fields(
+                block.all_rows(), extractable(self._field_names), rows.context.parsers
+            )
         else:  # Compiling the formats must not make the first query seem slow.
             compiled_formats(only_wrappers=False)
         shared = SharedWork(block.row_count)

@@ -22,6 +22,7 @@ from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.signatures.line_signatures import signatures_of
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.logs.line.streams import label_field
 from millstream_server.logs.patterns.signatures import Signature, signature_of
 from millstream_server.search.derived_fields.fields import field_named
@@ -74,10 +75,12 @@ class SharedWork:
 class QueryCount:
     """One query of a scan, which writes to its ``result``."""
 
-    def __init__(self, asked: pb.StandingCount, topic: str, result: pb.StandingResult) -> None:
+    def __init__(
+        self, asked: pb.StandingCount, topic: str, parsers: ParserSet, result: pb.StandingResult
+    ) -> None:
         """Raises ValueError if the query or its statistic is invalid."""
         self.result = result
-        self.filter = ScanFilter(asked.query)
+        self.filter = ScanFilter(asked.query, parsers=parsers)
         self._topic = topic
         term, prefilter = _compiled(self.filter)
         self._row_filter = RowFilter(term, prefilter)

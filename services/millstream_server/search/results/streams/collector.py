@@ -15,6 +15,7 @@ from msgspec import json
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.logs.line.streams import TOPIC, stream_labels
 from millstream_server.sealing.columns.schema import STANDARD_FIELDS
 from millstream_server.sealing.columns.streams.counts import StreamCount, count_streams
@@ -74,7 +75,8 @@ class StreamCollector(LineCollector):
                 np.ones(len(portion), bool),
             )
             if left.sum() <= _PARSED_LINES_MAX:
-                streams += map(_stream_of, map(portion.record, portion.one_by_one(left)))
+                records = map(portion.record, portion.one_by_one(left))
+                streams += (_stream_of(record, rows.context.parsers) for record in records)
                 new = self._new_in(streams)
                 if new.fits or len(portion) == 1:
                     self._keep(new)
@@ -124,7 +126,8 @@ class StreamCollector(LineCollector):
         self.is_full = self._characters >= _CHARACTERS_MAX
 
 
-def _stream_of(fields: Fields) -> StreamCount:
+def _stream_of(fields: Fields, parsers: ParserSet) -> StreamCount:
     """Parse a record whose labels no column knows."""
     _, _, key, value, headers = fields
-    return StreamCount(stream_labels(ParsedLine("", key, value, headers)), 1, len(value or b""))
+    line = ParsedLine("", key, value, headers, parsers)
+    return StreamCount(stream_labels(line), 1, len(value or b""))

@@ -101,8 +101,8 @@ class BatchSource:
         position: int = 0,
     ) -> None:
         """``log_append_time`` is the topic's original timestamp type. The segments that share a
-        cache need ids that differ between topics, and the ``position`` of the data within them.
-        Raises CorruptBatchError."""
+        cache need ids that differ between topics and their parsers, and the ``position`` of the
+        data within them. Raises CorruptBatchError."""
         self._frames = frames = Frames(data)
         self._header = cache(frames.header)
         self._compressed = set(frames.compressed)

@@ -22,6 +22,7 @@ from millstream_server.logs.line.layers import MESSAGE
 from millstream_server.search.derived_fields.fields import DerivedField
 from millstream_server.search.language.groups import InGroup
 from millstream_server.search.language.pasted_json import HasMember
+from millstream_server.search.language.requirements import with_parsers
 from millstream_server.search.language.terms import ComparesLevel, Exists, MatchesPattern, ValueTerm
 from millstream_server.search.scan.filtering.derived_cells import table_of
 from millstream_server.search.scan.filtering.field_texts import LineMessages, verdict_on_texts
@@ -125,9 +126,12 @@ def _by_spelling(term: Condition, block: LineBlock) -> MatchVerdict:
     if isinstance(term, MatchesPattern) and not term.field.decoding_literals:
         known = known._replace(possible=_may_match_pattern(term, block))
     needs_field = isinstance(term, ValueTerm | Exists) and not isinstance(term, HasMember)
-    if needs_field and has_spelled_path(term.field):
+    parsers = block.lines.raw.parsers
+    if needs_field and has_spelled_path(term.field) and term.field.name not in parsers.field_names:
         known = block.refined(known, partial(_by_path, term.field))
-    for literals in islice(term.required(), _LITERAL_SETS_MAX):
+    for literals in islice(
+        with_parsers(term.required(), parsers, in_values=True), _LITERAL_SETS_MAX
+    ):
         texts = [literal for literal in literals if isinstance(literal, str)]
         if len(texts) == len(literals) and all(texts):
             known = block.refined(known, partial(_by_literals, texts))

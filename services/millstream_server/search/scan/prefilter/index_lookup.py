@@ -6,21 +6,23 @@ for any digit, as ``.go:``.
 
 import re
 
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.search.language.requirements import (
     FormatLiteral,
     LevelNumbers,
-    RequiredLiteral,
     Requirements,
+    StoredLiteral,
+    with_parsers,
 )
 
 
-def lookup_for(required: Requirements) -> TextLookup:
+def lookup_for(required: Requirements, parsers: ParserSet = NO_PARSERS) -> TextLookup:
     """Return the lookup of the row groups that may meet the requirements."""
-    return TextLookup(map(_text_of, literals) for literals in required)
+    return TextLookup(map(_text_of, literals) for literals in with_parsers(required, parsers))
 
 
-def _text_of(literal: RequiredLiteral) -> str:
+def _text_of(literal: StoredLiteral) -> str:
     """Return a text that every record with the literal contains."""
     if isinstance(literal, FormatLiteral):
         return max(re.split("[0-9]", literal.text.decode()), key=len)

@@ -18,11 +18,13 @@ from itertools import islice
 from typing import NamedTuple
 
 from millstream_server.logs.line.folding import characters_folding_to, fold
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.search.language.requirements import (
     FormatLiteral,
     LevelNumbers,
-    RequiredLiteral,
     Requirements,
+    StoredLiteral,
+    with_parsers,
 )
 from millstream_server.search.scan.prefilter.absent_literals import AbsentLiterals
 from millstream_server.search.scan.prefilter.escapes import (
@@ -60,10 +62,10 @@ _SHARED_FORMATS_FACTOR = 3
 class Prefilter:
     """The required literals of one query. A matching record contains a literal of every set."""
 
-    def __init__(self, required: Requirements) -> None:
+    def __init__(self, required: Requirements, parsers: ParserSet = NO_PARSERS) -> None:
         usable = (
             literals
-            for literals in required
+            for literals in with_parsers(required, parsers)
             if all(_literals_for(text) for text in literals if isinstance(text, str))
         )
         #: The set that was rarest most recently comes first.
@@ -106,7 +108,7 @@ class _CompiledFormat(NamedTuple):
 class LiteralSet:
     """Alternative literals, of which a matching record contains at least one."""
 
-    def __init__(self, alternatives: Sequence[RequiredLiteral]) -> None:
+    def __init__(self, alternatives: Sequence[StoredLiteral]) -> None:
         texts = [each for each in alternatives if isinstance(each, str)]
         self._literals = _without_longer({each for text in texts for each in _literals_for(text)})
         self._formats = [

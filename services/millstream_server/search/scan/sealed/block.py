@@ -81,7 +81,7 @@ class SealedBlock(RecordBlock):
         self.has_headers = any(group.has_headers for group in self._groups)
         self._cache = cache
         # The id is a digest of the file's content.
-        self._key = segment.file_id, topic, tuple(numbers)
+        self._key = segment.file_id, topic, segment.parsers, tuple(numbers)
         cached = cache.get(self._key)
         self._columns = cached if isinstance(cached, _ReadColumns) else _ReadColumns()
         super().__init__(sum(group.row_count for group in self._groups), self._columns)

@@ -8,6 +8,7 @@ from itertools import pairwise
 from msgspec import msgpack
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.runtime.system.interfaces import File, Files
 from millstream_server.sealing.format.cached import CachedFile, CachedRanges, NotCachedError
 from millstream_server.sealing.format.manifest import (
@@ -62,7 +63,7 @@ class SealedScanner:
             file = SealedFile(parquet, self._cache)
         except (CorruptFileError, NewerFormatError) as error:
             raise UnreadableError(str(error)) from error
-        segment = SearchedSegment(file, index, self._segments)
+        segment = SearchedSegment(file, index, self._segments, ParserSet.decode(request.parsers))
         response = _scan_segment(segment, self._blocks, request, is_late)
         _report(file.manifest.undecodable, request, response)
         return pb.ScanResult(

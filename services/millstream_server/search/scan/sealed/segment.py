@@ -3,8 +3,8 @@
 The search index and the field columns only save work. If they cannot be used, they rule out
 nothing, and the segment needs a refresh.
 
-The file may have been written with another table of formats. Its outdated rows then appear to have
-irregular cells, and the row groups that may have such rows appear to have no summaries.
+The file may have been written with another table of formats, or other parsers. Its outdated rows
+then appear to have irregular cells, and the row groups that may have such rows have no summaries.
 """
 
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -28,6 +28,7 @@ from millstream_server.logs.columns.origins import (
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, FieldTable
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.line.version import PARSER_VERSION
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names
 from millstream_server.sealing.columns.nanos import line_nanos, with_pushed_nanos
@@ -36,7 +37,7 @@ from millstream_server.sealing.columns.streams.summaries import LabelledGroups, 
 from millstream_server.sealing.columns.summaries import CountSummaries, ValueSummaries
 from millstream_server.sealing.format.cached import NotCachedError
 from millstream_server.sealing.format.manifest import CorruptFileError, RangeReader
-from millstream_server.sealing.format_changes.changes import changes_since
+from millstream_server.sealing.format_changes.parser_changes import file_changes
 from millstream_server.sealing.format_changes.suspects import EXAMINED_COLUMNS, SuspectGroups
 from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
@@ -91,7 +92,14 @@ class SearchedSegment:
     """A Parquet file and its search index. The methods raise UnreadableError and OSError, or for
     an archived segment NotCachedError."""
 
-    def __init__(self, file: SealedFile, index: RangeReader | None, cache: SegmentCache) -> None:
+    def __init__(
+        self,
+        file: SealedFile,
+        index: RangeReader | None,
+        cache: SegmentCache,
+        parsers: ParserSet = NO_PARSERS,
+    ) -> None:
+        self.parsers = parsers
         self._file = file
         self._summaries = cache.summaries
         self._small_columns = cache.small_columns
@@ -99,7 +107,9 @@ class SearchedSegment:
         self.groups = file.groups
         self.groups_in = file.groups_in
         self.has_current_parser = file.manifest.parser.version == PARSER_VERSION
-        self._changes = changes_since(file.manifest.parser.table) if self.has_current_parser else ()
+        self._changes = (
+            file_changes(file.manifest.parser, parsers) if self.has_current_parser else None
+        )
         self.read_ahead = ReadAhead()
         #: Why the search index could not be read, although it exists.
         self.index_error = ""
@@ -220,6 +230,8 @@ class SearchedSegment:
         current parser."""
         if not self._knows_pushes:
             nanos = with_pushed_nanos(nanos, self.headers(groups))
+        if self._changes is None or not self._changes.table:  # Users' parsers do not affect them.
+            return nanos
         outdated = self._outdated_rows(groups)
         if not len(outdated):
             return nanos
@@ -255,11 +267,12 @@ class SearchedSegment:
         """The worker keeps them with the summaries, so it examines each row group only once."""
 
         def load() -> tuple[SuspectGroups, int]:
+            assert self._changes is not None
             suspects = SuspectGroups(self._changes, self._file, self._index)
             row_count = sum(self.groups[group].row_count for group in suspects.numbers)
             return suspects, row_count // 8 + _ENTRY_BYTES
 
-        suspects: SuspectGroups = self._summaries.get((self._file.id, SuspectGroups), load)
+        suspects: SuspectGroups = self._summaries.get((self._file.id, self.parsers), load)
         return suspects
 
     def _outdated_rows(self, groups: Sequence[int]) -> Numbers:
@@ -342,4 +355,4 @@ def _with_irregular(table: FieldTable, rows: Numbers) -> FieldTable:
 @lru_cache(maxsize=64)
 def _lookup(wanted: ScanFilter) -> TextLookup:
     term = compiled(wanted).term
-    return lookup_for(term.required() if term else ())
+    return lookup_for(term.required() if term else (), wanted.parsers)

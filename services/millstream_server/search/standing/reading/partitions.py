@@ -1,6 +1,7 @@
 """The latest report of a partition's leader. No I/O."""
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS
 from millstream_server.search.gather.position import PartitionRange
 
 #: Earlier than the end of any window.
@@ -26,6 +27,8 @@ class StandingPartition:
     """A partition that some standing queries read."""
 
     def __init__(self, topic: str, topic_id: bytes, number: int) -> None:
+        #: The parsers with which all queries have read the partition.
+        self.parsers = NO_PARSERS
         self.place = PartitionRange(topic, topic_id, number)
         self.name = f"{topic}:{number}"
         #: None until the leader has been reached.

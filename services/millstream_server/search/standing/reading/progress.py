@@ -76,6 +76,7 @@ class StandingProgress:
         if self.round_ms == NEVER_MS or not (stale or self._has_removals):
             return []
         selection = TopicSelection(image, self._log_topics)
+        self._reload_for_parsers(selection)
         for name in stale:
             series = self.series[name]
             self._selected[name] = image
@@ -94,9 +95,7 @@ class StandingProgress:
     ) -> list[SharedScan]:
         """Take a leader's report, and return the scans of the new records."""
         if partition.was_truncated(log):
-            for name, series in self.series.items():
-                if series.reader is not None and partition in series.reader.coverage.cursors:
-                    self._reset(name)
+            self._reset_readers_of(partition)
         partition.update(log, round_ms)
         if log.has_open_transaction and not self.is_live:  # One round cannot tell if it is stuck.
             partition.visible_ms = round_ms
@@ -136,10 +135,23 @@ class StandingProgress:
         self.series[name].reset()
         self._selected.pop(name, None)
 
+    def _reset_readers_of(self, partition: StandingPartition) -> None:
+        for name, series in self.series.items():
+            if series.reader is not None and partition in series.reader.coverage.cursors:
+                self._reset(name)
+
+    def _reload_for_parsers(self, selection: TopicSelection) -> None:
+        """A changed parser also applies to the lines that have already been counted."""
+        for partition in self.partitions.values():
+            parsers = selection.parsers_of(partition.place.topic)
+            if parsers != partition.parsers:
+                partition.parsers = parsers
+                self._reset_readers_of(partition)
+
     def _select(self, series: StandingSeries, selection: TopicSelection) -> None:
         topics, gaps = selection.select(series.query.topics, series.access)
         partitions = [
-            self._partition(topic, number)
+            self._partition(topic, number, selection)
             for topic in topics
             for number in range(len(topic.partitions))
         ]
@@ -154,8 +166,11 @@ class StandingProgress:
         for partition in partitions:
             series.reader.coverage.include(partition)
 
-    def _partition(self, topic: TopicState, number: int) -> StandingPartition:
+    def _partition(
+        self, topic: TopicState, number: int, selection: TopicSelection
+    ) -> StandingPartition:
         key = topic.topic_id, number
         if key not in self.partitions:
             self.partitions[key] = StandingPartition(topic.name, *key)
+            self.partitions[key].parsers = selection.parsers_of(topic.name)
         return self.partitions[key]

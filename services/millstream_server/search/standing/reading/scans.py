@@ -73,6 +73,7 @@ class SharedScan:
             ),
             standing=StandingCounts(queries=[reader.request for reader in self.readers]),
             is_urgent=is_urgent,
+            parsers=chunk.partition.parsers.encoded,
         )
 
     def check(self, response: pb.SearchSpanResponse) -> None:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from functools import cache
 
 from millstream_metadata.image import Image, TopicState
+from millstream_server.cluster.topic_parsers import parsers_for
 from millstream_server.runtime.rpc.access import TOPIC, Access
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.gather.scope import Scope, names_topic
@@ -19,6 +20,8 @@ class TopicSelection:
     def __init__(self, image: Image, log_topics: LogTopics) -> None:
         self._image = image
         self._log_topics = log_topics
+        #: Returns the parsers of a topic, given its name.
+        self.parsers_of = cache(lambda topic: parsers_for(image, topic, log_topics))
         self._matching = cache(lambda entry: Scope([entry], log_topics).topics(image))
 
     def select(

@@ -14,6 +14,7 @@ from millstream_server.logs.patterns.masking import masked, zeroed
 from millstream_server.logs.patterns.signatures import example_of, short_example, signature_of
 from tests.fakes.escaped_lines import MUTATIONS
 from tests.fakes.odd_lines import SAMPLE_TEXTS, Records, odd_lines
+from tests.fakes.parsed_lines import ParsedRecords, lines_for_parsers, random_parsers
 from tests.log_formats import WRAPPERS
 
 # In these forms, # stands for a random word with a digit.
@@ -204,3 +205,9 @@ def test_the_memory_for_known_shapes_is_bounded(monkeypatch):
     monkeypatch.setattr(bulk, "_KNOWN_BYTES_MAX", 3000)
     check_signatures(Records([b"x" * size for size in range(90)]))
     assert len(bulk._BY_SHAPE) < 15
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_lines_with_users_parsers_have_the_signatures_of_the_line_parser(seed):
+    random = Random(seed)
+    check_signatures(ParsedRecords(lines_for_parsers(random), random_parsers(random)))

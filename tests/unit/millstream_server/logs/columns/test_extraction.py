@@ -27,6 +27,7 @@ from tests.fakes.odd_lines import (
     extract,
     odd_lines,
 )
+from tests.fakes.parsed_lines import PARSED_FIELDS, ParsedRecords, lines_for_parsers, random_parsers
 from tests.log_formats import WRAPPERS
 
 pytestmark = pytest.mark.slow
@@ -212,3 +213,10 @@ def test_origins_ignore_the_metadata_that_they_do_not_keep():
     origins = RowOrigins.of(HeaderSets.of(headers))
     expected = [RowOrigins.of(HeaderSets.of([own])).distinct[0] for own in headers]
     assert [origins.distinct[code] for code in origins.codes] == expected
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_lines_with_users_parsers_have_the_cells_of_the_line_parser(seed):
+    random = Random(seed)
+    records = ParsedRecords(lines_for_parsers(random), random_parsers(random))
+    check_extraction(PARSED_FIELDS, records)

@@ -10,8 +10,8 @@ import pytest
 
 from millstream.record import parse_header
 from millstream.v1 import search_service_pb2 as search_pb
-from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.gather.memory import MergeMemory
 from millstream_server.search.gather.position import PartitionRange, SearchPosition
 from millstream_server.search.gather.search import Search
@@ -19,6 +19,7 @@ from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.scan import scan
 from millstream_server.storage.batches import kafka_records
+from tests.fakes.memory_search import MemoryCluster
 from tests.fakes.stored_batches import framed, stored_batch, stored_kafka_batch
 from tests.fakes.traced_memory import start_tracing
 from tests.suites import cases
@@ -87,9 +88,8 @@ def responses_of(leaders, memory_bytes, **fields):
     context = SimpleNamespace(
         clock=SimpleNamespace(monotonic_ms=lambda: 0),
         memory_bytes=memory_bytes,
-        routing=SimpleNamespace(
-            image=SimpleNamespace(topics={b"id": None}, metadata_version=LATEST_VERSION)
-        ),
+        log_topics=LogTopics(),
+        routing=SimpleNamespace(image=MemoryCluster().image_with({b"id": None})),
     )
     position = SearchPosition(None, None, 0)
     numbers = range(len(leaders.partitions))

@@ -61,7 +61,7 @@ def context_of(monkeypatch):
         }
         context = SimpleNamespace(
             clock=SimpleNamespace(monotonic_ms=lambda: 0, wall_ms=lambda: NOW_MS),
-            routing=SimpleNamespace(image=SimpleNamespace(topics=topics), refresh=AsyncMock()),
+            routing=SimpleNamespace(image=log.image_with(topics), refresh=AsyncMock()),
             local=None,
             log_topics=LogTopics(),
             memory_bytes=log.memory_bytes,

@@ -4,7 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.search.standing.service import past_series
+from tests.fakes.parsed_lines import catalog_with, rule
 from tests.fakes.standing_cluster import START_MS, STEP_MS, outcome
 from tests.waiting import until
 
@@ -143,3 +145,14 @@ async def test_a_clock_that_moves_back_loads_the_earlier_windows(leaders):
     await leaders.tick(3_600_000)
     assert outcome(series.window(START_MS + STEP_MS)) == (0, "loading")
     assert outcome(series.window(await leaders.tick(STEP_MS - 3_600_000))) == (1,)
+
+
+async def test_a_window_is_counted_again_only_when_its_parsers_change(leaders):
+    leaders.add_partition().append(START_MS, "E|1|lost", "E|2|lost", "W|3|late")
+    series = leaders.put(query="level=error")
+    for code, count in (("", 0), ("E", 2), ("W", 1), ("W", 1), ("", 0)):
+        leaders.publish_metadata()
+        rules = [rule(levels={code: "error"})] if code else []
+        leaders.image.catalog = catalog_with(ParserSet(rules))
+        assert outcome(series.window(await leaders.tick())) == (count,)
+    assert len(leaders.requests) == 4

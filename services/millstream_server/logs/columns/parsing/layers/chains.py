@@ -5,9 +5,10 @@ depth 0 has a group for each of the two formats. Depth 1 has another group of ng
 the inner texts of all groups at depth 0, and its requests have no format, so there is no depth 2.
 """
 
-from collections.abc import Iterator, Sequence, Set
+from collections.abc import Iterator, Mapping, Sequence, Set
 from functools import cached_property
 from itertools import chain, repeat
+from typing import NamedTuple
 
 import numpy as np
 
@@ -20,7 +21,11 @@ from millstream_server.logs.columns.lists import (
     mask_of,
     objects_of,
 )
-from millstream_server.logs.columns.parsing.layers.groups import LayerGroup, rows_in
+from millstream_server.logs.columns.parsing.layers.groups import (
+    LayerGroup,
+    rows_in,
+    selected_layers,
+)
 from millstream_server.logs.columns.parsing.layers.json_formats import json_groups
 from millstream_server.logs.columns.parsing.layers.logfmt import logfmt_groups
 from millstream_server.logs.columns.parsing.layers.priorities import without_overruled_words
@@ -29,7 +34,7 @@ from millstream_server.logs.columns.parsing.members.flat import MISSING, ListedM
 from millstream_server.logs.columns.parsing.members.json_decoding import decode_objects
 from millstream_server.logs.columns.parsing.members.json_objects import JsonObjects
 from millstream_server.logs.columns.raw_lines import RawLines
-from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.columns.table import Cells, Integers
 from millstream_server.logs.columns.texts import CharacterClass, Texts, visible
 from millstream_server.logs.line.formats.json_object import parse_object
 from millstream_server.logs.line.layers import LAYERS_MAX, TIMED_TEXT
@@ -37,8 +42,17 @@ from millstream_server.logs.line.layers import LAYERS_MAX, TIMED_TEXT
 _OBJECT_START = CharacterClass(r"[\s{]")
 
 
+class ParserLayers(NamedTuple):
+    """The layers that users' parsers have found at one depth."""
+
+    groups: list[LayerGroup]
+    #: For each line in the groups, the text that its parser has divided.
+    texts: Objects
+
+
 class LayerChains:
-    """``ParsedLine.layers`` for each line. The inner layers are found on first use."""
+    """``ParsedLine.layers`` for each line. The inner layers are found on first use. The chains
+    have only built-in formats, unless ``ParsedLines`` inserts the layers of users' parsers."""
 
     def __init__(self, lines: RawLines) -> None:
         self._row_count = len(lines)
@@ -50,6 +64,22 @@ class LayerChains:
         self.outermost = self._outermost(lines)
         self._found_depths = [self.outermost]
         self._deepest_texts = self.texts
+        self._parser_layers: Mapping[int, ParserLayers] = {}
+        #: ``ParsedLine.parser_depth``, or -1.
+        self.parser_depths: Integers = np.full(len(lines), -1, np.int8)
+        #: ``condition_texts`` for the fields that the parsers' conditions test.
+        self.tested_cells: Mapping[str, Cells] = {}
+
+    def insert(self, by_depth: Mapping[int, ParserLayers]) -> None:
+        """Let the layers of parsers replace the built-in formats of their texts."""
+        assert len(self._found_depths) == 1
+        self._parser_layers = {depth: own for depth, own in by_depth.items() if own.groups}
+        for depth, own in self._parser_layers.items():
+            self.parser_depths[rows_in(own.groups)] = depth
+        if 0 in self._parser_layers:
+            built_in = selected_layers(self.outermost, self.parser_depths != 0)
+            self.outermost = built_in + by_depth[0].groups
+            self._found_depths = [self.outermost]
 
     @cached_property
     def depths(self) -> list[list[LayerGroup]]:
@@ -60,7 +90,7 @@ class LayerChains:
         """Return the start of ``depths``, without looking any deeper."""
         found = self._found_depths
         while len(found) < count and found[-1]:
-            groups, self._deepest_texts = self._within(found[-1], self._deepest_texts)
+            groups, self._deepest_texts = self._at_depth(len(found), found[-1])
             found.append(groups)
         return list(filter(None, found[:count]))
 
@@ -105,10 +135,26 @@ class LayerChains:
             groups += self._recognized(rows, texts)
         return groups
 
-    def _within(
+    def _at_depth(
+        self, depth: int, outer: Sequence[LayerGroup]
+    ) -> tuple[list[LayerGroup], Objects]:
+        """Like ``built_in_within``, with the layers of parsers."""
+        parsed = self._parser_layers.get(depth)
+        if parsed is None:
+            return self.built_in_within(outer, self._deepest_texts)
+        is_parsed = self.parser_depths == depth
+        groups, texts = self.built_in_within(
+            selected_layers(outer, ~is_parsed), self._deepest_texts
+        )
+        texts[is_parsed] = parsed.texts[is_parsed]
+        return groups + parsed.groups, texts
+
+    def built_in_within(
         self, outer: Sequence[LayerGroup], outer_texts: Objects
     ) -> tuple[list[LayerGroup], Objects]:
         """Return the groups at the next depth, and the text of each row in which they lie."""
+        if not outer:
+            return [], np.full(self._row_count, "", object)
         rows = rows_in(outer)
         inner = np.concatenate([group.inner for group in outer])
         has_inner = inner.astype(bool)

@@ -78,3 +78,9 @@ def groups_of(rows: Integers, layers: Sequence[Layer | None]) -> Iterator[LayerG
 def rows_in(groups: Sequence[LayerGroup]) -> Integers:
     """Return the rows of all groups."""
     return np.concatenate([np.zeros(0, np.intp), *(group.rows for group in groups)])
+
+
+def selected_layers(groups: Sequence[LayerGroup], is_wanted: Mask) -> list[LayerGroup]:
+    """Return the layers of some lines, without empty groups."""
+    narrowed = (group.only(is_wanted[group.rows]) for group in groups)
+    return [group for group in narrowed if len(group.rows)]

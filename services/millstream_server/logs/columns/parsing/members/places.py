@@ -25,9 +25,11 @@ from millstream_server.logs.columns.cells import (
     Mask,
     fits_cell,
 )
+from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.lists import (
     Objects,
     containing,
+    identical_to,
     integers_of,
     lengths_of,
     mask_of,
@@ -71,6 +73,17 @@ class Place(NamedTuple):
         crowded = rows[occurrences == _VALUES_PER_LINE_MAX]
         if len(crowded):
             yield cls(crowded, [_FURTHER_VALUES] * len(crowded))
+
+
+def header_places(headers: HeaderSets, field: LineField) -> Iterator[Place]:
+    """Yield the places of a field among the headers of some lines."""
+    for _, sets, values in headers.distinct.named(field.header_names):
+        inputs = objects_of(repeat(MISSING), len(headers.distinct))
+        has_value = ~identical_to(values, None)
+        present = objects_of(values, len(values))[has_value]
+        decoded = map(bytes.decode, present, repeat("utf-8"), repeat("replace"))
+        inputs[sets[has_value]] = objects_of(decoded, int(has_value.sum()))
+        yield Place(np.arange(len(headers.codes)), inputs.tolist(), headers.codes)
 
 
 class FieldInputs:

@@ -12,6 +12,7 @@ from millstream.v1.search_fields_pb2 import ListFieldsRequest
 from millstream.v1.search_service_pb2 import SearchResponse
 from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.logs.line.formats.table import FORMATS
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS
 from millstream_server.search.language.groups import labels_of
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.language.values import digest
@@ -23,6 +24,7 @@ from tests.fakes.escaped_lines import MUTATIONS
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster
 from tests.fakes.odd_lines import SAMPLE_TEXTS, odd_lines
+from tests.fakes.parsed_lines import lines_for_parsers, random_parsers
 from tests.fakes.sealed_search import SealedLog, UnsealedLog
 from tests.fakes.stored_batches import stored_batch
 from tests.log_formats import WRAPPERS
@@ -65,10 +67,12 @@ def batches_of(values, headers=None, size=200):
     return [stored_batch(stored[at : at + size]) for at in range(0, len(stored), size)]
 
 
-async def check_against_the_parser(values, headers=None):
-    result = await listing(UnsealedLog(batches_of(values, headers, len(values))), top=1000)
+async def check_against_the_parser(values, headers=None, parsers=NO_PARSERS):
+    log = UnsealedLog(batches_of(values, headers, len(values)))
+    log.parsers = parsers
+    result = await listing(log, top=1000)
     rows = zip(values, headers or [()] * len(values), strict=True)
-    lines = [ParsedLine("logs", None, *row) for row in rows]
+    lines = [ParsedLine("logs", None, *row, parsers) for row in rows]
     assert result.total_lines == len(lines)
     for field in result.fields:
         named = LineField(field.name)
@@ -405,3 +409,9 @@ async def test_lifted_fields_with_repeated_names_are_listed():
         "n": {"1": 1, "2": 1},
         "m": {"3": 1, "4": 1},
     }
+
+
+@pytest.mark.parametrize("seed", range(3))
+async def test_the_fields_of_users_parsers_are_listed(seed):
+    random = Random(seed)
+    await check_against_the_parser(*lines_for_parsers(random, 3 + seed % 3), random_parsers(random))

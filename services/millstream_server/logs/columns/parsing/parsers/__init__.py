@@ -1,0 +1,1 @@
+"""Applies the parsers that users define to many lines, as ``ParserSet`` does for one."""

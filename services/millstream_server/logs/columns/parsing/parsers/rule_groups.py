@@ -1,0 +1,100 @@
+"""Divides many texts with the expression of one rule, as ``CompiledRule.layer_of`` does for one."""
+
+from collections.abc import Iterator, Sequence, Set
+from contextlib import suppress
+from functools import cache
+from itertools import repeat
+
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.logs.columns.buffers import flags_of, kernels, listed, numbers_of
+from millstream_server.logs.columns.lists import Objects, containing, identical_to, objects_of
+from millstream_server.logs.columns.parsing.layers.groups import LayerGroup, groups_of
+from millstream_server.logs.columns.parsing.members.flat import MISSING, FlatMembers
+from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.columns.text_column import TextColumn
+from millstream_server.logs.line.layers import ABSENT_VALUES, MESSAGE
+from millstream_server.logs.line.parsers.compiled_rule import CompiledRule
+
+# Arrow compiles the expression for each call, which takes longer than matching fewer texts.
+_KERNEL_TEXTS_MIN = 24
+_AS_MISSING = dict.fromkeys(ABSENT_VALUES, MISSING)
+
+
+def rule_groups(rule: CompiledRule, rows: Integers, texts: Objects) -> Iterator[LayerGroup]:
+    """Yield the layers of the texts that match. ``rows`` has the row of each text."""
+    is_left = np.ones(len(rows), bool)
+    if len(rows) >= _KERNEL_TEXTS_MIN:
+        is_one_line = ~containing(texts.tolist(), "\n")
+        # Arrow has its own version of RE2, and takes no lone surrogates.
+        with suppress(pa.ArrowInvalid, UnicodeEncodeError):
+            yield from _extracted(rule, rows[is_one_line], texts[is_one_line])
+            is_left = ~is_one_line
+    yield from groups_of(rows[is_left], list(map(rule.layer_of, texts[is_left])))
+
+
+def _extracted(rule: CompiledRule, rows: Integers, texts: Objects) -> Iterator[LayerGroup]:
+    matches = kernels().extract_regex(TextColumn.of(texts.tolist()).array, rule.rule.expression)
+    if matches.null_count == len(matches):
+        return
+    if matches.null_count:
+        is_match = flags_of(matches.is_valid())
+        rows = rows[is_match]
+        texts = texts[is_match]
+        matches = matches.drop_null()
+    members = _ExtractedGroups(rule, matches)
+    messages = members.named(MESSAGE)
+    inner = np.where(identical_to(messages, MISSING), texts, messages)
+    indexes = np.arange(len(rows))
+    yield LayerGroup(
+        rule.format, rows, members, indexes, inner, members.ranks(), spells_names=False
+    )
+
+
+class _ExtractedGroups(FlatMembers):
+    """The fields in the matches of one rule. Each is converted when it is needed."""
+
+    def __init__(self, rule: CompiledRule, matches: pa.Array) -> None:
+        self._rule = rule
+        self._matches = matches
+
+    @property
+    def keys(self) -> Set[str]:
+        return self._rule.field_names
+
+    def values(self, key: str) -> Sequence[object]:
+        return self.named(key).tolist()  # type: ignore[no-any-return]
+
+    def named(self, name: str) -> Objects:
+        """Return the last group of a field that has a value, or ``MISSING``."""
+        values = None
+        for group, own_name in self._rule.rule.groups:
+            if own_name == name:
+                own = _decoded(self._matches.field(group))
+                values = (
+                    own if values is None else np.where(identical_to(own, MISSING), values, own)
+                )
+        return objects_of(repeat(MISSING), len(self._matches)) if values is None else values
+
+    def ranks(self) -> Objects | None:
+        """Return ``LayerGroup.ranks``."""
+        rule = self._rule
+        if not (rule.ranks or rule.rule.has_status_level):
+            return None
+
+        @cache
+        def rank_for(level: object, status: object) -> object:
+            texts = [text if isinstance(text, str) else "" for text in (level, status)]
+            rank = rule.implied_rank(*texts)
+            return MISSING if rank is None else rank
+
+        ranks = map(rank_for, self.values("level"), self.values("status"))
+        return objects_of(ranks, len(self._matches))
+
+
+def _decoded(group: pa.Array) -> Objects:
+    encoded = group.dictionary_encode()
+    distinct = listed(encoded.dictionary, b"")
+    texts = list(map(bytes.decode, distinct, repeat("utf-8"), repeat("replace")))
+    return objects_of(map(_AS_MISSING.get, texts, texts), len(texts))[numbers_of(encoded.indices)]

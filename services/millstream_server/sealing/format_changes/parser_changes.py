@@ -1,0 +1,118 @@
+"""Compares the parsers that a file was sealed with to those of its topic. No I/O.
+
+A rule that was added, removed or altered affects only the rows that it selects and matches. After
+``parser create billing --where service=billing``, the value summaries thus clear every row group
+without that service.
+
+A parser may hide a field on which another condition depends. So if any row of a row group has a
+parser's layer, its value summary also has a mark, and the values that the conditions have seen.
+"""
+
+from collections.abc import Sequence
+from functools import lru_cache, partial
+from typing import NamedTuple
+
+import numpy as np
+from msgspec import ValidationError
+
+from millstream_server.logs.columns.cells import CellReadings, CellTable, Mask
+from millstream_server.logs.columns.parsing.layers.chains import LayerChains
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
+from millstream_server.logs.columns.raw_lines import RawLines
+from millstream_server.logs.columns.table import Cells, FieldTable
+from millstream_server.logs.line.parsers.conditions import has_value
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.line.parsers.rule import FieldTest, ParserRule
+from millstream_server.sealing.format.manifest import ParserRecord
+from millstream_server.sealing.format_changes.changes import TableChange, changes_since
+
+# No column can have these names.
+_PARSED_MARK = "\0parsed"
+_TESTED_PREFIX = "\0tested:"
+
+
+class RuleChange(NamedTuple):
+    """A rule whose rows may be outdated."""
+
+    rule: ParserRule
+    #: True if the file was sealed with the rule.
+    is_recorded: bool
+
+
+class FileChanges(NamedTuple):
+    """All differences between the way in which a file was parsed and the current one."""
+
+    table: Sequence[TableChange]
+    rules: Sequence[RuleChange] = ()
+    #: The parsers with which the file was sealed.
+    recorded: ParserSet = NO_PARSERS
+
+
+@lru_cache(maxsize=256)
+def file_changes(record: ParserRecord, parsers: ParserSet) -> FileChanges | None:
+    """Return the changes since a file was sealed, or None if it is current."""
+    try:
+        recorded = ParserSet.decode(record.rules)
+    except ValidationError:  # A later release has recorded the rules.
+        return FileChanges([TableChange()])
+    table = changes_since(record.table)
+    rules = [
+        RuleChange(rule, is_recorded=False) for rule in parsers.rules if rule not in recorded.rules
+    ]
+    rules += [
+        RuleChange(rule, is_recorded=True)
+        for rule in recorded.rules
+        if rule not in parsers.rules or _has_changed_name(rule, table)
+    ]
+    return FileChanges(table, rules, recorded) if table or rules else None
+
+
+def _has_changed_name(rule: ParserRule, changes: Sequence[TableChange]) -> bool:
+    """A field of the rule may have become an alias, although its lines do not spell that word."""
+    names = {name.rpartition(".")[2].lower() for _, name in rule.groups}
+    words = (word.text for change in changes if not change.patterns for word in change.words)
+    return not names.isdisjoint(words)
+
+
+def with_parser_marks(table: FieldTable, layers: LayerChains) -> FieldTable:
+    """Return the columns of a row group that its value summary must describe."""
+    if not _may_be_parsed(layers).any():
+        return table
+    marks = {_TESTED_PREFIX + name: cells for name, cells in layers.tested_cells.items()}
+    marks[_PARSED_MARK] = Cells(np.zeros(table.row_count, np.intp), ["true"])
+    return table._replace(columns={**table.columns, **marks})
+
+
+def parsed_groups(summaries: CellTable) -> Mask:
+    """Return the row groups that may have been sealed with the layer of a parser."""
+    return summaries.test(_PARSED_MARK, lambda cell: cell.exists).certain
+
+
+def affected_groups(change: RuleChange, summaries: CellTable) -> Mask:
+    """Return the row groups in which the value summaries do not rule out a change."""
+    is_parsed = parsed_groups(summaries)
+    is_affected = np.zeros(len(is_parsed), bool)
+    for tests in change.rule.alternatives:
+        is_possible = np.ones(len(is_parsed), bool)
+        # A column may have more values than a condition sees, so it cannot decide a negation.
+        for test in (test for test in tests if not test.is_negated):
+            accepts = partial(_has_value, test)
+            as_tested = summaries.test(_TESTED_PREFIX + test.field, accepts).possible
+            as_stored = summaries.test(test.field, accepts).possible
+            is_possible &= np.where(is_parsed, as_tested, as_stored)
+        is_affected |= is_possible
+    return is_affected & is_parsed if change.is_recorded else is_affected
+
+
+def affected_rows(changes: Sequence[RuleChange], lines: RawLines) -> Mask:
+    """Return the rows that any of the rules may select and match."""
+    changed = ParserSet(change.rule for change in changes)
+    return _may_be_parsed(ParsedLines(lines.with_parsers(changed)).layers)
+
+
+def _may_be_parsed(layers: LayerChains) -> Mask:
+    return (layers.parser_depths >= 0) | layers.is_unsure_so_far
+
+
+def _has_value(test: FieldTest, cell: CellReadings) -> bool:
+    return has_value(test, cell.texts)

@@ -1,0 +1,61 @@
+"""Every kind of result follows the current parsers, wherever and however the lines are stored."""
+
+from collections import Counter
+from random import Random
+
+import pytest
+
+from millstream_server.logs.line.core_fields import interpret
+from millstream_server.logs.line.fields import LineField
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS
+from millstream_server.search.language.groups import labels_of
+from millstream_server.search.language.parser import parse_query
+from millstream_server.search.language.values import digest
+from tests.fakes.parsed_lines import (
+    PARSED_FIELDS,
+    ParsedRecords,
+    lines_for_parsers,
+    query_for_parsers,
+    random_parsers,
+)
+from tests.fakes.sealed_files import Batches
+from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
+
+pytestmark = pytest.mark.slow
+
+
+def batches_of(records):
+    batches = Batches()
+    for at in range(0, len(records.values), 20):
+        batches.add(records.values[at : at + 20], headers=records.headers[at : at + 20])
+    return batches
+
+
+async def check_query(log, lines, query, counted):
+    term = parse_query(query)
+    offsets = [at for at, line in enumerate(lines) if term is None or term.matches(line)]
+    field = LineField(counted)
+    expected = Counter(digest(label) for at in offsets for label in labels_of(field, lines[at]))
+    counts = (await log.search(query, count={"fields": [counted]})).counts
+    assert {digest(each.values[0]): each.count for each in counts} == expected, (query, counted)
+    hits = (await log.search(query)).hits
+    assert sorted(hit.record.offset for hit in hits) == offsets, query
+    for hit in (await log.search(query, limit=3, interpret=True)).hits:
+        assert hit.line == interpret(lines[hit.record.offset], hit.record.timestamp_ms)
+
+
+@pytest.mark.parametrize("seed", range(4))
+async def test_hits_and_counts_agree_with_the_line_parser_while_parsers_change(seed, tmp_path):
+    random = Random(seed)
+    records = lines_for_parsers(random)
+    batches = batches_of(records)
+    first = random_parsers(random)
+    stored = (SealedLog, ArchivedLog)[seed % 2]
+    sealed = stored(tmp_path, batches, group_bytes=5000, parsers=first if seed % 3 else NO_PARSERS)
+    sealed.may_need_refresh = True
+    for parsers in (first, random_parsers(random, first), NO_PARSERS):
+        lines = ParsedRecords(records, parsers).lines()
+        for log in (sealed, sealed, sealed, UnsealedLog(batches), UnsealedLog(batches)):
+            log.parsers = parsers
+            counted = random.choice((*PARSED_FIELDS, "message"))
+            await check_query(log, lines, query_for_parsers(random), counted)
