@@ -8,9 +8,11 @@ import subprocess
 import sys
 import uuid
 from contextlib import ExitStack
+from urllib.request import urlopen
 
 import pytest
 
+from millstream import Admin, Parser
 from millstream_server.cli.main import main
 from tests.waiting import LIMIT_S, wait_until
 
@@ -156,3 +158,34 @@ def test_a_second_shipper_takes_over_after_an_outage_a_rotation_and_a_kill(user,
     second.terminate()
     second.wait(LIMIT_S)
     assert "sent 0 records" in user.ship("*.log")
+
+
+def test_the_lines_of_a_pod_get_its_names_and_the_given_fields(user):
+    user.write("pods/prod_cart-7d_0f8e/app/0.log", "first\n")
+    user.write(f"containers/cart-7d_test_app-{'a' * 64}.log", "second\n")
+    user.ship("**/*.log", "--field", "env=eu")
+    assert user.find("namespace=prod pod=cart-7d container=app env=eu") == ["first"]
+    assert user.find("namespace=test pod=cart-7d container=app env=eu") == ["second"]
+
+
+def test_a_parser_dates_and_joins_the_lines_of_files_pipes_and_uploads(user):
+    entry = "ERROR~31.01.26 12h00~no stock of\ntea"
+    parser = Parser(
+        user.topic,
+        topics=[user.topic],
+        where="service=app OR env=eu",
+        pattern="<level>~<time>~<message>",
+        time_layout="%d.%m.%y %Hh%M",
+        time_zone="+01:00",
+    )
+    address = user.node.address
+    with Admin(bootstrap_servers=address) as admin:
+        admin.apply_parsers([parser])
+        user.write("app.log", entry)
+        assert "found no times" not in user.ship("app.log")
+        command = [sys.executable, "-m", "millstream_server.cli", "ship", "-b", address]
+        command += ["-t", user.topic, "--field", "env=eu", "--state-dir", user.folder / "state"]
+        subprocess.run(command, input=entry.encode(), check=True, timeout=LIMIT_S)
+        urlopen(f"http://{address}/v1/lines?topic={user.topic}&service=app", entry.encode()).close()
+        admin.delete_parser(parser.name)
+    assert user.find("--since", "2026-01-31T11:00Z", "--until", "2026-01-31T11:01Z") == [entry] * 3

@@ -7,6 +7,7 @@ import shutil
 from datetime import UTC, datetime
 
 from millstream_server.cli.commands.logs.shipping.files.context import ShipContext
+from millstream_server.cli.commands.logs.shipping.files.exclusions import Exclusions
 from millstream_server.cli.commands.logs.shipping.files.report import ShipReport
 from millstream_server.cli.commands.logs.shipping.files.store import PositionStore, unidentified
 from millstream_server.cli.commands.logs.shipping.files.tracker import LogTracker
@@ -55,13 +56,19 @@ class Machine:
         descriptors=100,
         topic="logs",
         deleted_bytes_max=None,
+        excluded=(),
+        from_end=False,
+        encoding=None,
+        quiet=True,
     ):
         self.crash()
-        self.report = ShipReport(Output(stderr=self.stderr, quiet=True))
-        options = ShipOptions(topic, None, "web-1", UTC, self.state)
+        self.report = ShipReport(Output(stderr=self.stderr, quiet=quiet))
+        options = ShipOptions(topic, None, "web-1", UTC, self.state, encoding=encoding)
         patterns = [str(self.folder / pattern)]
         self.context = ShipContext(options, patterns, follow, again, self, self.report, descriptors)
         self.context.deleted_bytes_max = deleted_bytes_max
+        self.context.exclusions = Exclusions(excluded)
+        self.context.from_end = from_end
         self.store = PositionStore(self.state, topic)
         if topic == unidentified("logs"):
             self.store.assume_last_destination()

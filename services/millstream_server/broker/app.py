@@ -66,6 +66,7 @@ from millstream_server.broker.transactions.joins import TransactionJoiner
 from millstream_server.broker.transactions.servicer import MARKER_SERVICE, MarkerServicer
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.cluster.metadata_plane import NodePlane, NodeRegistration, Unsubscribe
+from millstream_server.cluster.topic_parsers import rules_for
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
 from millstream_server.erasure.broker.feature import BrokerErasure
 from millstream_server.logs.ingestion.otlp import worker as conversion_worker
@@ -297,6 +298,7 @@ class BrokerApp:
             config.request_bytes_max,
             config.throttle_retry_ms,
             self._conversion_workers,
+            lambda topic: rules_for(cluster.image, topic, config.log_topics),
         )
         streams = OpenStreams(self.counters)
         self._servicer = BrokerServicer(

@@ -14,6 +14,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationInfo, field_validat
 
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.logs.ingestion.templates import check_key_template, check_topic_template
+from millstream_server.logs.line.time_zones import zone_named
 from millstream_server.node.listener_checks import check_listeners
 from millstream_server.node.listener_syntax import parse_entries, split_override_key
 from millstream_server.node.listeners import Listener, listeners_of
@@ -26,7 +27,6 @@ from millstream_server.runtime.network.addresses import (
 from millstream_server.runtime.network.tls_principals import DEFAULT_RULES, check_rules
 from millstream_server.runtime.rpc.listener_policy import AuthenticationMode
 from millstream_server.runtime.text.log_topics import check_patterns
-from millstream_server.runtime.text.time_zones import zone_named
 from millstream_server.runtime.web.cors import checked_origin
 from millstream_server.security.config import AuthorizationMode
 

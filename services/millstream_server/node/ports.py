@@ -11,6 +11,7 @@ import structlog
 from prometheus_client import CollectorRegistry
 
 from millstream_metadata.image import NamedListener
+from millstream_server.logs.line.time_zones import zone_named
 from millstream_server.node import settings
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.listeners import Listener, Port
@@ -25,7 +26,6 @@ from millstream_server.runtime.network.tls_renewal import (
 from millstream_server.runtime.rpc.callers import Callers, NodeProofs
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
-from millstream_server.runtime.text.time_zones import zone_named
 from millstream_server.runtime.transport.listener import TlsContext
 from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.runtime.web.console import Console

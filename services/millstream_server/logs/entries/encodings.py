@@ -25,13 +25,38 @@ _PLACEHOLDER = re.compile("[\U0010ff80-\U0010ffff]")
 _CONTROLS = re.compile(r"\x00+|[\x02-\x06\x0e-\x1a]")
 _CONTROLS_MIN = 4
 _CONTROL_SHARE_MAX = 0.04
+# Western words have few accents in a row. In Shift JIS, the second byte may be ASCII.
+_FOREIGN_WORD = re.compile(rb"[\x80-\xff]{4,}|(?:[\x81-\x9f][\x40-\xfc]){3,}")
+_ASCII_SAMPLE = "\r\n\t azAZ09+-.:\\u0041"
 
 
-def encoding_of(start: bytes) -> str:
-    """Return the encoding that a stream's first bytes indicate."""
+def encoding_named(name: str) -> str:
+    """Return Python's name for an encoding in which lines can be split. Raises ValueError."""
+    try:
+        encoding = codecs.lookup(name).name.removesuffix("-sig")
+        if encoding.startswith(("utf-16", "utf-32")):
+            return encoding if encoding.endswith("e") else f"{encoding}-le"
+        if _ASCII_SAMPLE.encode().decode(encoding, "replace") == _ASCII_SAMPLE:
+            return encoding
+    except (LookupError, ValueError):
+        pass
+    raise ValueError(f"{name} is not supported: use a name such as gbk, cp932, cp1251 or utf-16")
+
+
+def suggests_code_page(line: bytes) -> bool:
+    """Return True if a line has a word that is neither UTF-8 nor likely in Windows-1252."""
+    words = _FOREIGN_WORD.findall(line, 0, _SAMPLE_BYTES)
+    return any(3 * len(word.decode(errors="ignore").encode()) < 2 * len(word) for word in words)
+
+
+def encoding_of(start: bytes, declared: str | None = None) -> str:
+    """Return the encoding that a stream's first bytes indicate. Only a byte order mark overrides
+    the ``declared`` one."""
     for mark, encoding in _MARKS.items():
         if start.startswith(mark):
             return encoding
+    if declared and not start.startswith(codecs.BOM_UTF8):
+        return declared
     sample = start[:_SAMPLE_BYTES]
     even = sample[::2].count(0)
     odd = sample[1::2].count(0)

@@ -346,6 +346,14 @@ def each_is_unrelated(texts: Sequence[str]) -> list[bool]:
     return list(map(not_, map(or_, may_continue, [True, *may_be_continued])))
 
 
+def stands_alone(text: str, has_time: bool) -> bool:
+    """Return True for a line that begins like an event or a crash, whatever precedes it."""
+    start = _start_of(text)
+    if _begins_event(start, has_time) or _PYTHON.match(start) or start.startswith(_GO + _UNCAUGHT):
+        return True
+    return bool(_RUST.match(start) or _LEVEL_ANYWHERE.search(start)) or _states_level(start)
+
+
 def is_trace_line(text: str) -> bool:
     """Return True for the heading of a stack trace, and for a frame."""
     start = text[:_EXAMINED_CHARS]

@@ -1,9 +1,10 @@
 """Splits bytes into decoded lines, and knows the offset of each."""
 
+import codecs
 from itertools import accumulate, repeat
 from operator import add
 
-from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of
+from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of, suggests_code_page
 from millstream_server.logs.entries.split_ids import SplitIds
 from millstream_server.logs.line.split_lines import SPLIT_HEADER_BYTES, split_point
 
@@ -17,7 +18,14 @@ _PADDING = "\ufeff\0"
 class LineSplitter:
     """Holds the unfinished last line, and returns it in pieces if it exceeds ``bytes_max``."""
 
-    def __init__(self, bytes_max: int, encoding: str | None, offset: int, ids: SplitIds) -> None:
+    def __init__(
+        self,
+        bytes_max: int,
+        encoding: str | None,
+        offset: int,
+        ids: SplitIds,
+        declared_encoding: str | None,
+    ) -> None:
         #: The offset of the first byte that is held.
         self.offset = offset
         self.encoding = encoding
@@ -27,6 +35,9 @@ class LineSplitter:
         self.split_ids: dict[int, str] = {}
         #: The lines that are not valid UTF-8, by their offset. The caller removes the entries.
         self.invalid_lines: dict[int, bytes] = {}
+        #: True if some text was read as Windows-1252, and does not look like it.
+        self.suspects_code_page = False
+        self._declared = declared_encoding
         self._ids = ids
         self._bytes_max = bytes_max
         self._held = bytearray()
@@ -39,7 +50,7 @@ class LineSplitter:
         if self.encoding is None:
             if len(held) < _DETECTION_BYTES and b"\n" not in data:
                 return []
-            self.encoding = encoding_of(bytes(held))
+            self.encoding = encoding_of(bytes(held), self._declared)
         lines = []
         if held.find(b"\n", searched) >= 0:
             lines = self._take_lines("\n", self.encoding)
@@ -58,7 +69,7 @@ class LineSplitter:
         """Return the unfinished last line. Only there does a lone carriage return end a line."""
         if not self._held:
             return []
-        self.encoding = self.encoding or encoding_of(bytes(self._held))
+        self.encoding = self.encoding or encoding_of(bytes(self._held), self._declared)
         return [*self._take_lines("\r", self.encoding), self._take(len(self._held), self.encoding)]
 
     def _take_lines(self, ending: str, encoding: str) -> list[NumberedLine]:
@@ -83,6 +94,8 @@ class LineSplitter:
         except UnicodeDecodeError:
             if encoding == UTF_8:
                 self.invalid_lines[offset] = row
+                if not (self.suspects_code_page or self._declared):
+                    self.suspects_code_page = suggests_code_page(row)
             return decode(row, encoding)
 
     def _piece_bytes(self, encoding: str) -> int:
@@ -90,9 +103,10 @@ class LineSplitter:
         if encoding == UTF_8:
             return split_point(bytes(self._held[: end + 1]), 0, end)
         end -= end % 4
-        high_byte = self._held[end - (1 if encoding.endswith("le") else 2)]
-        splits_pair = encoding.startswith("utf-16") and high_byte & 0xFC == 0xD8
-        return end - 2 if splits_pair else end
+        decoder = codecs.getincrementaldecoder(encoding)("replace")
+        decoder.decode(bytes(self._held[:end]))
+        unfinished_character, _ = decoder.getstate()
+        return end - len(unfinished_character)
 
     def _take(self, size: int, encoding: str) -> NumberedLine:
         text = self._decode(bytes(self._held[:size]), self.offset, encoding)

@@ -14,6 +14,10 @@ next line shows that an entry is complete, so the reader holds the last entry of
 
 Most lines are whole entries. ``runs`` finds the *runs* of such lines, which then stay together as
 columns. Only the lines between the runs are examined one by one.
+
+If a user's parser has matched the first line, the message also continues over *loose* lines, which
+have no sign of belonging to it. Too many of them show that the parser does not describe the source,
+and they are then read as if there were no parser.
 """
 
 from collections import deque
@@ -42,10 +46,17 @@ from millstream_server.logs.entries.joining import (
     LineJoiner,
     each_is_unrelated,
     is_trace_line,
+    stands_alone,
     surely_starts_entry,
 )
 from millstream_server.logs.entries.lines import LineSplitter, NumberedLine
 from millstream_server.logs.entries.runs import RunFinder
+from millstream_server.logs.entries.source_parsers import (
+    WITHOUT_PARSERS,
+    EntryStart,
+    ParserSource,
+    SourceParsers,
+)
 from millstream_server.logs.entries.split_ids import SplitIds
 from millstream_server.logs.entries.time_conventions import TimeConventions
 from millstream_server.logs.entries.timeline import SourceTimeline
@@ -59,6 +70,7 @@ QUIET_S = 1.0
 _DELAY_MS_MAX = 2000
 _DELAY_BYTES_MAX = 4 * 1024 * 1024
 _BLANK_LINES_MAX = 5
+_LOOSE_LINES_MAX = 50
 # The stack traces of this many senders may be interleaved.
 _TRACES_MAX = 8
 # For fewer lines, setting up columns costs more than it saves.
@@ -92,6 +104,11 @@ class _EntryDraft:
     last_envelope: LineEnvelope | None = None
     # The last lines, if they belong to the entry only in case that a frame follows.
     tentative: tuple["_EntryDraft", ...] = ()
+    # What a user's parser has found in the first line.
+    start: EntryStart | None = None
+    loose_count = 0
+    # The first loose line, and all lines after it.
+    since_loose: list["_EntryDraft"] | None = None
 
     def __init__(self, offset: int, text: str, time_ms: int | None, now_ms: int) -> None:
         self.offset = offset
@@ -155,6 +172,7 @@ class EntryReader:
     The pieces of a long line keep their id if ``split_seed`` is the same as before, and
     ``open_split_ids`` is the earlier result of that method. Without ``conventions``, the meanings
     of ambiguous times are learned only from the lines that are fed.
+    ``declared_encoding`` is the one that the user has named.
     """
 
     def __init__(
@@ -167,6 +185,8 @@ class EntryReader:
         conventions: TimeConventions | None = None,
         split_seed: str | None = None,
         open_split_ids: Iterable[tuple[str, str]] = (),
+        declared_encoding: str | None = None,
+        parsers: ParserSource = WITHOUT_PARSERS,
     ) -> None:
         #: The number of returned entries that stated their time.
         self.timed_count = 0
@@ -175,13 +195,17 @@ class EntryReader:
         self._bytes_max = entry_bytes_max
         self._ids = SplitIds(split_seed)
         line_bytes_max = max(entry_bytes_max, ENTRY_BYTES_MAX)
-        self._splitter = LineSplitter(line_bytes_max, encoding, position, self._ids)
+        self._splitter = LineSplitter(
+            line_bytes_max, encoding, position, self._ids, declared_encoding
+        )
         continued = dict(open_split_ids)
         if _NO_STREAM in continued:
             self._splitter.split_ids[position] = continued.pop(_NO_STREAM)
         #: The parts of containers' lines, which may continue in the next file.
         self.cut_lines = CutLineAssembler(self._ids, continued)
+        conventions = conventions or TimeConventions(zone)
         self._timeline = SourceTimeline(zone, conventions)
+        self._parsers = SourceParsers(parsers, zone, conventions)
         self._splits = 0
         self._drafts: deque[_EntryDraft | _EntryRun] = deque()
         # By stream, the draft that may continue.
@@ -199,6 +223,11 @@ class EntryReader:
     def splits(self) -> int:
         """The number of times that an oversized entry was split."""
         return self._splits + self._splitter.splits
+
+    @property
+    def suspects_code_page(self) -> bool:
+        """True if some lines seem to be in an encoding that must be declared."""
+        return self._splitter.suspects_code_page
 
     def open_split_ids(self, offset: int) -> tuple[tuple[str, str], ...]:
         """Return, by stream, the ids of the lines inside which a reader would resume at an offset.
@@ -242,6 +271,7 @@ class EntryReader:
     def _add_lines(self, lines: list[NumberedLine], now_ms: int) -> None:
         texts = list(map(itemgetter(1), lines))
         portion = "\n".join(texts)
+        self._parsers.refresh()
         self._timeline.preview(portion, now_ms)
         trace_signs = [False] * len(texts)
         if may_have_trace(portion):
@@ -266,10 +296,16 @@ class EntryReader:
             chars_max=self._bytes_max // 8,
             trace_signs=trace_signs,
         )
+        has_parser = self._parsers.is_active and any(
+            self._parsers.rules_for(each.prefix, each.headers) for each in set(finder.wrappers)
+        )
         index = 0
         while index < len(texts):
             draft = _EntryDraft(offsets[index], texts[index], times[index], now_ms)
             self._add_line(draft, trace_signs[index])
+            if has_parser:
+                index += 1
+                continue
             run = finder.run_after(index, self._is_single_line(draft))
             if wrappers := finder.wrappers[run]:
                 for stream in set(map(attrgetter("stream"), wrappers)):
@@ -363,14 +399,41 @@ class EntryReader:
                 if previous.blank_lines.count("\n") > _BLANK_LINES_MAX:
                     del self._open[line.stream]
             return
-        is_first = line.time_ms and line.stream is None and surely_starts_entry(text)
+        if self._parsers.is_active:
+            self._parse(line)
+        is_first = line.start or (
+            line.time_ms and line.stream is None and surely_starts_entry(text)
+        )
         if previous is None or is_first or not self._join(previous, line):
             self._open[line.stream] = line
             self._drafts.append(line)
+        elif previous.loose_count > _LOOSE_LINES_MAX:
+            self._release_loose_lines(previous)
+
+    def _parse(self, line: _EntryDraft) -> None:
+        """Apply the users' parsers. The time of a container runtime or an envelope remains."""
+        rules = self._parsers.rules_for(line.prefix, line.headers)
+        usual_ms = line.time_ms if line.stream is None else None
+        line.start = self._parsers.start_in(line.lines[0], rules, usual_ms, line.arrived_ms)
+        if line.start and (line.stream is None or line.prefix):
+            line.time_ms = line.start.time_ms or line.time_ms
+
+    def _release_loose_lines(self, draft: _EntryDraft) -> None:
+        lines = draft.since_loose
+        assert lines
+        del draft.lines[-len(lines) :]
+        del self._open[draft.stream]
+        for line in lines:
+            self._add(line)
 
     def _join(self, draft: _EntryDraft, line: _EntryDraft) -> bool:
         text = line.lines[0]
-        if len(draft.lines) == 1 and each_is_unrelated([draft.lines[0], text])[1]:
+        has_message = draft.start is not None and draft.start.message is not None
+        if (
+            len(draft.lines) == 1
+            and not has_message
+            and each_is_unrelated([draft.lines[0], text])[1]
+        ):
             return False
         size = draft.size + len(draft.blank_lines) + 1 + line.size
         if size > self._bytes_max or line.split_id:
@@ -378,20 +441,28 @@ class EntryReader:
         has_time = self._states_time(line)
         if has_time and surely_starts_entry(text):
             return False
-        joiner = draft.joiner = draft.joiner or LineJoiner(draft.lines[0], self._states_time(draft))
+        first = draft.start.plain_text if draft.start else draft.lines[0]
+        joiner = draft.joiner = draft.joiner or LineJoiner(first, self._states_time(draft))
         if joiner.reveals_crash(text):
             line.lines.insert(0, draft.lines.pop().rpartition("\n")[2])
             line.offset = draft.last_offset
             line.envelope = draft.last_envelope
             return False
         if not joiner.accepts(text, has_time, follows_blank=bool(draft.blank_lines)):
-            return False
+            if not has_message or stands_alone(text, has_time):
+                return False
+            draft.loose_count += 1
+            draft.since_loose = draft.since_loose or []
+        if draft.since_loose is not None:
+            draft.since_loose.append(line)
         draft.lines.append(draft.blank_lines + text)
         draft.size = size
         draft.blank_lines = ""
         draft.last_offset = line.offset
         draft.last_envelope = line.envelope
-        draft.tentative = (*draft.tentative, line) if joiner.awaits_frame else ()
+        draft.tentative = (
+            (*draft.tentative, line) if joiner.awaits_frame and not has_message else ()
+        )
         return True
 
     def _states_time(self, draft: _EntryDraft) -> bool:

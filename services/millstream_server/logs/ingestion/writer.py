@@ -11,7 +11,7 @@ that all of them retry. An error is therefore reported as permanent only if it i
 permanent. Every other error becomes UNAVAILABLE.
 """
 
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from operator import add
 from typing import Protocol, Self, cast
 
@@ -23,6 +23,7 @@ from millstream_metadata.topics.topic_config import TopicSettings, check_record_
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders, LineHeaders
 from millstream_server.logs.ingestion.partition_lines import PartitionLines
+from millstream_server.logs.line.parsers.rule import ParserRule
 from millstream_server.runtime.rpc.access import topics
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import Clock
@@ -128,6 +129,8 @@ class LineStore(Struct, frozen=True):
     request_bytes_max: int
     throttle_retry_ms: int
     workers: WorkerPool
+    #: Returns the parsers of a topic.
+    parser_rules: Callable[[str], tuple[ParserRule, ...]]
 
     def writer(self, caller: Caller, size: int) -> "LineWriter":
         """Return the writer for a request of ``size`` bytes. Use it in a ``with`` statement."""

@@ -9,7 +9,7 @@ from millstream.v1 import parser_service_pb2
 from millstream_server.logs.line.folding import fold
 from millstream_server.logs.line.formats.level_names import LEVELS, rank_of
 from millstream_server.logs.line.parsers.rule import ParserRule
-from millstream_server.logs.line.parsers.times import zone_named
+from millstream_server.logs.line.time_zones import zone_named
 from millstream_server.logs.parsers.conditions import compile_condition
 from millstream_server.logs.parsers.errors import FormatError
 from millstream_server.logs.parsers.notations import Syntax, compile_format
@@ -45,7 +45,7 @@ def rule_of(parser: parser_service_pb2.Parser) -> ParserRule:
         try:
             zone_named(parser.time_zone)
         except ValueError as error:
-            raise FormatError(str(error)) from None
+            raise FormatError(f"the time zone {error}") from None
     levels = dict(rule.levels) | _levels(parser.levels)
     return replace(
         rule,

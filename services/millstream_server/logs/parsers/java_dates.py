@@ -3,7 +3,7 @@
 import re
 from contextlib import suppress
 
-from millstream_server.logs.line.parsers.times import zone_named
+from millstream_server.logs.line.time_zones import zone_named
 
 _TOKEN = re.compile(r"'(?P<quoted>[^']*)'|(?P<letter>[A-Za-z])(?P=letter)*|.")
 _PRECISION = re.compile(r"_(?:MICROS|NANOS)")

@@ -19,7 +19,6 @@ from millstream_server.logs.parsers.expressions import (
 )
 
 _DEPTH_MAX = 16
-_THREAD_LIMIT_MAX = 32
 _ELEMENT = re.compile(r"\s*+<[Pp]attern>(.*)</[Pp]attern>\s*+", re.DOTALL)
 _CONVERSION = re.compile(r"%(?P<left>-?)(?P<width>\d*)(?:\.-?(?P<limit>\d+))?(?P<word>[A-Za-z]*)")
 _VARIABLE = re.compile(r"\$?\$\{(?:[a-z]+:(?=\w))?(?P<name>[\w.-]*)(?::-?)?")
@@ -27,6 +26,7 @@ _DEFAULT = re.compile(r"\$\{[\w.-]+:-?([^{}]*)\}")
 _NEXT_DATE = re.compile(r"([ T,.|_-]{0,3})%d(?:ate)?(?=\{)")
 _KEY = re.compile(r"\s*([\w.-]+)\s*(?::-.*)?")
 _ESCAPES = {"t": "\t", "n": "\n", "r": "", "_": ""}
+_IN_BRACKETS = r"(?:[^\]\n]|\]\S)*?\]??"
 _LINE_BREAK = literal("\n")
 
 #: The field and the shape for each conversion word. ``file`` would hide the path of the log.
@@ -147,10 +147,6 @@ class _Translator:
         options, at = self._options(at, end)
         if word in ("p", "le", "level") and (found["limit"] == "1" or "length=1" in options):
             self._builder.levels |= {level[0]: level for level in _LEVELS} | {"f": "critical"}
-        if word in ("t", "thread") and 0 < int(found["limit"] or 0) <= _THREAD_LIMIT_MAX:
-            # Only its length distinguishes Spring Boot's thread from the trace after it.
-            shape = rf"(?:\S.{{0,{int(found['limit']) - 1}}}?)"
-            return self._builder.field("thread", shape), at
         return self._word(word, options[0] if options else ""), at
 
     def _word(self, word: str, option: str) -> str:
@@ -162,29 +158,32 @@ class _Translator:
             return ""
         if word in _KEYED_WORDS and (key := _KEY.fullmatch(option)):
             return self._builder.field(_KEYED_FIELDS.get(key[1], key[1]))
-        if spring := self._spring_part(option if word == "esb" else word):
+        if (spring := self._spring_part(option if word == "esb" else word)) is not None:
             return spring
+        if word in ("t", "thread") and self._builder.has("application"):
+            return self._builder.field("thread", _IN_BRACKETS)
         return self._builder.field(*_FIELDS.get(word, (word, ANY)))
 
     def _spring_part(self, name: str) -> str | None:
         """Return the expression for a part that Spring Boot writes only if it has a value."""
         field = self._builder.field
         if name in ("applicationName", "APPLICATION_NAME", "LOGGED_APPLICATION_NAME"):
-            content = field("application", r"[^\]\n]*")
-        elif name == "APPLICATION_GROUP":
-            content = field("application_group", r"[^\]\n]*")
-        elif name in ("correlationId", "LOG_CORRELATION_PATTERN"):
+            application = field("application", _IN_BRACKETS)
+            group = field("application_group", _IN_BRACKETS)
+            # The thread and the trace are in brackets too, and have priority.
+            return rf"(?:\[{application}\] (?:\[{group}\] )??)??"
+        if name == "APPLICATION_GROUP":
+            return ""
+        if name in ("correlationId", "LOG_CORRELATION_PATTERN"):
             ids = f"{field('trace_id', '[0-9a-f]{16,32}')} *-{field('span_id', '[0-9a-f]{16}')}"
             return rf"(?:\[(?:{ids}| +)\] )?"
-        else:
-            return None
-        return rf"(?:\[{content}\] )?"
+        return None
 
     def _variable(self, found: re.Match[str], close: int, depth: int) -> str:
         name = found["name"]
         if "%" in self._text[found.end() : close]:
             return self.sequence(found.end(), close, depth)
-        if spring := self._spring_part(name):
+        if (spring := self._spring_part(name)) is not None:
             return spring
         if name == "LOG_EXCEPTION_CONVERSION_WORD":
             return ""

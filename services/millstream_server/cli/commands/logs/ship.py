@@ -13,6 +13,8 @@ import typer
 from millstream_server.cli.commands.logs.shipping.options import (
     ShipOptions,
     default_state_folder,
+    parse_encoding,
+    parse_fields,
     parse_zone,
 )
 from millstream_server.cli.invocation.failures import UsageError
@@ -48,6 +50,23 @@ def ship(
         bool,
         typer.Option("-f", "--follow", help="Keep sending new lines and new files until stopped."),
     ] = False,
+    exclude: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--exclude",
+            metavar="PATTERN",
+            help="Leave out the files with such a name, as in `'*.gz'`. A pattern with a slash is "
+            "for the paths of files or folders. Can be repeated.",
+        ),
+    ] = None,
+    from_end: Annotated[
+        bool,
+        typer.Option(
+            "--from-end",
+            help="On the first run, skip the lines that the files already have. Later runs "
+            "continue where it stopped.",
+        ),
+    ] = False,
     service: Annotated[
         str | None,
         typer.Option(
@@ -60,6 +79,23 @@ def ship(
         str | None,
         typer.Option(
             "--host", metavar="NAME", help="The host of the lines. The default is this machine."
+        ),
+    ] = None,
+    field: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--field",
+            metavar="NAME=VALUE",
+            help="A field for every line, such as `env=prod`. Can be repeated.",
+        ),
+    ] = None,
+    encoding: Annotated[
+        str | None,
+        typer.Option(
+            "--encoding",
+            metavar="NAME",
+            help="The encoding of the text, such as `gbk`, `cp932` or `cp1251`. UTF-8, UTF-16 and "
+            "Windows-1252 are recognized without it.",
         ),
     ] = None,
     timezone: Annotated[
@@ -119,6 +155,10 @@ def ship(
         millstream ship -- ./worker --fast
     """
     files, command = _files_and_command(inputs or [])
+    if (exclude or from_end) and not files:
+        raise UsageError("--exclude and --from-end apply only to files")
+    if from_end and again:
+        raise UsageError("--from-end skips the lines that --again would send: choose one")
     spool_size = parse_size("--spool-bytes", spool_bytes, _SPOOL_BYTES_MIN)
     deleted_size = None if deleted_bytes is None else parse_size("--deleted-bytes", deleted_bytes)
     options = ShipOptions(
@@ -127,12 +167,21 @@ def ship(
         host or socket.gethostname(),
         parse_zone(timezone),
         state_dir or default_state_folder(),
+        parse_fields(field or []),
+        parse_encoding(encoding),
     )
     if files:
         from millstream_server.cli.commands.logs.shipping.files.run import ship_files
 
         ship_files(
-            invocation, options, files, follow=follow, again=again, deleted_bytes_max=deleted_size
+            invocation,
+            options,
+            files,
+            follow=follow,
+            again=again,
+            from_end=from_end,
+            excluded=exclude or [],
+            deleted_bytes_max=deleted_size,
         )
         return
     from millstream_server.cli.commands.logs.shipping.pipes.run import ship_command, ship_stdin

@@ -9,12 +9,14 @@ from millstream_protocol.errors import ServiceError
 from millstream_server.logs.entries.containers import Headers
 from millstream_server.logs.entries.decompression import compression_of
 from millstream_server.logs.entries.reader import ENTRY_BYTES_MAX, EntryReader, TextEntry
+from millstream_server.logs.entries.source_parsers import ParserSource
 from millstream_server.logs.ingestion.encoded_headers import LineHeaders
 from millstream_server.logs.ingestion.line_service import topic_of
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.ingestion.text.json_array import may_be_array
 from millstream_server.logs.ingestion.text.slices import entries_by_slice
 from millstream_server.logs.ingestion.writer import LineSource, LineStore, LineTarget, LineWriter
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.runtime.rpc.account import BYTES_IN
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
@@ -60,7 +62,8 @@ class UploadServicer:
             # The table of calls has charged only the compressed size.
             caller.account.charge(BYTES_IN, max(0, len(text) - len(body)))
             writing = _RunningUpload(writer, request, request.host or caller.host)
-            response = await writing.run(text, zone, self._store.clock.wall_ms())
+            parsers = ParserSet(self._store.parser_rules(topic_of(request)))
+            response = await writing.run(text, zone, parsers, self._store.clock.wall_ms())
         self._stored.inc(response.stored)
         self._rejected.inc(response.rejected)
         return response
@@ -76,14 +79,17 @@ class _RunningUpload:
         self._headers = {name: value.encode() for name, value in names.items() if value}
         self._key = b"/".join(self._headers.values())
 
-    async def run(self, text: bytearray, zone: tzinfo, now_ms: int) -> WriteLinesResponse:
+    async def run(
+        self, text: bytearray, zone: tzinfo, parsers: ParserSet, now_ms: int
+    ) -> WriteLinesResponse:
         """Store the entries. Raises ServiceError."""
         writer = self._writer
         target = await writer.target(self._source(()))
         if isinstance(target, ServiceError):
             raise target
         entry_bytes_max = min(ENTRY_BYTES_MAX, max(_ENTRY_BYTES_MIN, target.line_bytes_max))
-        reader = EntryReader(zone, entry_bytes_max)
+        source = ParserSource(lambda: parsers, tuple(self._headers.items()))
+        reader = EntryReader(zone, entry_bytes_max, parsers=source)
         count = 0
         waiting: list[TextEntry] = []
         for number, entries in enumerate(entries_by_slice(reader, text, now_ms), 1):

@@ -16,7 +16,7 @@ from millstream_server.logs.ingestion.text.json_array import (
     array_lines,
     may_be_array,
 )
-from millstream_server.runtime.text.time_zones import zone_named
+from millstream_server.logs.line.time_zones import zone_named
 
 TEXT_BYTES_MAX = 64 * 1024 * 1024
 # Every record repeats its key and headers, so a small upload could otherwise fill a disk.

@@ -8,12 +8,12 @@ part occurs at most once and all other text is escaped, which bounds the cost of
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
+from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from functools import lru_cache
-from zoneinfo import ZoneInfo
 
 from millstream_server.logs.line.formats.times import SECOND_NS, parse_time_ns
 from millstream_server.logs.line.parsers.rule import ParserRule
+from millstream_server.logs.line.time_zones import zone_named
 
 _MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _NUMBER = r" ?\d\d?"
@@ -45,7 +45,6 @@ _SHORTHANDS = {
     **dict.fromkeys("Dx", "%m/%d/%y"),
 }
 _TOKEN = re.compile(r"%[-_:\d]?(.?)|[^%]+", re.DOTALL)
-_FIXED_ZONE = re.compile(r"(?:UTC|GMT)?([-+])([01]?\d)(?::?([0-5]\d))?", re.ASCII)
 _LEAP_YEAR_GAP_MAX = 8
 #: A time without a year or a date may be this far after the reference.
 _YEARLESS_LEAD_S = 2 * 86_400
@@ -72,20 +71,6 @@ def rule_time_ns(rule: ParserRule, text: str, zone: tzinfo, reference_ns: int | 
 def layout_expression(layout: str) -> str:
     """Return an RE2 expression without groups for the times of a layout. Raises ValueError."""
     return "".join(f"(?:{expression})" for _, expression in _checked_parts(layout))
-
-
-@lru_cache(maxsize=256)
-def zone_named(name: str) -> tzinfo:
-    """Return a zone such as ``Europe/Paris`` or ``+02:00``. Raises ValueError."""
-    if name in ("Z", "UTC", "GMT"):
-        return UTC
-    if fixed := _FIXED_ZONE.fullmatch(name):
-        offset = timedelta(hours=int(fixed[2]), minutes=int(fixed[3] or 0))
-        return timezone(-offset if fixed[1] == "-" else offset)
-    try:
-        return ZoneInfo(name)
-    except (KeyError, ValueError, OSError):
-        raise ValueError(f"{name!r} is not a time zone such as Europe/Paris or +02:00") from None
 
 
 def _parts(layout: str) -> Iterator[tuple[str, str]]:

@@ -44,7 +44,7 @@ class Broker:
     def __init__(self):
         self.records = defaultdict(list)
         clock = SimpleNamespace(wall_ms=lambda: NOW_MS)
-        self.store = LineStore(self, ByteBudget(10**9, "test"), clock, {}, 10**6, 0, None)
+        self.store = LineStore(self, ByteBudget(10**9, "test"), clock, {}, 10**6, 0, None, None)
 
     async def request(self, convert, data, slow):
         return convert(data)

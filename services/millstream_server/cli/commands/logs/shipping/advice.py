@@ -16,6 +16,14 @@ def time_advice(name: str, entries: Sequence[TextEntry], now_ms: float) -> str |
     return None
 
 
+def encoding_advice(name: str) -> str:
+    """Return the warning about an input that seems to be in another code page."""
+    return (
+        f"{name}: some text is not UTF-8 and was read as Windows-1252, which looks wrong; name its "
+        "encoding, as in --encoding gbk, cp932 or cp1251"
+    )
+
+
 def topic_advice(topic: str) -> str | None:
     """Return a note if the topic is not a log topic by default."""
     if LogTopics().includes(topic):

@@ -1,13 +1,21 @@
 """The options that all inputs of ``ship`` share."""
 
 import os
+import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime, tzinfo
 from pathlib import Path
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from millstream_server.cli.invocation.failures import UsageError
-from millstream_server.runtime.text.time_zones import zone_named
+from millstream_server.logs.entries.encodings import encoding_named
+from millstream_server.logs.line.split_lines import SPLIT_HEADER
+from millstream_server.logs.line.time_zones import zone_named
+
+_FIELD_NAME = re.compile(r"\w[\w./-]*")
+# Every record repeats them, in the space that the largest entry leaves.
+_FIELDS_BYTES_MAX = 4096
 
 
 @dataclass(frozen=True)
@@ -22,6 +30,37 @@ class ShipOptions:
     zone: tzinfo
     # May not exist yet.
     state_folder: Path
+    # The headers of --field.
+    fields: tuple[tuple[str, bytes], ...] = ()
+    # None if the input determines the encoding.
+    encoding: str | None = None
+
+
+def parse_fields(pairs: Iterable[str]) -> tuple[tuple[str, bytes], ...]:
+    """Return the headers for the values of --field. Raises UsageError."""
+    fields: dict[str, bytes] = {}
+    for pair in pairs:
+        name, _, value = pair.partition("=")
+        if not (value and _FIELD_NAME.fullmatch(name)):
+            raise UsageError(f"--field takes NAME=VALUE, such as env=prod, not {pair!r}")
+        if name in ("service", "host"):
+            raise UsageError(f"use --{name} instead of --field {name}=")
+        if name in ("file", "stream", SPLIT_HEADER):
+            raise UsageError(f"ship sets the field {name} itself: choose another name for --field")
+        if name in fields:
+            raise UsageError(f"--field {name} is given twice")
+        fields[name] = value.encode(errors="replace")
+    if sum(len(name.encode()) + len(value) for name, value in fields.items()) > _FIELDS_BYTES_MAX:
+        raise UsageError(f"all --field options together have at most {_FIELDS_BYTES_MAX} bytes")
+    return tuple(fields.items())
+
+
+def parse_encoding(name: str | None) -> str | None:
+    """Return the encoding of --encoding. Raises UsageError."""
+    try:
+        return None if name is None else encoding_named(name)
+    except ValueError as error:
+        raise UsageError(f"--encoding {error}") from None
 
 
 def parse_zone(name: str | None) -> tzinfo:

@@ -7,8 +7,10 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from millstream_server.cli.commands.logs.shipping.files.content import FileId
+from millstream_server.cli.commands.logs.shipping.files.exclusions import Exclusions
 from millstream_server.cli.commands.logs.shipping.files.head_index import HeadIndex
 from millstream_server.cli.commands.logs.shipping.files.positions import (
+    ContentMark,
     FilePosition,
     RotatedLogState,
 )
@@ -16,6 +18,8 @@ from millstream_server.cli.commands.logs.shipping.files.report import ShipReport
 from millstream_server.cli.commands.logs.shipping.options import ShipOptions
 from millstream_server.logs.entries.containers import Headers
 from millstream_server.logs.entries.reader import TextEntry
+from millstream_server.logs.entries.source_parsers import WITHOUT_PARSERS
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 
 
 class EntrySink(Protocol):
@@ -87,3 +91,8 @@ class ShipContext:
     has_new_seeds: bool = False
     # The disk space that deleted files with unsent lines may keep in use. None is no limit.
     deleted_bytes_max: int | None = None
+    exclusions: Exclusions = field(default_factory=Exclusions)
+    from_end: bool = False
+    # With ``from_end``, where the files begin that do not have a position yet.
+    skipped_ends: dict[FileId, ContentMark] = field(default_factory=dict)
+    current_parsers: Callable[[], ParserSet] = WITHOUT_PARSERS.current

@@ -9,6 +9,7 @@ from contextlib import suppress
 from functools import cache, cached_property
 from typing import NamedTuple
 
+from millstream_server.cli.commands.logs.shipping.files.exclusions import Exclusions
 from millstream_server.cli.commands.logs.shipping.files.names import (
     has_stem_of,
     is_archive_folder,
@@ -46,7 +47,13 @@ class ListedFile(NamedTuple):
 class FileListing:
     """The file system at one moment. Paths are absolute, and have no symbolic links."""
 
-    def __init__(self, patterns: Collection[str], excluded_prefix: str, report: ShipReport) -> None:
+    def __init__(
+        self,
+        patterns: Collection[str],
+        state_prefixes: tuple[str, ...],
+        exclusions: Exclusions,
+        report: ShipReport,
+    ) -> None:
         #: The patterns that match no file.
         self.unmatched = set(patterns)
         #: The matching files, by the path of their live file and then their own path.
@@ -54,6 +61,7 @@ class FileListing:
         #: The file to which each matching link points.
         self.link_targets: dict[PatternMatch, str] = {}
         self._report = report
+        self._exclusions = exclusions
         self._folders: dict[str, dict[str, list[str]]] = {}
         self._statuses: dict[str, os.stat_result | None] = {}
         self._inodes: dict[str, dict[int, ListedFile]] = {}
@@ -65,7 +73,9 @@ class FileListing:
                 is_link = os.path.islink(name)
                 folder, base = os.path.split(os.path.realpath(name) if is_link else name)
                 path = os.path.join(real_folder(folder), base)
-                if self._status(path) and not path.startswith(excluded_prefix):
+                if exclusions.covers(name, path):
+                    self.unmatched.discard(pattern)
+                elif self._status(path) and not path.startswith(state_prefixes):
                     self.unmatched.discard(pattern)
                     self.select(path, PatternMatch(pattern, name))
                     if is_link:
@@ -197,6 +207,8 @@ class FileListing:
 
     def _check_folder(self, folder: str) -> None:
         """Try the folder, because ``access`` ignores the capabilities of a service."""
+        if self._exclusions.covers(os.path.join(folder, "")):
+            return
         try:
             os.scandir(os.path.join(folder, ".")).close()
         except PermissionError as error:

@@ -70,6 +70,11 @@ class RotatedLogState(msgspec.Struct):
     # The files that were reported as skipped copies.
     copies: list[FileVersion] = []
 
+    @property
+    def patterns(self) -> set[str | None]:
+        """The patterns that have selected any of the files."""
+        return {self.pattern, *(position.pattern for position in self.positions)}
+
 
 def mark_after(data: bytes, offset: int) -> ContentMark:
     """Return the mark at ``offset``, which is where ``data`` ends."""

@@ -428,7 +428,7 @@ class RotatedLog:
         if match and not source.is_new:
             if context.again:
                 source.restart()
-            else:
+            elif not context.from_end:
                 context.report.has_resumed = True
         source.open()
 
@@ -455,6 +455,9 @@ class RotatedLog:
         service = container_name(file.path, context.report) or service_of_path(match.name)
         position = FilePosition(*match, service, file.path, version, mark_after(head, len(head)))
         position.is_distinctive = has_times_before(content, 0)
+        skipped = context.skipped_ends.pop(id_of(file.status), None)
+        if skipped and content.has(skipped):
+            position.marks = [skipped]
         for moved in context.known.moved(head, file.status):
             is_same = moved.is_distinctive or moved.version == version
             if is_same and moved.marks and content.has(moved.marks[-1]):
@@ -463,6 +466,8 @@ class RotatedLog:
                 position.split_seed = moved.split_seed
         self._check_continuity(file, match)
         source = FileSource(context, self.live_path, position)
+        if position.marks == [skipped]:
+            source.skipped_marks = position.marks
         # A newly found rotated file is older than a live file that is still unread.
         index = len(self._sources)
         order = age_order(file.path, self.live_path)

@@ -12,11 +12,13 @@ from millstream import MillstreamError
 from millstream_server.cli.commands.logs.shipping.advice import topic_advice
 from millstream_server.cli.commands.logs.shipping.files.connection import BackgroundConnector
 from millstream_server.cli.commands.logs.shipping.files.context import ShipContext
+from millstream_server.cli.commands.logs.shipping.files.exclusions import Exclusions
 from millstream_server.cli.commands.logs.shipping.files.report import ShipReport
 from millstream_server.cli.commands.logs.shipping.files.sender import FileSender
 from millstream_server.cli.commands.logs.shipping.files.store import PositionStore, unidentified
 from millstream_server.cli.commands.logs.shipping.files.tracker import LogTracker
 from millstream_server.cli.commands.logs.shipping.options import ShipOptions
+from millstream_server.cli.commands.logs.shipping.parser_feed import ParserFeed
 from millstream_server.cli.invocation.failures import (
     EXIT_FAILED,
     CommandError,
@@ -47,6 +49,8 @@ def ship_files(
     *,
     follow: bool,
     again: bool,
+    from_end: bool,
+    excluded: Sequence[str],
     deleted_bytes_max: int | None,
 ) -> None:
     """Send the files that the patterns match. Raises CommandError, MillstreamError or Finished."""
@@ -70,6 +74,7 @@ def ship_files(
             store.switch_to(sender.destination)
         else:
             store.assume_last_destination()
+        parsers = stack.enter_context(closing(ParserFeed(invocation, options, report.warn)))
         context = ShipContext(
             options,
             patterns,
@@ -79,11 +84,14 @@ def ship_files(
             report,
             spare,
             deleted_bytes_max=deleted_bytes_max,
+            exclusions=Exclusions(excluded),
+            from_end=from_end,
+            current_parsers=parsers.current,
         )
         tracker = stack.enter_context(closing(LogTracker(context, store)))
         signals = stack.enter_context(_deferred_signals())
         try:
-            _ShipLoop(invocation, context, tracker, sender).run(connection, signals)
+            _ShipLoop(invocation, context, tracker, sender).run(connection, parsers, signals)
         except MillstreamError as error:
             text = sentence_of(error, invocation.bootstrap_servers)
             raise CommandError(f"{text}; {_RESUME}", exit_code_of(error)) from error
@@ -133,7 +141,9 @@ class _ShipLoop:
         self._scan_cost_s = 0.0
         self._is_stalled = False
 
-    def run(self, connection: BackgroundConnector, signals: Collection[int]) -> None:
+    def run(
+        self, connection: BackgroundConnector, parsers: ParserFeed, signals: Collection[int]
+    ) -> None:
         """Run until the files are sent, or until ``signals`` is not empty."""
         tracker = self._tracker
         sender = self._sender
@@ -141,12 +151,14 @@ class _ShipLoop:
         self._scan()
         self._report_unmatched()
         # Scans open the files and follow their rotation, also before the cluster is reachable.
-        while not connection.wait(_SCAN_S):
+        while not (connection.wait(_SCAN_S) and parsers.wait(_SCAN_S)):
             if signals:
                 return
             if monotonic() >= self._scan_due_s:
                 self._scan()
                 self._save()
+        if error := parsers.error:
+            self._context.report.warn(f"continuing with the last known parsers: {error.message}")
         if tracker.confirm_destination(sender.destination):
             self._scan()
         locks_due_s = monotonic() + self._invocation.timeout_s

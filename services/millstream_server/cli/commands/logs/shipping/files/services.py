@@ -1,4 +1,4 @@
-"""Derives the name of a log file's service from its path, or from its Docker container."""
+"""Derives a log file's service and pod from its path, or from its Docker container."""
 
 import json
 import re
@@ -15,8 +15,12 @@ _KIND_SUFFIX = re.compile(rf"(?<=.)[-._](?:{_KINDS})$")
 _COMMON_FOLDERS = {"/", "log", "logs", "var", "tmp", "storage", "old", "archive"}
 # Folders in /var/log that hold the logs of other programs.
 _SHARED_FOLDERS = {"supervisor", "containers", "apps", "remote", "old", "archive"}
-_KUBERNETES = re.compile(
-    r"/pods/[^/_]+_[^/_]+_[^/]+/([^/]+)/\d+\.log$|/[^/_]+_[^/_]+_([^/]+)-[0-9a-f]{64}\.log$"
+# The kubelet's files, and the links to them in /var/log/containers.
+_POD_LOG = re.compile(
+    r"/pods/(?P<namespace>[^/_]+)_(?P<pod>[^/_]+)_[^/]+/(?P<container>[^/]+)/\d+\.log[^/]*$"
+)
+_POD_LINK = re.compile(
+    r"/(?P<pod>[^/_]+)_(?P<namespace>[^/_]+)_(?P<container>[^/]+)-[0-9a-f]{64}\.log[^/]*$"
 )
 _DOCKER_LOG = re.compile(r"([0-9a-f]{12})[0-9a-f]*-json\.log")
 
@@ -34,11 +38,17 @@ def container_name(path: str, report: ShipReport) -> str | None:
         return match[1]
 
 
+def pod_fields(path: str) -> dict[str, str]:
+    """Return ``namespace``, ``pod`` and ``container`` for a log of Kubernetes, or else nothing."""
+    match = _POD_LOG.search(path) or _POD_LINK.search(path)
+    return match.groupdict() if match else {}
+
+
 def service_of_path(path: str) -> str:
     """Return the service that an absolute path suggests."""
     live = PurePath(path).with_name(live_name(PurePath(path).name))
-    if match := _KUBERNETES.search(str(live)):
-        return match[1] or match[2]
+    if pod := pod_fields(path):
+        return pod["container"]
     stem = _EXTENSION.sub("", live.name)
     folder = live.parent.name
     if live.parts[-4:-2] == ("var", "log") and folder not in _SHARED_FOLDERS:

@@ -10,7 +10,7 @@ import os
 
 from msgspec.structs import replace
 
-from millstream_server.cli.commands.logs.shipping.advice import time_advice
+from millstream_server.cli.commands.logs.shipping.advice import encoding_advice, time_advice
 from millstream_server.cli.commands.logs.shipping.files.content import (
     FileContent,
     FileId,
@@ -29,16 +29,19 @@ from millstream_server.cli.commands.logs.shipping.files.positions import (
     FilePosition,
     mark_after,
 )
+from millstream_server.cli.commands.logs.shipping.files.services import pod_fields
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.logs.entries.containers import headers_bytes
 from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of
 from millstream_server.logs.entries.reader import QUIET_S, EntryReader, TextEntry
+from millstream_server.logs.entries.source_parsers import ParserSource
 from millstream_server.logs.line.split_lines import new_split_id
 
 _READ_BYTES = 256 * 1024
 # The time for a portion depends on its lines, and files are not discovered during that time.
 _READ_LINES = 4096
 _MARKS_MAX = 6
+_BANNER_BYTES_MAX = 4096
 _ENTRY_BYTES_MIN = 64
 #: A line without a line ending is sent, and a deleted file is closed, after this long a silence.
 ABANDONED_S = 10.0
@@ -70,13 +73,17 @@ class FileSource:
         self.deleted_wait_s: float | None = None
         #: True if the file was closed with unsent lines, to free its disk space.
         self.was_released = False
+        #: The end of the lines that --from-end has skipped in this run, for any destination.
+        self.skipped_marks: list[ContentMark] = []
         self._context = context
         self._live_path = live_path
         self._key = _encode(f"{context.options.host}:{live_path}")
+        pod = {name: _encode(value) for name, value in pod_fields(position.name).items()}
         self._headers = (
             ("service", _encode(context.options.service or position.service)),
             ("host", _encode(context.options.host)),
             ("file", _encode(position.name)),
+            *(pod | dict(context.options.fields)).items(),
         )
         self._reader: EntryReader | None = None
         self._offset = self.marks[-1].offset
@@ -258,7 +265,7 @@ class FileSource:
         """Take over what another position has acknowledged, or else begin at the start."""
         position = self.position
         if other is None:
-            position.marks = []
+            position.marks = self.skipped_marks
             position.is_complete = False
         else:
             position.marks = other.marks
@@ -342,15 +349,11 @@ class FileSource:
         self._send(reader, entries, reader.unfinished_bytes)
         self._reader = None
         self._window = b""
-        if entries and not (self.position.is_distinctive or self._context.follow):
-            self._context.report.note(
-                f"{self.position.name}: found no times in the lines, so they get the time at which "
-                "the file was last modified"
-            )
 
     def _start(self, content: FileContent, now_s: float) -> EntryReader:
         head = content.read(0, MARK_BYTES)
-        encoding = encoding_of(head) if len(head) > 3 else None
+        declared = self._context.options.encoding
+        encoding = encoding_of(head, declared) if len(head) > 3 else None
         zone = self._context.options.zone
         conventions = conventions_of(content, encoding or UTF_8, zone, now_s)
         self.verify()
@@ -372,6 +375,8 @@ class FileSource:
             conventions=conventions,
             split_seed=self.position.split_seed,
             open_split_ids=mark.split_ids,
+            declared_encoding=declared,
+            parsers=ParserSource(self._context.current_parsers, self._headers),
         )
         if self._predecessor is not None and self._predecessor._reader is not None:
             self._reader.cut_lines.take_over(self._predecessor._reader.cut_lines.open_lines)
@@ -435,8 +440,19 @@ class FileSource:
                 f"{name}: lines that exceed the topic's max.message.bytes "
                 f"({self._context.sink.record_bytes_max}) are split into several records"
             )
+        if reader.suspects_code_page:
+            report.warn(encoding_advice(name))
+        if not (self.position.is_distinctive or self.has_unread or self._may_hold_time(reader)):
+            report.note(
+                f"{name}: found no times in the lines, so they get the time at which the file was "
+                "last modified; `millstream parser create` can describe their format"
+            )
         if advice := time_advice(name, entries, self.active_s * 1000):
             report.warn(advice)
+
+    def _may_hold_time(self, reader: EntryReader) -> bool:
+        """True if the held entry could be the first after a banner. A busy log always holds one."""
+        return self.holds_lines and reader.position < _BANNER_BYTES_MAX
 
 
 def _encode(text: str) -> bytes:

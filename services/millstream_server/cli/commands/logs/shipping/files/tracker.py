@@ -7,6 +7,7 @@ from millstream_server.cli.commands.logs.shipping.files.content import FileId
 from millstream_server.cli.commands.logs.shipping.files.context import ShipContext
 from millstream_server.cli.commands.logs.shipping.files.deleted_space import DeletedSpaceGuard
 from millstream_server.cli.commands.logs.shipping.files.discovery import FileListing
+from millstream_server.cli.commands.logs.shipping.files.existing_lines import existing_ends
 from millstream_server.cli.commands.logs.shipping.files.links import LinkFollower
 from millstream_server.cli.commands.logs.shipping.files.recognition import (
     FileRecognizer,
@@ -29,13 +30,16 @@ class LogTracker:
         self.unmatched: set[str] = set()
         self._context = context
         self._store = store
-        self._state_prefix = os.path.realpath(context.options.state_folder / "positions.")
+        state_folder = os.path.realpath(context.options.state_folder)
+        self._state_prefixes = (f"{state_folder}/positions.", f"{state_folder}/parsers/")
         self._logs: dict[str, RotatedLog] = {}
         self._busy: deque[RotatedLog] = deque()
         self._waits: dict[FileId, LookalikeWait] = {}
         self._deleted_space = DeletedSpaceGuard(context.report, context.deleted_bytes_max)
         self._links = LinkFollower(context.report)
         self._load()
+        if context.from_end:
+            context.skipped_ends = existing_ends(self._list_files(), store.load_all())
 
     @property
     def is_stale(self) -> bool:
@@ -124,13 +128,21 @@ class LogTracker:
         self._links.remember(states.values())
         # Logs that these patterns selected earlier may have only rotated files now.
         for path, state in states.items():
-            patterns = {state.pattern, *(position.pattern for position in state.positions)}
-            if path not in self._logs and any(each in self._context.patterns for each in patterns):
+            if path in self._logs or state.patterns.isdisjoint(self._context.patterns):
+                continue
+            names = [position.name for position in state.positions[-1:]]
+            if not self._context.exclusions.covers(path, *names):
                 self.locked.add(path)
+
+    def _list_files(self) -> FileListing:
+        context = self._context
+        return FileListing(
+            context.patterns, self._state_prefixes, context.exclusions, context.report
+        )
 
     def _scan(self, now_s: float) -> None:
         context = self._context
-        listing = FileListing(context.patterns, self._state_prefix, context.report)
+        listing = self._list_files()
         self.unmatched = listing.unmatched
         self._links.add_passed_targets(listing, now_s)
         for path in (*listing.matches, *self.locked):

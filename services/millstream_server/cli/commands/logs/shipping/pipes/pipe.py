@@ -6,11 +6,14 @@ from time import monotonic
 from typing import IO
 
 from millstream.logging.line import Headers
-from millstream_server.cli.commands.logs.shipping.advice import time_advice
+from millstream_server.cli.commands.logs.shipping.advice import encoding_advice, time_advice
+from millstream_server.cli.commands.logs.shipping.options import ShipOptions
+from millstream_server.cli.commands.logs.shipping.parser_feed import ParserFeed
 from millstream_server.cli.commands.logs.shipping.pipes.spool_sender import SpoolSender
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.logs.entries.decompression import CorruptInputError, Decompressor
 from millstream_server.logs.entries.reader import QUIET_S, EntryReader, TextEntry
+from millstream_server.logs.entries.source_parsers import ParserSource
 from millstream_server.runtime.text.quantities import counted
 
 # The largest capacity of a pipe, so that one read empties it.
@@ -24,21 +27,24 @@ class PipeReader:
         self,
         name: str,
         file: IO[bytes],
-        reader: EntryReader,
+        options: ShipOptions,
+        parsers: ParserFeed,
         sender: SpoolSender,
         copy_to: int | None = None,
     ) -> None:
         """``copy_to`` is given for a command's output, whose entries get the field ``stream``."""
         self.name = name
         self._file = file
-        self._reader = reader
         self._sender = sender
         self._copy_to = copy_to
         self._headers: Headers = () if copy_to is None else (("stream", name.encode()),)
+        source = ParserSource(parsers.current, (*sender.headers.items(), *self._headers))
+        self._reader = EntryReader(options.zone, declared_encoding=options.encoding, parsers=source)
         self._decompressor = Decompressor()
         self._last_line_s = 0.0
         self._reported_splits = 0
         self._has_reported_times = False
+        self._has_reported_encoding = False
 
     @property
     def is_open(self) -> bool:
@@ -90,6 +96,9 @@ class PipeReader:
         if not self._has_reported_times and (advice := time_advice(self.name, entries, now_ms())):
             self._has_reported_times = True
             self._sender.warn(advice)
+        if self._reader.suspects_code_page and not self._has_reported_encoding:
+            self._has_reported_encoding = True
+            self._sender.warn(encoding_advice(self.name))
         splits = self._reader.splits
         if splits > 2 * self._reported_splits:
             self._reported_splits = splits

@@ -12,6 +12,7 @@ from time import monotonic
 
 from millstream_server.cli.commands.logs.shipping.advice import topic_advice
 from millstream_server.cli.commands.logs.shipping.options import ShipOptions
+from millstream_server.cli.commands.logs.shipping.parser_feed import ParserFeed
 from millstream_server.cli.commands.logs.shipping.pipes.child import ChildCommand
 from millstream_server.cli.commands.logs.shipping.pipes.command_name import service_of_command
 from millstream_server.cli.commands.logs.shipping.pipes.pipe import PipeReader
@@ -22,12 +23,13 @@ from millstream_server.cli.commands.logs.shipping.pipes.stop_signals import (
 )
 from millstream_server.cli.invocation.failures import Finished, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.logs.entries.reader import EntryReader
 
 # How long a pipe is still read after a signal, or after the command has exited. This is half of the
 # time after which `docker stop` kills a container.
 _GRACE_S = 5.0
 _POLL_S = 0.2
+# During an outage, the first lines wait this long, and are then read with the stored parsers.
+_PARSERS_S = 1.0
 
 
 def ship_stdin(invocation: Invocation, options: ShipOptions, spool_bytes: int) -> None:
@@ -36,10 +38,11 @@ def ship_stdin(invocation: Invocation, options: ShipOptions, spool_bytes: int) -
     sender = SpoolSender(invocation, options, spool_bytes, signals)
     if advice := topic_advice(options.topic):
         invocation.output.note(advice)
-    with signals, io.FileIO(sys.stdin.fileno(), closefd=False) as file:
+    parsers = ParserFeed(invocation, options, sender.warn)
+    with signals, closing(parsers), io.FileIO(sys.stdin.fileno(), closefd=False) as file:
         grace_s = 0 if file.isatty() or file.seekable() else _GRACE_S
         _read(
-            [PipeReader("stdin", file, EntryReader(options.zone), sender)], sender, signals, grace_s
+            [PipeReader("stdin", file, options, parsers, sender)], parsers, sender, signals, grace_s
         )
         code = sender.finish(summarize=True)
     if signals.number:
@@ -64,15 +67,16 @@ def ship_command(
     child = ChildCommand()
     signals = StopSignals(child)
     sender = SpoolSender(invocation, options, spool_bytes, signals)
-    with signals, closing(child):
+    parsers = ParserFeed(invocation, options, sender.warn)
+    with signals, closing(parsers), closing(child):
         process = child.start(command)
         assert process.stdout is not None
         assert process.stderr is not None
         pipes = [
-            PipeReader("stdout", process.stdout, EntryReader(options.zone), sender, copy_to=1),
-            PipeReader("stderr", process.stderr, EntryReader(options.zone), sender, copy_to=2),
+            PipeReader("stdout", process.stdout, options, parsers, sender, copy_to=1),
+            PipeReader("stderr", process.stderr, options, parsers, sender, copy_to=2),
         ]
-        _read(pipes, sender, signals, _GRACE_S)
+        _read(pipes, parsers, sender, signals, _GRACE_S)
         code = process.wait()
         sender.finish(summarize=bool(invocation.output.verbosity))
     if code < 0:
@@ -88,9 +92,14 @@ def _occupy_standard_descriptors() -> None:
 
 
 def _read(
-    pipes: list[PipeReader], sender: SpoolSender, signals: StopSignals, grace_s: float
+    pipes: list[PipeReader],
+    parsers: ParserFeed,
+    sender: SpoolSender,
+    signals: StopSignals,
+    grace_s: float,
 ) -> None:
     sender.begin()
+    parsers.wait_once(_PARSERS_S)
     deadline_s = float("inf")
     while pipes and not signals.is_forced and monotonic() < deadline_s:
         pipes = _read_once(pipes, _POLL_S)

@@ -47,12 +47,10 @@ class SpoolSender:
         self._invocation = invocation
         self._signals = signals
         labels = {"service": options.service, "host": options.host}
-        self._headers = {
-            name: text.encode(errors="replace") for name, text in labels.items() if text
-        }
-        self._config = _shipper_config(
-            invocation, options, b"@".join(self._headers.values()), spool_bytes
-        )
+        names = {name: text.encode(errors="replace") for name, text in labels.items() if text}
+        #: The headers of every record.
+        self.headers = names | dict(options.fields)
+        self._config = _shipper_config(invocation, options, b"@".join(names.values()), spool_bytes)
         # The shipper reports an outage once a minute, whereas its producers would at every attempt.
         logging.getLogger("millstream.reach").setLevel(logging.NOTSET)
         self._shipper = Shipper(self._config, ProblemReporter(self.warn))
@@ -87,7 +85,7 @@ class SpoolSender:
         if self._invocation.dry_run:
             return
         merged = {
-            own: tuple((self._headers | dict(headers + own)).items())
+            own: tuple((self.headers | dict(headers + own)).items())
             for own in {entry.headers for entry in entries}
         }
         key = self._config.key

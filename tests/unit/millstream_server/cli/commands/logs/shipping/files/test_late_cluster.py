@@ -9,6 +9,8 @@ from tests.fakes.shipping_machine import TIMED, Machine
 
 REAL = "logs/01"
 
+PARSERS = SimpleNamespace(wait=lambda timeout_s: True, error=None)
+
 
 @pytest.fixture
 def machine(tmp_path):
@@ -82,5 +84,7 @@ def test_a_lock_is_reported_only_if_it_is_for_the_same_cluster(machine, monkeypa
     )
     invocation = SimpleNamespace(timeout_s=1, output=None)
     connection = SimpleNamespace(wait=lambda timeout_s: True)
-    _ShipLoop(invocation, machine.context, machine.tracker, sender).run(connection, signals)
+    _ShipLoop(invocation, machine.context, machine.tracker, sender).run(
+        connection, PARSERS, signals
+    )
     assert ("another `millstream ship`" in machine.messages) == (holder == REAL)

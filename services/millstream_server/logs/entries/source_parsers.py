@@ -1,0 +1,140 @@
+"""Applies users' parsers to the lines of one source, to find their times and where entries start.
+
+A loose format such as ``<time> <level> <message>`` may also match a line of a stack trace. So a
+match starts an entry only if it has a valid time or level. Conditions are tested on the source's
+headers and on a container's wrapper, so a source that no parser selects is read at full speed.
+"""
+
+from collections.abc import Callable
+from datetime import tzinfo
+from functools import lru_cache
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from millstream_server.logs.entries.containers import Headers
+from millstream_server.logs.entries.time_conventions import TimeConventions
+from millstream_server.logs.entries.timeline import SourceTimeline
+from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.line.formats.level_names import LEVELS, rank_of
+from millstream_server.logs.line.formats.text import visible_text
+from millstream_server.logs.line.formats.times import parse_time_ns
+from millstream_server.logs.line.parsers.compiled_rule import CompiledRule
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.line.parsers.rule import ParserRule
+from millstream_server.logs.line.parsers.times import rule_time_ns
+from millstream_server.logs.line.time_zones import zone_named
+
+
+class ParserSource(NamedTuple):
+    """What a reader needs to select the parsers of its lines."""
+
+    #: Returns the topic's parsers, which may change while the source is read.
+    current: Callable[[], ParserSet]
+    #: The headers that all records of the source get.
+    headers: Headers
+
+
+WITHOUT_PARSERS = ParserSource(lambda: NO_PARSERS, ())
+
+
+class EntryStart(NamedTuple):
+    """The first line of an entry, as a parser reads it."""
+
+    time_ms: int | None
+    rank: int | None
+    #: None if the format has no free text, which further lines could continue.
+    message: str | None
+
+    @property
+    def plain_text(self) -> str:
+        """The level and the message, in a form that needs no parser."""
+        level = "" if self.rank is None else f"{LEVELS[self.rank][0].upper()} "
+        return level + (self.message or "")
+
+
+class SourceParsers:
+    """Reads the consecutive lines of one source."""
+
+    def __init__(
+        self, source: ParserSource, zone: tzinfo, conventions: TimeConventions | None
+    ) -> None:
+        #: False if the topic has no parser.
+        self.is_active = False
+        self._source = source
+        self._zone = zone
+        self._conventions = conventions
+        self._parsers = NO_PARSERS
+        self._timelines: dict[CompiledRule, SourceTimeline] = {}
+
+    def refresh(self) -> None:
+        """Use the topic's current parsers for the next lines."""
+        parsers = self._source.current()
+        if parsers != self._parsers:
+            self._parsers = parsers
+            self._timelines.clear()
+            self.is_active = bool(parsers)
+
+    def rules_for(self, prefix: str, headers: Headers) -> tuple[CompiledRule, ...]:
+        """Return the rules that select the lines with a container's prefix and headers."""
+        return _selected(self._parsers, prefix, self._source.headers + headers)
+
+    def start_in(
+        self, text: str, rules: tuple[CompiledRule, ...], usual_ms: int | None, now_ms: int
+    ) -> EntryStart | None:
+        """Return how a line starts an entry, if it does. ``usual_ms`` is the time that the text
+        has without any parser."""
+        text = visible_text(text)
+        for compiled in rules:
+            if (fields := compiled.fields_in(text)) is not None:
+                break
+        else:
+            return None
+        rule = compiled.rule
+        time_ms = None
+        if time := fields.get("time"):
+            if usual_ms and text.startswith(time) and not (rule.time_layout or rule.time_zone):
+                time_ms = usual_ms
+            else:
+                time_ms = self._time_ms(compiled, time, usual_ms, now_ms)
+        level = fields.get("level", "")
+        rank = compiled.implied_rank(level, fields.get("status", ""))
+        if rank is None:
+            rank = rank_of(level)
+        if time_ms is None and rank is None:
+            return None
+        return EntryStart(time_ms, rank, None if rule.has_status_level else fields.get("message"))
+
+    def _time_ms(
+        self, compiled: CompiledRule, time: str, usual_ms: int | None, now_ms: int
+    ) -> int | None:
+        if compiled not in self._timelines:
+            self._timelines[compiled] = _FieldTimeline(compiled.rule, self._zone, self._conventions)
+        timeline = self._timelines[compiled]
+        # The reader has learned the conventions of usual times from many lines at once.
+        if not (compiled.rule.time_layout or usual_ms):
+            timeline.preview(time, now_ms)
+        return timeline.read(time, now_ms)
+
+
+class _FieldTimeline(SourceTimeline):
+    """Reads the values of a rule's field ``time``, instead of whole lines."""
+
+    def __init__(self, rule: ParserRule, zone: tzinfo, conventions: TimeConventions | None) -> None:
+        if rule.time_layout:
+            conventions = None
+        super().__init__(zone_named(rule.time_zone) if rule.time_zone else zone, conventions)
+        # The timeline chooses the offset in the hour that the end of DST repeats.
+        self._rule = replace(rule, time_zone="")
+
+    def _time_ns(self, text: str, zone: tzinfo, now_ns: int) -> int | None:
+        if self._rule.time_layout:
+            return rule_time_ns(self._rule, text, zone, now_ns)
+        return parse_time_ns(text.strip(), zone, now_ns, self._conventions.layouts)
+
+
+@lru_cache(maxsize=4096)
+def _selected(parsers: ParserSet, prefix: str, headers: Headers) -> tuple[CompiledRule, ...]:
+    line = ParsedLine("", None, prefix.encode(errors="replace"), headers)
+    numbers = parsers.selecting(line.condition_texts(parsers.tested_fields))
+    return tuple(parsers.compiled[number] for number in numbers)
