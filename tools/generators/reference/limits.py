@@ -28,6 +28,7 @@ from millstream_server.logs.ingestion.loki.push import PAIRS_MAX, PARTS_MAX
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX, EXPORT_RECORDS_MAX
 from millstream_server.logs.ingestion.syslog import framing, intake, messages, tcp, traces
 from millstream_server.logs.ingestion.text import upload
+from millstream_server.logs.parsers import conditions, notations
 from millstream_server.node.config import NodeConfig
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.transport import (
@@ -124,6 +125,8 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 {head}
 | Parsers | {catalog.PARSERS_MAX}, and {_size(catalog.PARSER_BYTES_MAX)} in total when compiled; 1/{catalog.USER_SHARES} of that for a user who is no administrator |
 | A parser | {_size(catalog.ITEM_BYTES_MAX)}, and {catalog.PARSER_TOPICS_MAX} topics or patterns |
+| A format | {notations._FORMAT_LENGTH_MAX:,} characters and {notations._FIELDS_MAX} fields |
+| A condition | {conditions._LENGTH_MAX:,} characters and {conditions._ALTERNATIVES_MAX} alternatives |
 
 ## The cluster
 

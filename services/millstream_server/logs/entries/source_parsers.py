@@ -20,6 +20,7 @@ from millstream_server.logs.line.formats.level_names import LEVELS, rank_of
 from millstream_server.logs.line.formats.text import visible_text
 from millstream_server.logs.line.formats.times import parse_time_ns
 from millstream_server.logs.line.parsers.compiled_rule import CompiledRule
+from millstream_server.logs.line.parsers.conditions import condition_texts
 from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.line.parsers.rule import ParserRule
 from millstream_server.logs.line.parsers.times import rule_time_ns
@@ -136,5 +137,5 @@ class _FieldTimeline(SourceTimeline):
 @lru_cache(maxsize=4096)
 def _selected(parsers: ParserSet, prefix: str, headers: Headers) -> tuple[CompiledRule, ...]:
     line = ParsedLine("", None, prefix.encode(errors="replace"), headers)
-    numbers = parsers.selecting(line.condition_texts(parsers.tested_fields))
+    numbers = parsers.selecting(condition_texts(line, parsers.tested_fields))
     return tuple(parsers.compiled[number] for number in numbers)

@@ -27,6 +27,12 @@ NGINX = """log_format main '$remote_addr [$time_local] "$request" '  # it's ours
     "${request_time}s $upstream_status $upstream_response_time";"""
 LINES = [
     (
+        "nginx",
+        """log_format a escape=json '"$http_a" "$http_b"';""",
+        r'"x\" \"y" ""',
+        {"http_a": r"x\" \"y", "http_b": None},
+    ),
+    (
         "pattern",
         "<time>|<level>|<_>|<order>",
         "2026-01-31 12:00:07.125|WARN |x|7",
