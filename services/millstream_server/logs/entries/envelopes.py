@@ -25,6 +25,8 @@ _SENDER_FIELDS = {
     "rfc5424": ("host", "service", "pid", "priority"),
 }
 _MESSAGE = re.compile(r'"MESSAGE" ?: ?"(?:[^"\\]++|\\.)*+(?=")')
+# A line of syslog begins with a priority, a month, or a time before a host and a program.
+_SYSLOG_START = re.compile(r"\n\ufeff?(?:<\d|[A-Z][a-z]{2}  ?\d|[\d-]{10}T\S++ \S++ ++\S++(?<=:))")
 # rsyslog writes a tab as #011.
 _TAB = "#011"
 _FRAME = re.compile(r"at (?:(?<=  at )|(?<=\tat )|(?<=\\tat )|(?<=#011at )|(?<=panicked at ))")
@@ -59,7 +61,8 @@ class LineEnvelope(NamedTuple):
 
 def may_have_trace(text: str) -> bool:
     """Return False if no envelope in a text begins a stack trace. This is the fast path."""
-    return any(each_may_have_trace([text]))
+    may_have_envelope = bool(_SYSLOG_START.search(f"\n{text}")) or '"MESSAGE"' in text
+    return may_have_envelope and any(each_may_have_trace([text]))
 
 
 def each_may_have_trace(texts: Sequence[str]) -> Iterator[bool]:

@@ -238,11 +238,8 @@ class ParsedLines:
                     chains[rows] = self._chains[rows]
                     has_own_member[rows] |= depth == 0 and group.format is JSON
                     is_implied[rows] |= not group.spells_names
-        for place in (
-            *pairs.places(field.names),
-            *header_places(self.raw.headers, field),
-            *further_places,
-        ):
+        pair_places = list(pairs.places(field.names))
+        for place in (*pair_places, *header_places(self.raw.headers, field), *further_places):
             inputs.add(place)
         # The parser skips the inner layers of such lines, unless their text may name the field.
         may_skip = np.flatnonzero(is_implied & (has_own_member | (not field.is_in_formats)))
@@ -257,7 +254,7 @@ class ParsedLines:
             return IRREGULAR if is_skipped[row] else read(field, self.line(row))
 
         contexts: list[Integers] = [chains, is_named]
-        if field.name == LEVEL.name:
+        if field.name == LEVEL.name and pair_places:
             contexts.append(overruled_pair_depths(self.layers.depths, len(self)))
         return inputs.cells(contexts, unsure, cell_at)
 
