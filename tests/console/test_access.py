@@ -5,6 +5,7 @@ import re
 import pytest
 from playwright.sync_api import expect
 
+from millstream import Admin, Parser
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import security_service_pb2 as security_pb
 from millstream_protocol.errors import Reason
@@ -95,7 +96,7 @@ def test_a_reader_sees_only_permitted_topics_and_no_controls_that_change_them(pa
     main = page.get_by_role("main")
     expect(messages(page)).to_have_text(["a line of logs.shop"])
     navigation = page.get_by_role("navigation", name="Main")
-    expect(navigation.get_by_role("link")).to_have_text(["Logs", "Alerts", "Topics"])
+    expect(navigation.get_by_role("link")).to_have_text(["Logs", "Alerts", "Topics", "Parsers"])
     link(navigation, "Topics").click()
     expect(rows(page, "topics")).to_contain_text(["logs.shop"])
     expect(main).not_to_contain_text("payroll")
@@ -179,3 +180,18 @@ def test_an_administrator_creates_and_removes_a_token_and_an_acl(page, secured):
     submit(dialog, "Revoke the token", confirm="shipper")
     expect(rows(page, "tokens").filter(has_text="shipper")).to_have_count(0)
     assert rejection() is Reason.UNAUTHENTICATED
+
+
+def test_a_reader_can_extract_fields_but_cannot_change_parsers(page, secured):
+    with Admin(bootstrap_servers=secured.addresses[0], token=secured.admin_token) as admin:
+        admin.apply_parsers([Parser("orders", pattern="order <id>", topics=["logs.shop"])])
+    visit(page, "logs", open="logs.shop:0:0")
+    sign_in(page, secured.token("analyst", ("READ", "topic:logs.*")))
+    dialog = open_dialog(page, "Extract fields")
+    button(dialog, "logs.shop").click()
+    expect(field(dialog, "Preview")).to_contain_text("field=logs.shop")
+    expect(button(dialog, "As a parser")).to_have_count(0)
+    submit(dialog, "Use in this search")
+    link(page, "Parsers").click()
+    expect(rows(page, "parsers")).to_contain_text(["order <id>"])
+    expect(page.get_by_role("button", name=re.compile("Create|Edit|Delete"))).to_have_count(0)

@@ -5,7 +5,7 @@ import json
 import pytest
 from playwright.sync_api import expect
 
-from millstream import Admin, AlertRule, Producer, TopicPartition
+from millstream import Admin, AlertRule, Parser, Producer, TopicPartition
 from tests.console.pages import PHONE, button, field, sign_in
 from tests.fakes.webhook import Webhook
 from tests.security.secured import secured_cluster
@@ -25,11 +25,16 @@ PAGES = {
     ),
     "patterns": ("logs?tab=patterns", "new or rising", []),
     "chart": ("logs?tab=chart&by=@topic,level&stat=max(trace_id)", "Peak", []),
-    "line": (f"logs?open={TOPIC}:0:3", "Traceback", ["Surrounding lines", "Whole trace"]),
+    "line": (
+        f"logs?open={TOPIC}:0:3",
+        "Traceback",
+        ["Surrounding lines", "Whole trace", "Extract fields"],
+    ),
     "no hits": ("logs?q=unheard", "No lines match", []),
     "alerts": ("alerts", "Firing", []),
     "rule": (f"alerts/{RULE}", "Show the lines", ["Edit"]),
     "destinations": ("alerts?tab=destinations", "JSON webhook", ["Add a destination"]),
+    "parsers": ("parsers", "1 parser", ["Edit words"]),
     "topics": ("topics", GROUP, ["Create a topic"]),
     "topic": (f"topics/{TOPIC}", GROUP, ["Send a record", "Add partitions", "Trim", "Delete"]),
     "settings": (
@@ -78,6 +83,7 @@ def secured(tmp_path_factory):
         with Producer(**client) as producer, Admin(**client) as admin:
             rule = AlertRule(RULE, [TOPIC], above=0, window_ms=3_600_000, group_by=["@topic"])
             admin.create_alert(rule, webhook=webhook.url)
+            admin.apply_parsers([Parser("words", pattern="plain <kind>", topics=[TOPIC])])
             for level in ("DEBUG", "INFO", "WARNING", "ERROR"):
                 line = {"level": level, "service": "shop", "message": "word " * 40, "trace_id": "7"}
                 producer.send(TOPIC, json.dumps(line | {"exception": "Error: " + "x" * 200}), "key")

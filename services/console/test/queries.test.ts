@@ -2,7 +2,7 @@ import { create } from "@bufbuild/protobuf";
 import { FieldListSchema } from "@millstream/v1/search_fields_pb";
 import { expect, test } from "vitest";
 import { command } from "../src/logs/model/command";
-import { completeQuery, completeTopics } from "../src/logs/model/completion";
+import { completeQuery, completeTopics, extractTerms } from "../src/logs/model/completion";
 import { narrowed, shownValue, termFor } from "../src/logs/model/query";
 
 test.each([
@@ -33,6 +33,9 @@ test.each([
   ["level>=wa|", ["level>=warning"]],
   ['"the reg|', []],
   ["region~e|", []],
+  ['extract=<"in reg|', []],
+  ['extract=<"in <a> reg| b">', []],
+  ['extract=<"in <a> b"> reg|', ['extract=<"in <a> b"> region=']],
 ])("the query %j is completed at the bar", (marked, expected) => {
   const values = [{ value: "eu west" }, { value: "eu\neast" }];
   const list = create(FieldListSchema, { fields: [{ name: "region", values }] });
@@ -41,6 +44,12 @@ test.each([
   expect(options.map(({ text }) => query.slice(0, start) + text + query.slice(end))).toEqual(
     expected,
   );
+});
+
+test("the finished extract terms of a query are found, except within a phrase", () => {
+  const terms = ['extract=<"a \\"<b>\\" c">', "extract_regex=<'(?P<d>.) e'>"];
+  const query = `(x ${terms.join(" ")}) 'extract=<"<f>">' extract=<"<g>`;
+  expect(extractTerms(query)).toEqual(terms);
 });
 
 test("topics are completed with the patterns of shared prefixes", () => {

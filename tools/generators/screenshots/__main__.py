@@ -75,6 +75,7 @@ HEALTHY = (
     Shot("no-hits", "logs?q=service:shop"),
     Shot("syntax-error", "logs?q=level=>error"),
     Shot("alerts", "alerts"),
+    Shot("parsers", "parsers"),
     Shot("topics", "topics"),
     Shot("create", "topics", _click("Create a topic")),
     Shot("settings", "topics/orders?tab=settings"),

@@ -11,6 +11,7 @@ import {
   LogIn,
   LogOut,
   Moon,
+  ScanText,
   ScrollText,
   Server,
   ShieldCheck,
@@ -30,6 +31,7 @@ import { healthTone } from "../cluster/health";
 import { GroupPage } from "../groups/group_page";
 import { GroupsPage } from "../groups/groups_page";
 import { LogsPage } from "../logs/logs_page";
+import { ParsersPage } from "../parsers/parsers_page";
 import { href, navigate, useRoute } from "../route";
 import { useStore } from "../store";
 import { TopicPage } from "../topics/topic_page";
@@ -96,6 +98,13 @@ function useSections(identity: DescribeCallerResponse, name: string) {
       icon: ShieldCheck,
       allowed: seesCluster,
       content: <AccessPage />,
+    },
+    {
+      page: "parsers",
+      title: "Parsers",
+      icon: ScanText,
+      allowed: onTopics(AclOperation.READ) || onTopics(AclOperation.ALTER),
+      content: <ParsersPage />,
     },
   ];
   return sections.filter(({ page }) => page !== "access" || identity.authenticationMode !== "off");

@@ -1,10 +1,11 @@
 /** The page that searches logs. Its whole state is in the URL. */
 
-import { useMemo } from "react";
+import { useMemo, useState } from "react";
+import { ExtractDialog } from "../parsers/extract_dialog";
 import { hrefWith, navigate, setParams, useRoute } from "../route";
 import { useTitle } from "../ui/layout";
 import { SearchBar } from "./bar/search_bar";
-import { parsePlace } from "./model/line";
+import { type Line, parsePlace } from "./model/line";
 import { narrowed } from "./model/query";
 import { specOf } from "./model/spec";
 import { viewOf } from "./model/view";
@@ -24,11 +25,13 @@ export function LogsPage() {
   const isLive = params.has("live") && !spec.until && view.tab === "lines" && !view.oldestFirst;
   const search = useSearch(spec, isLive, view.oldestFirst && view.tab === "lines");
   const { hits } = search;
+  const [example, setExample] = useState<Line>();
   useTitle(spec.query || "Logs");
 
   const actions = useMemo<LineActions>(
     () => ({
       filter: (term) => changeSearch({ q: narrowed(spec.query, term) }),
+      extractFields: setExample,
       showSurroundings: (line) => navigate(hrefWith({ ...NO_DIALOG, around: line.id })),
       showTrace: (term, line) =>
         navigate(hrefWith({ ...NO_DIALOG, trace: term, at: String(line.timestampMs) })),
@@ -59,6 +62,14 @@ export function LogsPage() {
       )}
       {trace && (
         <TraceDialog term={trace} timeMs={Number(params.get("at"))} onClose={closeDialog} />
+      )}
+      {example && (
+        <ExtractDialog
+          line={example}
+          spec={spec}
+          onParserCreated={search.repeat}
+          onClose={() => setExample(undefined)}
+        />
       )}
     </LineActionsContext>
   );

@@ -65,7 +65,7 @@ export function RuleDialog(props: Props) {
       </div>
       <Backtest version={edits} rule={(form) => ({ ...ruleOf(form), name: "" })} />
       <Recipients initial={initial.destinations} />
-      <details className="rule-extras" open={labels.length > 0 || !!initial.description}>
+      <details className="extras" open={labels.length > 0 || !!initial.description}>
         <summary>Description and labels</summary>
         <div className="field-row">
           <TextArea
@@ -145,7 +145,7 @@ function Condition({ initial }: { initial: AlertRule }) {
             name="groupBy"
             value={groupBy}
             onChange={(event) => setGroupBy(event.target.value)}
-            hint="Such as service, host"
+            hint="Such as host, @route or @pattern"
           />
         )}
         {(isPattern || (kind === AlertKind.SILENCE && groupBy.trim())) && (

@@ -16,6 +16,8 @@ const EXAMPLES = [
   ['message~"order \\d+"', "match a regular expression"],
   ["user===ann", "are counted under this value"],
   ['@pattern="Order <*> failed"', "have this pattern"],
+  ['@route="/orders/<*>"', "have this path, with any ids"],
+  ['extract=<"took <ms> ms"> ms>500', "have a number above 500 in place of <ms>"],
   ["shop timeout", "match both terms"],
   ["shop OR cart", "match at least one term"],
   ["NOT (healthz OR ping)", "do not match"],

@@ -1,32 +1,22 @@
 /** Fetches the field names or values for the term that the user is typing. */
 
-import { useEffect, useState } from "react";
+import { useState } from "react";
+import { useIsSettled } from "../../ui/typing";
 import { useFields } from "../fields/use_fields";
-import { completeQuery, termAt } from "../model/completion";
+import { completeQuery, extractTerms, termAt } from "../model/completion";
 import type { Spec } from "../model/spec";
 
 const VALUES_MAX = 200;
-const TYPING_PAUSE_MS = 150;
-
-/** True once `text` has not changed for a moment. */
-function useIsSettled(text: string): boolean {
-  const [settled, setSettled] = useState(text);
-  useEffect(() => {
-    const timer = setTimeout(() => setSettled(text), TYPING_PAUSE_MS);
-    return () => clearTimeout(timer);
-  }, [text]);
-  return settled === text;
-}
 
 /** At most one call runs, and only while the list is open. `draft` has the edited texts. */
 export function useCompletions(searchId: string, draft: Spec) {
   const [caret, onCaret] = useState<number>();
   const term = caret === undefined ? undefined : termAt(draft.query, caret);
   const { field, typed = "" } = term ?? {};
-  // The unfinished query cannot select the lines.
+  // The unfinished query cannot select the lines, but it may define fields.
   const request = {
     ...draft,
-    query: "",
+    query: extractTerms(draft.query).join(" "),
     fields: field ? [field] : [],
     top: field ? VALUES_MAX : 0,
   };

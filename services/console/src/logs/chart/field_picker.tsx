@@ -3,7 +3,7 @@
 import { useState } from "react";
 import { CompletingInput, useDraft } from "../../ui/completing_input";
 import { useFields } from "../fields/use_fields";
-import { best } from "../model/completion";
+import { best, DERIVED_FIELDS } from "../model/completion";
 import { ranked } from "../model/ranking";
 import type { RunningSearch } from "../search/use_search";
 
@@ -20,9 +20,11 @@ export function FieldPicker({ value, onlyNumbers, search, onPick, ...input }: Pr
   const [draft, setDraft] = useDraft(value);
   const [isOpen, setIsOpen] = useState(false);
   const { list, failure } = useFields(search.id, "", isOpen, { ...search.pinned(), top: 0 });
-  const options = ranked(list?.fields ?? [])
+  const listed = ranked(list?.fields ?? [])
     .filter(({ types }) => !onlyNumbers || types.includes("number"))
     .map(({ name, types }) => ({ text: name, note: types[0] ?? "" }));
+  // These come first, because the list shows only a limited number of options.
+  const options = onlyNumbers ? listed : [...DERIVED_FIELDS, ...listed];
 
   function pick(name: string) {
     setDraft(value);

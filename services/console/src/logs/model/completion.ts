@@ -11,8 +11,16 @@ import { ranked } from "./ranking";
 const CORE_FIELDS = ["level", "service", "message", "host", "logger", "trace_id", "exception"];
 const OPTIONS_MAX = 50;
 // A name or a phrase, then possibly an operator and a value. The last quote may still be open.
+// The quoted value of `word` or `extract` stands in angle brackets.
 const TERM =
-  /("(?:\\.|[^"\\])*"?|'[^']*'?|[^\s()"=!<>~]+)(?:(===|!?[=~]|[<>]=?)("(?:\\.|[^"\\])*"?|'[^']*'?|[^\s()]*))?/g;
+  /("(?:\\.|[^"\\])*"?|'[^']*'?|[^\s()"=!<>~]+)(?:(===|!?[=~]|[<>]=?)(<?(?:"(?:\\.|[^"\\])*"?|'[^']*'?)>?|[^\s()]*))?/g;
+const EXTRACT_TERM = /^extract(_regex)?=<(["']).+\2>$/s;
+
+/** The fields that the broker derives from other fields, and does not list. */
+export const DERIVED_FIELDS = [
+  { text: "@route", note: "endpoint" },
+  { text: "@pattern", note: "kind of line" },
+];
 
 interface Term {
   /** The field whose value is being typed. Undefined while a name is being typed. */
@@ -34,6 +42,7 @@ export function termAt(query: string, caret: number): Term | undefined {
       return { typed: query.slice(index, caret), start: index, end: valueStart };
     }
     if (caret < valueStart || operator.endsWith("~") || name === "@pattern") return undefined;
+    if (query[valueStart] === "<") return undefined;
     return {
       field: unquoted(name),
       typed: unquoted(query.slice(valueStart, caret)),
@@ -42,6 +51,11 @@ export function termAt(query: string, caret: number): Term | undefined {
     };
   }
   return { typed: "", start: caret, end: caret };
+}
+
+/** Returns the finished terms of a query that define fields. */
+export function extractTerms(query: string): string[] {
+  return query.match(TERM)?.filter((term) => EXTRACT_TERM.test(term)) ?? [];
 }
 
 /** `list` has all fields while a name is being typed, and otherwise the field of the value. */
@@ -64,7 +78,7 @@ const plain = (text: string) => ({ text, note: "" });
 
 function nameOptions(fields: readonly FieldSummary[], typed: string): Options {
   const names = ranked(fields).map(({ name, types }) => ({ text: name, note: types[0] ?? "" }));
-  const others = [...(names.length ? [] : CORE_FIELDS), "@topic"].filter(
+  const others = [...(names.length ? [] : CORE_FIELDS), "@topic", "@route"].filter(
     (name) => !names.some(({ text }) => text === name),
   );
   return best([...names, ...others.map(plain)], typed).map(({ text, note }) => ({

@@ -8,7 +8,7 @@ const KEYWORD = /^(AND|OR|NOT)$/;
 const QUOTED = /"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'/g;
 const VALUE_LENGTH_MAX = 1_000;
 
-function quoted(text: string): string {
+export function quoted(text: string): string {
   return `"${text.replace(/["\\]/g, "\\$&")}"`;
 }
 

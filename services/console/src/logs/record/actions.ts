@@ -6,6 +6,7 @@ import type { Line } from "../model/line";
 export interface LineActions {
   /** Adds a term to the query. */
   filter: (term: string) => void;
+  extractFields: (line: Line) => void;
   showSurroundings: (line: Line) => void;
   /** `term` is the query for all lines of the trace. */
   showTrace: (term: string, line: Line) => void;

@@ -1,6 +1,15 @@
 /** Everything about one record. */
 
-import { CircleMinus, CirclePlus, Copy, Download, Link, Rows3, Waypoints } from "lucide-react";
+import {
+  CircleMinus,
+  CirclePlus,
+  Copy,
+  Download,
+  Link,
+  Rows3,
+  ScanText,
+  Waypoints,
+} from "lucide-react";
 import { use } from "react";
 import { absolute, hrefWith, setParams, useRoute } from "../../route";
 import { escaped } from "../../text/escapes";
@@ -51,6 +60,11 @@ export function Details({ line }: { line: Line }) {
         {trace && (
           <Button icon={Waypoints} onClick={() => actions.showTrace(termFor(trace), line)}>
             Whole {trace.name === "trace_id" ? "trace" : "request"}
+          </Button>
+        )}
+        {line.message && (
+          <Button icon={ScanText} onClick={() => actions.extractFields(line)}>
+            Extract fields
           </Button>
         )}
         <div className="actions">

@@ -1,0 +1,55 @@
+/** Creates, edits and deletes a parser. */
+
+import type { Parser } from "@millstream/v1/parser_service_pb";
+import { useState } from "react";
+import { parsers } from "../api/clients";
+import { FormDialog } from "../ui/dialog";
+import { Editor } from "./editor/editor";
+import { draftOf, newDraft, parserOf } from "./model/definition";
+
+const LAST_WEEK = { topics: [], query: "", since: "7d", until: "" };
+
+export function EditDialog({ parser, onClose }: { parser?: Parser; onClose: () => void }) {
+  const [draft, setDraft] = useState(() => (parser ? draftOf(parser) : newDraft()));
+  async function save() {
+    await parsers.applyParsers({ parsers: [parserOf(draft)], createOnly: !parser });
+    return `${parser ? "Saved" : "Created"} the parser ${draft.name}.`;
+  }
+  return (
+    <FormDialog
+      title={parser ? `Edit ${parser.name}` : "Create a parser"}
+      action={parser ? "Save the parser" : "Create the parser"}
+      size="full"
+      submit={save}
+      onClose={onClose}
+    >
+      <p className="muted">The preview uses the newest lines of the last 7 days.</p>
+      <Editor
+        draft={draft}
+        scope="parser"
+        spec={LAST_WEEK}
+        isStored={Boolean(parser)}
+        onChange={(changes) => setDraft({ ...draft, ...changes })}
+      />
+    </FormDialog>
+  );
+}
+
+export function DeleteDialog({ parser, onClose }: { parser: Parser; onClose: () => void }) {
+  const { name } = parser;
+  async function remove() {
+    await parsers.deleteParser({ name });
+    return `Deleted the parser ${name}.`;
+  }
+  return (
+    <FormDialog
+      title={`Delete ${name}`}
+      action="Delete the parser"
+      confirm={name}
+      submit={remove}
+      onClose={onClose}
+    >
+      <p>The lines stay, but searches and alert rules no longer find this parser’s fields.</p>
+    </FormDialog>
+  );
+}
