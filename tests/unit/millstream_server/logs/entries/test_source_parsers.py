@@ -1,5 +1,7 @@
 """A reader uses parsers to find times and the starts of entries."""
 
+import random
+
 import pytest
 
 from millstream.v1 import parser_service_pb2 as pb
@@ -70,3 +72,12 @@ def test_a_loose_format_does_not_split_a_stack_trace():
 def test_the_hour_that_the_end_of_dst_repeats_stays_in_order():
     _, (first, second) = read(["I~25.10.26 02h55~a", "I~25.10.26 02h05~b"])
     assert second - first == 10 * 60_000
+
+
+def test_any_mixture_of_matching_and_other_lines_keeps_every_line_in_order():
+    chance = random.Random(1)
+    parts = [INFO, ERROR, TRACEBACK, "a.BException: c", "\tat a.B(B.java:1)", "x\n" * 30 + "y"]
+    for _ in range(50):
+        entries = chance.choices(parts, k=20)
+        texts, _ = read(entries, size=chance.choice([50, 10**6]))
+        assert "\n".join(texts) == "\n".join(entries)
