@@ -256,7 +256,7 @@ bench/transactions: setup ## Compare the throughput and commit latency of transa
 bench/small: setup ## Compare the cost of small requests with an earlier version: BASELINE ONLY REPEAT SECONDS MEGABYTES FUNCTIONS KAFKA PROGRAMS
 	@$(BIN)/python -m tools.benchmarks.small
 
-bench/search: setup ## Measure disk use, sealing and searches of logs, beside VictoriaLogs: CORPUS SENDER BATCH TOPICS MEGABYTES REPEAT SECONDS ONLY BASELINE VICTORIALOGS
+bench/search: setup ## Measure disk use, sealing and searches of logs, beside VictoriaLogs: CORPUS SENDER BATCH TOPICS PARSERS MEGABYTES REPEAT SECONDS ONLY BASELINE VICTORIALOGS
 	@$(BIN)/python -m tools.benchmarks.search
 
 bench/archive: setup ## Measure searches, consumers, producers and requests with an archive on MinIO: MEGABYTES DELAY REPEAT SECONDS ONLY

@@ -16,6 +16,8 @@ These variables apply to those two parts:
 - SENDER: ``loki`` (the default), ``otlp``, or for the fleet also ``ship``.
 - BATCH: the lines per request. The default is 200.
 - TOPICS: ``one`` (the default), or ``service`` for a topic per service.
+- PARSERS: the number of user-defined parsers for the fleet. The first six match almost half of its
+  lines. The default is 0, and a baseline has none.
 - BASELINE: a git revision, from version 0.4.0 on, which gets a column of its own.
 - VICTORIALOGS: the path of the binary of VictoriaLogs, which gets a column in ``store``.
 

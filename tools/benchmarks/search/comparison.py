@@ -47,6 +47,8 @@ class Comparison:
         self._folder = folder
         #: Describes the lines in the result, once they are prepared.
         self.details: dict[str, object] = {}
+        if self._agents.parser_count and self._corpus != _FLEET:
+            raise BenchmarkError("PARSERS needs CORPUS=fleet")
         if self._corpus == _JSON:
             if any(map(variables.get, ("SENDER", "BATCH", "TOPICS"))):
                 raise BenchmarkError("SENDER, BATCH and TOPICS do not apply to CORPUS=json")
@@ -126,10 +128,14 @@ def _agent_options(variables: Mapping[str, str]) -> AgentOptions:
     batch = variables.get("BATCH") or _LINES_PER_REQUEST
     if not batch.isdecimal() or int(batch) < 1:
         raise BenchmarkError(f"BATCH: {batch} is not a positive number")
+    parsers = variables.get("PARSERS") or "0"
+    if not parsers.isdecimal():
+        raise BenchmarkError(f"PARSERS: {parsers} is not a number")
     return AgentOptions(
         sender=Sender(_choice(variables, "SENDER", list(Sender))),
         lines_per_request=int(batch),
         has_topic_per_service=_choice(variables, "TOPICS", ("one", "service")) == "service",
+        parser_count=int(parsers),
     )
 
 

@@ -67,11 +67,13 @@ class MillstreamStore:
         return self.node.pid
 
     def create_topics(self, *, is_sealed: bool) -> None:
-        """Create the workload's topics."""
+        """Create the workload's topics and parsers."""
         config = {} if is_sealed else {"seal.enable": "false"}
         with Admin(bootstrap_servers=self.node.address) as admin:
             admin.create_topics([NewTopic(name, 0, 0, config) for name in self._workload.topics])
             admin.wait_for_topics(self._workload.topics)
+            if self._workload.parsers and self._version == CHECKOUT:
+                admin.apply_parsers(self._workload.parsers)
 
     def send(self) -> None:
         self._workload.send_to_millstream(self._version, self.node.address)

@@ -1,13 +1,15 @@
 """Prepares a corpus for sending, so that every log store receives the same lines."""
 
 import subprocess
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple, Protocol, TextIO
 
+from millstream import Parser
 from tests.cluster.request_cost.versions import BenchmarkError, Version
 from tools.benchmarks.search.entries import Entry, Pod, agent_batches
+from tools.benchmarks.search.fleet.parsers import fleet_parsers
 from tools.benchmarks.search.labeled_corpus import LabeledCorpus, Sender
 from tools.benchmarks.search.lines import Lines
 from tools.benchmarks.search.loading import copied_to, send
@@ -41,6 +43,8 @@ class Workload(Protocol):
     topics: list[str]
     #: The settings of a node that stores the lines in these topics.
     settings: Mapping[str, str]
+    #: The parsers that this checkout has before it receives the lines.
+    parsers: Sequence[Parser]
 
     def send_to_millstream(self, version: Version, address: str) -> None:
         """Send the lines to a node. Raises BenchmarkError."""
@@ -67,6 +71,7 @@ class JsonWorkload:
         self.request_count: int | None = None
         self.topics = [_TOPIC]
         self.settings: Mapping[str, str] = {}
+        self.parsers: Sequence[Parser] = ()
 
     def send_to_millstream(self, version: Version, address: str) -> None:
         send(address, _TOPIC, self.lines)
@@ -92,6 +97,7 @@ class AgentOptions(NamedTuple):
     sender: Sender
     lines_per_request: int
     has_topic_per_service: bool
+    parser_count: int = 0
 
     def topic_of(self, pod: Pod) -> str:
         """Return the topic for a pod's lines."""
@@ -116,6 +122,7 @@ class AgentWorkload:
         self.topics = sorted(set(self._topics_by_service.values()))
         otlp_topic = f"{_TOPIC}.{{service.name}}" if options.has_topic_per_service else _TOPIC
         self.settings: Mapping[str, str] = {"otlp.logs.topic": otlp_topic}
+        self.parsers: Sequence[Parser] = fleet_parsers(options.parser_count)
 
     def send_to_millstream(self, version: Version, address: str) -> None:
         if self._options.sender is Sender.SHIP:
