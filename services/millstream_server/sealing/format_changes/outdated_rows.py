@@ -28,6 +28,7 @@ from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.texts import Texts, matching
 from millstream_server.logs.line.layers import BYTES_KEY
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS
 from millstream_server.sealing.format_changes.changes import TableChange, Word
 from millstream_server.sealing.format_changes.examined_texts import examined_texts
 
@@ -55,9 +56,10 @@ def outdated_rows(changes: Sequence[TableChange], lines: RawLines) -> Mask:
     rows = np.flatnonzero(is_candidate & ~is_outdated)
     if len(rows):
         candidates = lines if len(rows) == len(lines) else lines.take(rows)
-        is_outdated[rows] = _has_changed_format(text_changes, LayerChains(candidates))
-        if lines.parsers:  # Built-in formats also apply within the message that a parser finds.
-            is_outdated[rows] |= _has_changed_format(text_changes, ParsedLines(candidates).layers)
+        # Conditions see the built-in formats alone, which also apply within a parser's message.
+        for parsers in {NO_PARSERS, lines.parsers}:
+            layers = ParsedLines(candidates.with_parsers(parsers)).layers
+            is_outdated[rows] |= _has_changed_format(text_changes, layers)
     return is_outdated
 
 

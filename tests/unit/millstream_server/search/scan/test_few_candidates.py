@@ -141,11 +141,11 @@ async def test_joined_blocks_give_the_results_of_the_line_parser(seed, tmp_path,
 
 
 async def test_the_candidates_of_several_row_groups_are_parsed_together(tmp_path, parsed):
-    values = [b"retry attempt=%d" % n if n % 20 == 0 else b"paid " * 40 for n in range(1200)]
+    values = [b"retry job_id=%d" % n if n % 20 == 0 else b"paid " * 40 for n in range(1200)]
     records = [(offset, NOW_MS, None, value, []) for offset, value in enumerate(values)]
     log = SealedLog(tmp_path, batches_of(records, 100), group_bytes=42_000)
     parsed.clear()
-    assert len((await log.search("retry", count={"fields": ["attempt"]})).counts) == 60
+    assert len((await log.search("retry", count={"fields": ["job_id"]})).counts) == 60
     assert parsed == [60]
 
 

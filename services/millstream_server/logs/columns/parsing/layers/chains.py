@@ -30,6 +30,7 @@ from millstream_server.logs.columns.parsing.layers.json_formats import json_grou
 from millstream_server.logs.columns.parsing.layers.logfmt import logfmt_groups
 from millstream_server.logs.columns.parsing.layers.priorities import without_overruled_words
 from millstream_server.logs.columns.parsing.layers.text_formats import text_groups
+from millstream_server.logs.columns.parsing.layers.text_starts import TextStarts
 from millstream_server.logs.columns.parsing.members.flat import MISSING, ListedMembers
 from millstream_server.logs.columns.parsing.members.json_decoding import decode_objects
 from millstream_server.logs.columns.parsing.members.json_objects import JsonObjects
@@ -38,6 +39,7 @@ from millstream_server.logs.columns.table import Cells, Integers
 from millstream_server.logs.columns.texts import CharacterClass, Texts, visible
 from millstream_server.logs.line.formats.json_object import parse_object
 from millstream_server.logs.line.layers import LAYERS_MAX, TIMED_TEXT
+from millstream_server.logs.line.parsers.own_texts import is_carrier
 
 _OBJECT_START = CharacterClass(r"[\s{]")
 
@@ -51,8 +53,8 @@ class ParserLayers(NamedTuple):
 
 
 class LayerChains:
-    """``ParsedLine.layers`` for each line. The inner layers are found on first use. The chains
-    have only built-in formats, unless ``ParsedLines`` inserts the layers of users' parsers."""
+    """``ParsedLine.layers`` for each line. The inner layers are found on first use. If the lines
+    have users' parsers, the chains are incomplete until ``ParsedLines`` has called ``insert``."""
 
     def __init__(self, lines: RawLines) -> None:
         self._row_count = len(lines)
@@ -60,6 +62,8 @@ class LayerChains:
         #: ``ParsedLine.text``. It may be empty instead for a JSON object or an unsure line.
         self.texts: Objects = np.full(len(lines), "", object)
         self._starts: set[bytes] = set()
+        # The lines whose built-in format is needed only if no user's parser matches them.
+        self._deferred_rows: Integers = np.zeros(0, np.intp)
         #: The groups at depth 0.
         self.outermost = self._outermost(lines)
         self._found_depths = [self.outermost]
@@ -79,7 +83,21 @@ class LayerChains:
         if 0 in self._parser_layers:
             built_in = selected_layers(self.outermost, self.parser_depths != 0)
             self.outermost = built_in + by_depth[0].groups
-            self._found_depths = [self.outermost]
+        rows = self._deferred_rows[self.parser_depths[self._deferred_rows] < 0]
+        self.outermost += self._recognized(rows, Texts(self.texts[rows].tolist()))
+        self._found_depths = [self.outermost]
+
+    def carriers_within(
+        self, outer: Sequence[LayerGroup], outer_texts: Objects
+    ) -> tuple[list[LayerGroup], Objects]:
+        """Return the wrappers and objects within some layers, and the inner text of each row."""
+        rows, own = self._inner_texts(outer, outer_texts)
+        texts: Objects = np.full(self._row_count, "", object)
+        texts[rows] = own.objects
+        indexes = _possible_carriers(own)
+        found = self._recognized(rows[indexes], own.take(indexes))
+        held = map(_HeldWrappers(outer, self._row_count).among, found)
+        return [group for group in held if is_carrier(group.format) and len(group.rows)], texts
 
     @cached_property
     def depths(self) -> list[list[LayerGroup]]:
@@ -132,29 +150,49 @@ class LayerChains:
             decoded = map(bytes.decode, values[rows].tolist(), repeat("utf-8"), repeat("replace"))
             texts, _ = visible(decoded)
             self.texts[rows] = texts.objects
+            if lines.parsers:
+                indexes = _possible_carriers(texts)
+                self._deferred_rows = np.delete(rows, indexes)
+                rows = rows[indexes]
+                texts = texts.take(indexes)
             groups += self._recognized(rows, texts)
         return groups
 
     def _at_depth(
         self, depth: int, outer: Sequence[LayerGroup]
     ) -> tuple[list[LayerGroup], Objects]:
-        """Like ``built_in_within``, with the layers of parsers."""
+        """Like ``_within``, with the layers of parsers."""
         parsed = self._parser_layers.get(depth)
         if parsed is None:
-            return self.built_in_within(outer, self._deepest_texts)
+            return self._within(outer, self._deepest_texts)
         is_parsed = self.parser_depths == depth
-        groups, texts = self.built_in_within(
-            selected_layers(outer, ~is_parsed), self._deepest_texts
-        )
+        groups, texts = self._within(selected_layers(outer, ~is_parsed), self._deepest_texts)
         texts[is_parsed] = parsed.texts[is_parsed]
         return groups + parsed.groups, texts
 
-    def built_in_within(
+    def _within(
         self, outer: Sequence[LayerGroup], outer_texts: Objects
     ) -> tuple[list[LayerGroup], Objects]:
         """Return the groups at the next depth, and the text of each row in which they lie."""
+        rows, own = self._inner_texts(outer, outer_texts)
+        texts: Objects = np.full(self._row_count, "", object)
+        texts[rows] = own.objects
+        groups = self._recognized(rows, own)
+        has_no_format = self._mask(rows) & ~self._mask(rows_in(groups))
+        groups = [*map(_HeldWrappers(outer, self._row_count).among, groups)]
+        groups = [without_overruled_words(outer, group) for group in groups]
+        timed_rows, timed = _after_times(outer, texts, has_no_format)
+        if len(timed):
+            for found in self._text_groups(timed_rows, timed, np.ones(len(timed), bool)):
+                groups.append(_only_levels(found, texts))
+        return [group for group in groups if len(group.rows)], texts
+
+    def _inner_texts(
+        self, outer: Sequence[LayerGroup], outer_texts: Objects
+    ) -> tuple[Integers, Texts]:
+        """Return the rows that may have another layer, and their visible texts."""
         if not outer:
-            return [], np.full(self._row_count, "", object)
+            return rows_in(outer), Texts([])
         rows = rows_in(outer)
         inner = np.concatenate([group.inner for group in outer])
         has_inner = inner.astype(bool)
@@ -169,17 +207,7 @@ class LayerChains:
         own, is_coloured = visible(inner[~is_last].tolist())
         # Such a colour code can hide a name from `LineField.may_be_named_in`.
         self._is_unsure[rows[is_coloured]] = True
-        texts: Objects = np.full(self._row_count, "", object)
-        texts[rows] = own.objects
-        groups = self._recognized(rows, own)
-        has_no_format = self._mask(rows) & ~self._mask(rows_in(groups))
-        groups = [*map(_HeldWrappers(outer, self._row_count).among, groups)]
-        groups = [without_overruled_words(outer, group) for group in groups]
-        timed_rows, timed = _after_times(outer, texts, has_no_format)
-        if len(timed):
-            for found in self._text_groups(timed_rows, timed, np.ones(len(timed), bool)):
-                groups.append(_only_levels(found, texts))
-        return [group for group in groups if len(group.rows)], texts
+        return rows, own
 
     def _recognized(self, rows: Integers, texts: Texts) -> list[LayerGroup]:
         """Return the groups of ``recognize``. ``rows`` has the row of each text."""
@@ -238,6 +266,13 @@ class _HeldWrappers:
             if not outer.format.is_wrapper:
                 has_level[outer.rows] = outer.having("level")
         return group.only(group.having("time") | ~has_level[group.rows])
+
+
+def _possible_carriers(texts: Texts) -> Integers:
+    """Return the indexes of the texts that begin like a wrapper or an object."""
+    if not len(texts):
+        return np.zeros(0, np.intp)
+    return np.flatnonzero(texts.starting_with(_OBJECT_START) | TextStarts(texts).may_have_wrapper())
 
 
 def _after_times(

@@ -34,6 +34,12 @@ class TextStarts:
         numbers: list[int] = np.flatnonzero(self._is_possible.any(axis=0)).tolist()
         return numbers
 
+    def may_have_wrapper(self) -> Mask:
+        """Return the texts that may have the format of any wrapper."""
+        is_wrapper = [each.format.is_wrapper for each in compiled_formats(only_wrappers=False)]
+        by_start: Mask = np.logical_or.reduce(self._is_possible[:, is_wrapper], axis=1)
+        return by_start.take(self._codes)
+
     def may_have(self, format_number: int) -> Mask:
         """Return the texts that may have a format, given its index in ``compiled_formats``."""
         return self._is_possible[:, format_number].take(self._codes)

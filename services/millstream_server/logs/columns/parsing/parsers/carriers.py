@@ -37,14 +37,14 @@ class Carriers:
     def __init__(self, chains: LayerChains) -> None:
         self._chains = chains
         #: The groups of ``source_layers`` at each depth.
-        self.sources = [_carriers_among(chains.outermost)]
+        self.sources = [[group for group in chains.outermost if is_carrier(group.format)]]
         self._texts = [chains.texts]
         while len(self.sources) < LAYERS_MAX:
             wrappers = [group for group in self.sources[-1] if group.format.is_wrapper]
             if not wrappers:
                 break
-            groups, texts = chains.built_in_within(wrappers, self._texts[-1])
-            self.sources.append(_carriers_among(groups))
+            groups, texts = chains.carriers_within(wrappers, self._texts[-1])
+            self.sources.append(groups)
             self._texts.append(texts)
 
     @property
@@ -67,17 +67,12 @@ class Carriers:
                 for outer in found:
                     outer.is_tried[certain_rows] = False
             unexamined = [group for group in sources if group.format is JSON] + in_messages
-            groups, texts = self._chains.built_in_within(unexamined, texts)
-            in_messages = _carriers_among(groups)
+            in_messages, texts = self._chains.carriers_within(unexamined, texts)
             wrapped = rows_in([group for group in sources if group.format.is_wrapper])
             if len(wrapped):
                 texts[wrapped] = self._texts[depth][wrapped]
             found.append(OwnTexts(depth, texts, texts.astype(bool)))
         return found[::-1]
-
-
-def _carriers_among(groups: list[LayerGroup]) -> list[LayerGroup]:
-    return [group for group in groups if is_carrier(group.format)]
 
 
 def _are_guessed(carriers: LayerGroup) -> Mask:
