@@ -13,6 +13,7 @@ from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.logs.parsers.definition import rule_of
 from tests.fakes.escaped_lines import MUTATIONS
 from tests.fakes.odd_lines import SAMPLE_TEXTS, Records, odd_lines, odd_query
+from tests.fakes.sealed_files import Batches
 from tests.log_formats import WRAPPERS
 
 PARSED_FIELDS = ("level", "level", "service", "host", "status", "invoice", "cart.count", "n")
@@ -95,6 +96,13 @@ def lines_for_parsers(random, run_count=5):
                 text = random.choice(list(MUTATIONS.values()))(random, text)
             values.append(text.encode())
     return Records(values, headers)
+
+
+def batches_of(records):
+    batches = Batches()
+    for at in range(0, len(records.values), 20):
+        batches.add(records.values[at : at + 20], headers=records.headers[at : at + 20])
+    return batches
 
 
 def query_for_parsers(random):

@@ -14,21 +14,14 @@ from millstream_server.search.language.values import digest
 from tests.fakes.parsed_lines import (
     PARSED_FIELDS,
     ParsedRecords,
+    batches_of,
     lines_for_parsers,
     query_for_parsers,
     random_parsers,
 )
-from tests.fakes.sealed_files import Batches
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 
 pytestmark = pytest.mark.slow
-
-
-def batches_of(records):
-    batches = Batches()
-    for at in range(0, len(records.values), 20):
-        batches.add(records.values[at : at + 20], headers=records.headers[at : at + 20])
-    return batches
 
 
 async def check_query(log, lines, query, counted):

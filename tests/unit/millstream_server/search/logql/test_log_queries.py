@@ -10,6 +10,7 @@ import pytest
 
 from millstream_protocol.errors import ServiceError
 from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.logs.line.streams import PushedStream
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.log_topics import LogTopics
@@ -22,6 +23,7 @@ from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.logql.syntax.parser import parse_log_query
 from millstream_server.search.scan import scan
 from tests.fakes.kafka_batches import NOW_MS
+from tests.fakes.parsed_lines import rule
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 from tests.fakes.search_reference import random_records
 from tests.fakes.stored_batches import stored_batch
@@ -173,3 +175,12 @@ async def test_following_begins_with_the_newest_lines_and_includes_late_ones(con
         while not (later := await anext(results)).entries:
             pass
     assert [entry.time_ns - NOW_NS for entry in first.entries + later.entries] == [4, 5, 1]
+
+
+async def test_a_users_parser_gives_lines_their_detected_level(log_of, context_of):
+    values = [b"E|7|lost", b"I|8|paid"] * 100
+    log = log_of([(at, NOW_MS, None, value, STREAM.headers(at)) for at, value in enumerate(values)])
+    log.parsers = ParserSet([rule(where="service=shop", levels={"E": "error"})])
+    log.may_need_refresh = True
+    found = await ask(context_of(log), '{app="shop"} | detected_level="error"')
+    assert [entry.line for entry in found.entries] == ["E|7|lost"] * 100

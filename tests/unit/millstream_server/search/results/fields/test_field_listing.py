@@ -10,6 +10,7 @@ import pytest
 
 from millstream.v1.search_fields_pb2 import ListFieldsRequest
 from millstream.v1.search_service_pb2 import SearchResponse
+from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.logs.line.formats.table import FORMATS
 from millstream_server.logs.line.parsers.parser_set import NO_PARSERS
@@ -36,7 +37,7 @@ LIFTED = {"record.level.name", "@fields.status"}
 
 
 async def responses_of(search, **options):
-    searches = SimpleNamespace(admitted=nullcontext, run=search)
+    searches = SimpleNamespace(admitted=nullcontext, run=search, metadata_version=LATEST_VERSION)
     call = list_fields(searches, ListFieldsRequest(**options), None)
     return [response async for response in call]
 
