@@ -32,7 +32,8 @@ _METHOD = "(?:GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS)"
 _ORIGIN = r"(?:https?|wss?)://[^\s/?#\"]{1,300}+"
 # The only group has the path without its first slash.
 _TARGET = rf"(?:{_ORIGIN}/?|/)([^\s?#;\"]{{0,1000}})"
-_IN_VALUE = rf"(?:{_METHOD} )?{_TARGET}"
+# Some collectors put the name of the log file into ``path``.
+_IN_VALUE = rf"(?!/var/log/)(?:{_METHOD} )?{_TARGET}"
 # Punctuation after the path belongs to the sentence.
 _IN_MESSAGE = rf"{_METHOD}\"? {{1,8}}[\"']?{_TARGET}(?<![.,:')\]])"
 

@@ -83,6 +83,7 @@ def test_versions_and_names_with_digits_are_kept():
         ({"uri": "/assets/index-BxK_a-Zq.css"}, "/assets/index-<*>.css"),
         ({"attributes": {"url.full": "https://kim:secret@shop?a=/1"}}, "/"),
         ({"path": "cart.py", "request": "PUT /cart;jsessionid=1 HTTP/2.0"}, "/cart"),
+        ({"path": "/var/log/shop.log", "message": "GET /cart"}, "/cart"),
         ({"url": "postgres://db/17"}, None),
         ("cannot open /etc/17", None),
     ],
