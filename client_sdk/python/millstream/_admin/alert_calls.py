@@ -15,10 +15,21 @@ from millstream._admin.alerts.types import (
     SavedSearch,
 )
 from millstream._admin.operation import Operation
+from millstream._admin.quorum import describe_quorum
 from millstream._client.methods import Method, Q, R
-from millstream._errors import InvalidRequestError, QuerySyntaxError, UnsupportedError
+from millstream._errors import (
+    InvalidRequestError,
+    PermissionDeniedError,
+    QuerySyntaxError,
+    UnsupportedError,
+)
+from millstream._search.newer_terms import has_derived_fields
 from millstream._search.request import Time, time_text
+from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1 import saved_search_service_pb2 as saved
+
+# The metadata versions that have alerts, but no derived fields.
+_WITHOUT_DERIVED_FIELDS = range(7, 11)
 
 
 async def apply_alerts(
@@ -33,10 +44,12 @@ async def apply_alerts(
     validate_only: bool,
 ) -> list[AlertChange]:
     """Create and replace rules and destinations atomically, and return the outcome for each."""
+    rule_messages = list(map(messages.rule_message, rules))
+    await _check_derived_fields(operation, rule_messages)
     response = await _call(
         operation,
         methods.CREATE if create_only else methods.APPLY,
-        rules=list(map(messages.rule_message, rules)),
+        rules=rule_messages,
         destinations=list(map(messages.destination_message, destinations)),
         source=source,
         prune=prune,
@@ -64,6 +77,8 @@ async def test_alert(
 ) -> AlertBacktest:
     """Report when a rule, or the stored rule with this name, would have fired."""
     subject = {"name": rule} if isinstance(rule, str) else {"rule": messages.rule_message(rule)}
+    if not isinstance(rule, str):
+        await _check_derived_fields(operation, [messages.rule_message(rule)])
     period = {"since": time_text("since", since), "until": time_text("until", until)}
     return messages.backtest_of(await _call(operation, methods.TEST, **subject, **period))
 
@@ -132,6 +147,21 @@ async def list_saved_searches(operation: Operation) -> list[SavedSearch]:
 async def delete_saved_search(operation: Operation, name: str) -> None:
     """Delete a saved search."""
     await _call(operation, methods.DELETE_SEARCH, name=name)
+
+
+async def _check_derived_fields(operation: Operation, rules: Iterable[pb.AlertRule]) -> None:
+    """Raise UnsupportedError if a broker of version 0.4.0 could accept a rule and misread it."""
+    if not any(has_derived_fields(rule.query, [*rule.group_by, rule.statistic]) for rule in rules):
+        return
+    try:
+        quorum = await describe_quorum(operation)
+    except PermissionDeniedError:
+        return  # Such a broker still warns that no line has the field.
+    if quorum.metadata_version in _WITHOUT_DERIVED_FIELDS:
+        raise UnsupportedError(
+            "a rule can use @route or group by @pattern only if all nodes are newer than version "
+            "0.4.0: upgrade them, and check their metadata.version.max"
+        )
 
 
 async def _call(operation: Operation, method: Method[Q, R], /, **values: Any) -> R:

@@ -1,6 +1,5 @@
 """Joins the responses of a search's calls into one result. This module does no I/O."""
 
-import re
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
@@ -11,6 +10,7 @@ from millstream._client.offsets import TopicPartition
 from millstream._errors import IncompleteSearchError, UnsupportedError
 from millstream._errors.status import from_code
 from millstream._loggers import get_logger
+from millstream._search.newer_terms import has_derived_fields, has_exact_terms
 from millstream._search.results import (
     SearchCounts,
     SearchFailure,
@@ -25,11 +25,6 @@ from millstream.v1 import search_service_pb2 as pb
 
 _log = get_logger("millstream.search")
 _FAILURES_NAMED_MAX = 3
-_QUOTED = re.compile(r"""(?<![^\s(=<>~])(?:"(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+')""")
-_EXACT_TERM = re.compile(r"(?<![^\s(])(?:@pattern\s*+!?=|[\w@][\w.@/-]*+\s*+===)")
-_ROUTE_TERM = re.compile(r"(?<![^\s(])@route(?:\s*+(?:[=<>~]|![=~])|\s++(?:in|IN)\s*+\()")
-_PATTERN_GROUP = re.compile(r'@pattern==="(?:[^"\\]|\\.)*?…\[[0-9a-f]{16}\]…')
-_DERIVED_NAME = re.compile(r'@(?:route|pattern)|[^(]*+\(\s*+"?@(?:route|pattern)"?\s*+\)')
 
 
 class SearchState:
@@ -46,7 +41,7 @@ class SearchState:
         self._needs_new_broker = bool(request.count.statistics or request.count.top)
         if self._needs_new_broker:
             self.unsupported = "cannot compute statistics or top values before version 0.4.0"
-        elif _has_exact_terms(request.query):
+        elif has_exact_terms(request.query):
             self._needs_new_broker = True
             self.unsupported = "cannot search with @pattern or === before version 0.4.0"
         self._needs_derived_fields = self.has_fields
@@ -60,9 +55,7 @@ class SearchState:
         self.counts = SearchCounts()
 
     def _note_derived_fields(self, query: str, names: Iterable[str]) -> None:
-        """Version 0.4.0 silently misreads these fields. It rejects an extraction by itself."""
-        has_term = _ROUTE_TERM.search(_unquoted(query)) or _PATTERN_GROUP.search(query)
-        if has_term or any(map(_DERIVED_NAME.fullmatch, names)):
+        if has_derived_fields(query, names):
             self._needs_derived_fields = True
             self.unsupported = "cannot use @route or group by @pattern up to version 0.4.0"
 
@@ -139,17 +132,6 @@ class SearchState:
                 _place(failure): from_code(failure.error, failure.message) for failure in failures
             }
             raise error
-
-
-def _has_exact_terms(query: str) -> bool:
-    """True if a query has ``@pattern`` or ``===``, which version 0.3.0 silently misreads."""
-    return _EXACT_TERM.search(_unquoted(query)) is not None
-
-
-def _unquoted(query: str) -> str:
-    """Replace each quoted text with one character, unless it is the name of a derived field."""
-    names = ("@pattern", "@route")
-    return _QUOTED.sub(lambda text: text[0][1:-1] if text[0][1:-1] in names else "_", query)
 
 
 def _place(failure: SearchFailure) -> TopicPartition:

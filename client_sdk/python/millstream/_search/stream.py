@@ -1,6 +1,7 @@
 """Reads the responses of a search, and moves to another broker if the current one fails."""
 
 import asyncio
+import re
 from typing import Any
 
 import grpc
@@ -31,6 +32,8 @@ _log = get_logger("millstream.reach")
 _SILENCE_S = 20.0
 _NO_DEADLINE_MS = 1 << 62
 _LOG_TOPICS = "@logs"
+# Version 0.4.0 takes an extraction for a misspelt comparison.
+_UNKNOWN_EXTRACTION = re.compile(r"query: column \d+: write extract(?:_regex)?<= instead of")
 
 
 class SearchStream:
@@ -162,6 +165,8 @@ class SearchStream:
 
     def _classified(self, error: MillstreamError) -> MillstreamError:
         """Return a more specific error, if there is one."""
+        if _UNKNOWN_EXTRACTION.match(error.message):
+            return self._unsupported_error("cannot extract fields up to version 0.4.0: upgrade it")
         if isinstance(error, InvalidRequestError) and "position" in error.details:
             return QuerySyntaxError(error.message, details=error.details)
         if isinstance(error, UnsupportedError):

@@ -1,0 +1,28 @@
+"""Recognizes the parts of a search that older brokers would silently misread."""
+
+import re
+from collections.abc import Iterable
+
+_QUOTED = re.compile(r"""(?<![^\s(=<>~])(?:"(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+')""")
+_EXACT_TERM = re.compile(r"(?<![^\s(])(?:@pattern\s*+!?=|[\w@][\w.@/-]*+\s*+===)")
+_ROUTE_TERM = re.compile(r"(?<![^\s(])@route(?:\s*+(?:[=<>~]|![=~])|\s++(?:in|IN)\s*+\()")
+_PATTERN_GROUP = re.compile(r'@pattern==="(?:[^"\\]|\\.)*?…\[[0-9a-f]{16}\]…')
+_DERIVED_NAME = re.compile(r'@(?:route|pattern)|[^(]*+\(\s*+"?@(?:route|pattern)"?\s*+\)')
+
+
+def has_derived_fields(query: str, names: Iterable[str]) -> bool:
+    """True if a query, or a field or statistic of its count, has ``@route`` or a group by
+    ``@pattern``. Version 0.4.0 misreads these, but rejects an extraction."""
+    has_term = _ROUTE_TERM.search(_unquoted(query)) or _PATTERN_GROUP.search(query)
+    return bool(has_term) or any(map(_DERIVED_NAME.fullmatch, names))
+
+
+def has_exact_terms(query: str) -> bool:
+    """True if a query has ``@pattern`` or ``===``, which version 0.3.0 silently misreads."""
+    return _EXACT_TERM.search(_unquoted(query)) is not None
+
+
+def _unquoted(query: str) -> str:
+    """Replace each quoted text with one character, unless it is the name of a derived field."""
+    names = ("@pattern", "@route")
+    return _QUOTED.sub(lambda text: text[0][1:-1] if text[0][1:-1] in names else "_", query)
