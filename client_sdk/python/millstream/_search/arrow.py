@@ -53,5 +53,5 @@ def as_batch(hits: Sequence[SearchHit], schema: Any) -> Any:
     ]
     columns = list(zip(*rows, strict=True))
     if "fields" in schema.names:
-        columns.append(tuple(json.dumps(hit.fields(), ensure_ascii=False) for hit in hits))
+        columns.append(tuple(json.dumps(hit.parsed_fields(), ensure_ascii=False) for hit in hits))
     return import_arrow().record_batch(columns, schema=schema)

@@ -30,7 +30,7 @@ class SearchHit(_HitTuple):
     # The broker's `LogLine`. It is outside the tuple, because programs unpack and compare hits. It
     # is serialized, because a part of a response would keep the whole response in memory.
     _line: bytes | None = None
-    _named_fields: tuple[tuple[str, str], ...] = ()
+    _parsed_fields: tuple[tuple[str, str], ...] = ()
 
     @property
     def timestamp(self) -> int:
@@ -46,9 +46,9 @@ class SearchHit(_HitTuple):
         """Parse the value. Returns None if it is not a JSON object."""
         return json_object(self.text)
 
-    def fields(self) -> dict[str, str]:
+    def parsed_fields(self) -> dict[str, str]:
         """Return those of the search's ``fields`` that the line has, whatever its format."""
-        return dict(self._named_fields)
+        return dict(self._parsed_fields)
 
     def core_fields(self) -> CoreFields:
         """Return the level, message, service and other core fields, whichever sender wrote them."""
@@ -177,7 +177,7 @@ def hit_from_proto(hit: pb.SearchHit) -> SearchHit:
         tuple(hit.matches),
     )
     if hit.fields:
-        converted._named_fields = tuple(sorted(hit.fields.items()))
+        converted._parsed_fields = tuple(sorted(hit.fields.items()))
     return attach_line(converted, hit.line) if hit.HasField("line") else converted
 
 

@@ -128,7 +128,7 @@ def search(
         highlight: Set ``SearchHit.matches``.
         interpret: Have the brokers send each hit's core fields. If you use neither ``core_fields``
             nor Arrow batches, False speeds up a search with many hits.
-        fields: The fields for ``SearchHit.fields``, named as in a query, or ``"*"`` for all.
+        fields: The names for ``SearchHit.parsed_fields``, as in a query, or ``"*"`` for all.
         allow_partial: Do not raise IncompleteSearchError. Check ``progress.failures`` instead.
         settings: The settings that every client has, such as ``bootstrap_servers``.
 

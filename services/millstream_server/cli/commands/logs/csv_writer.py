@@ -32,7 +32,7 @@ class CsvWriter:
         self._write_rows(map(self._row, hits))
 
     def _row(self, hit: SearchHit) -> list[object]:
-        values = hit.fields()
+        values = hit.parsed_fields()
         if _ALL in self._fields:
             values[_ALL] = json.dumps(values)
         texts = [*(values.get(name, "") for name in self._fields), hit.text]

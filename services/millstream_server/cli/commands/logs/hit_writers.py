@@ -59,7 +59,7 @@ class JsonWriter:
 
 
 def _object_with_fields(hit: SearchHit) -> dict[str, object]:
-    return {**hit_object(hit), "fields": hit.fields()}
+    return {**hit_object(hit), "fields": hit.parsed_fields()}
 
 
 def line_writer(screen: Screen, form: str) -> TextWriter | JsonWriter:
