@@ -24,6 +24,7 @@ _FORMATS = (
     {"format": "<severity>|<cart.count>|<message>"},
     {"format": "<level> | <invoice> | <message>"},
     {"format": "<message>|<service>|<n>"},
+    {"format": "<level>|<invoice>|<n> <host>"},
     {"format": "<host> <message>"},
     {"format": "<_>|<status>|<_>"},
     {"format": r"(?P<n>\d+)(?:\|(?P<invoice>\w+))?", "syntax": pb.PARSER_SYNTAX_REGEX},

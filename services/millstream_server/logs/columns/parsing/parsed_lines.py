@@ -113,7 +113,7 @@ class ParsedLines:
     def line(self, row: int) -> ParsedLine:
         """Return one line, without its topic and key."""
         if row not in self._lines:
-            self._lines[row] = self.raw.line(row)
+            self._lines[row] = self._raw_for(row).line(row)
         return self._lines[row]
 
     @cached_property
@@ -131,11 +131,22 @@ class ParsedLines:
             chains.insert(parser_layers(self.raw, carriers, chains.tested_cells))
         return chains
 
+    @cached_property
+    def _plain(self) -> RawLines:
+        return self.raw.with_parsers(NO_PARSERS)
+
+    def _raw_for(self, rows: "Integers | int") -> RawLines:
+        """Return all lines, without their parsers if none of these matches any of some rows."""
+        if not self.raw.parsers or "layers" not in vars(self):
+            return self.raw
+        may_be_parsed = (self.layers.parser_depths[rows] >= 0) | self.layers.is_unsure_so_far[rows]
+        return self.raw if may_be_parsed.any() else self._plain
+
     def _tested_cells(self, name: str, carriers: Carriers) -> Cells:
         """Return cells whose texts are ``condition_texts``."""
         if not has_cells(name):
             return Cells(np.zeros(len(self), np.intp), [IRREGULAR])
-        plain = self.raw.with_parsers(NO_PARSERS)
+        plain = self._plain
         cells = source_cells(LineField(name), plain, carriers)
         others = np.flatnonzero(identical_to(cells.distinct, None)[cells.codes])
         if not len(others):
@@ -191,7 +202,7 @@ class ParsedLines:
             if self.layers.has_depths:
                 break
             if _LINES_PER_OPEN_LEVEL_MIN * len(open_rows) <= len(self):
-                others = ParsedLines(self.raw.take(open_rows))
+                others = ParsedLines(self._raw_for(open_rows).take(open_rows))
                 return stated.replaced(open_rows, others.counted_cells(LEVEL.name))
         return self.counted_cells(LEVEL.name)
 

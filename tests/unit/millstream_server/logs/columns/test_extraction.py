@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 
 from millstream._search.deep_json import DEPTH_MAX
+from millstream.v1.parser_service_pb2 import PARSER_SYNTAX_REGEX
 from millstream_server.logs.columns.cells import IRREGULAR, CellReadings, cell_of
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.origins import RowOrigins
@@ -16,6 +17,7 @@ from millstream_server.logs.columns.parsing.layers import text_formats
 from millstream_server.logs.columns.parsing.members import json_decoding as decoding
 from millstream_server.logs.line.fine_time import nanos_of
 from millstream_server.logs.line.formats.table import FORMATS
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.logs.line.streams import PushedStream
 from millstream_server.sealing.columns.nanos import line_nanos
 from tests.fakes.escaped_lines import MUTATIONS
@@ -27,7 +29,13 @@ from tests.fakes.odd_lines import (
     extract,
     odd_lines,
 )
-from tests.fakes.parsed_lines import PARSED_FIELDS, ParsedRecords, lines_for_parsers, random_parsers
+from tests.fakes.parsed_lines import (
+    PARSED_FIELDS,
+    ParsedRecords,
+    lines_for_parsers,
+    random_parsers,
+    rule,
+)
 from tests.log_formats import WRAPPERS
 
 pytestmark = pytest.mark.slow
@@ -220,3 +228,19 @@ def test_lines_with_users_parsers_have_the_cells_of_the_line_parser(seed):
     random = Random(seed)
     records = ParsedRecords(lines_for_parsers(random), random_parsers(random))
     check_extraction(PARSED_FIELDS, records)
+
+
+@pytest.mark.parametrize(
+    "head",
+    [
+        *(r"^(?P<status>.*?)", r"(?P<status>\w+)", r"(?P<status>[])a(])+", r"(?i)(?P<status>A)"),
+        *(r"(?P<status>a)\b", r"(?P<status>é)|(?:1)", r"(?:(?P<status>a)|\))"),
+    ],
+)
+def test_the_groups_after_the_status_are_those_of_the_whole_expression(head):
+    random = Random(head)
+    values = ["".join(random.choices("aA1,,é)", k=9)).encode() for _ in range(200)]
+    expression = head + r"(?P<n>[a,]),(?P<host>.*?),(?P<invoice>.*)"
+    parsers = ParserSet([rule(syntax=PARSER_SYNTAX_REGEX, format=expression)])
+    records = ParsedRecords(Records(values, [()] * len(values)), parsers)
+    check_extraction(("status", "n", "host", "invoice"), records)

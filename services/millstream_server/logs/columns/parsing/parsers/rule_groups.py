@@ -2,16 +2,17 @@
 
 from collections.abc import Iterator, Sequence, Set
 from contextlib import suppress
-from functools import cache
+from functools import cache, cached_property
 from itertools import repeat
 
 import numpy as np
 import pyarrow as pa
 
-from millstream_server.logs.columns.buffers import flags_of, kernels, listed, numbers_of
+from millstream_server.logs.columns.buffers import flag_array, flags_of, kernels, listed, numbers_of
 from millstream_server.logs.columns.lists import Objects, containing, identical_to, objects_of
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup, groups_of
 from millstream_server.logs.columns.parsing.members.flat import MISSING, FlatMembers
+from millstream_server.logs.columns.parsing.parsers.divided_expressions import REST_GROUP, divided
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.line.layers import ABSENT_VALUES, MESSAGE
@@ -34,50 +35,73 @@ def rule_groups(rule: CompiledRule, rows: Integers, texts: Objects) -> Iterator[
     yield from groups_of(rows[is_left], list(map(rule.layer_of, texts[is_left])))
 
 
-def _extracted(rule: CompiledRule, rows: Integers, texts: Objects) -> Iterator[LayerGroup]:
-    matches = kernels().extract_regex(TextColumn.of(texts.tolist()).array, rule.rule.expression)
-    if matches.null_count == len(matches):
-        return
-    if matches.null_count:
-        is_match = flags_of(matches.is_valid())
-        rows = rows[is_match]
-        texts = texts[is_match]
-        matches = matches.drop_null()
-    members = _ExtractedGroups(rule, matches)
-    messages = members.named(MESSAGE)
-    inner = np.where(identical_to(messages, MISSING), texts, messages)
-    indexes = np.arange(len(rows))
-    yield LayerGroup(
-        rule.format, rows, members, indexes, inner, members.ranks(), spells_names=False
-    )
+def _extracted(rule: CompiledRule, rows: Integers, texts: Objects) -> list[LayerGroup]:
+    column = TextColumn.of(texts.tolist())
+    parts = divided(rule.rule)
+    groups = []
+    is_open = np.ones(len(rows), bool)
+    if parts is not None:
+        heads = kernels().extract_regex(column.array, parts.head)
+        has_head = flags_of(heads.is_valid())
+        is_match = TextColumn(heads.field(REST_GROUP)).matching(parts.tail, among=has_head)
+        if is_match.any():
+            members = _ExtractedGroups(rule, heads.filter(flag_array(is_match)), parts.tail)
+            groups.append(members.as_layers(rows[is_match], texts[is_match]))
+        is_open = has_head & ~is_match  # The tail may follow another match of the head.
+    if is_open.any():
+        matches = kernels().extract_regex(column.only(is_open).array, rule.rule.expression)
+        indexes = np.flatnonzero(is_open)[flags_of(matches.is_valid())]
+        if len(indexes):
+            members = _ExtractedGroups(rule, matches.drop_null())
+            groups.append(members.as_layers(rows[indexes], texts[indexes]))
+    return groups
 
 
 class _ExtractedGroups(FlatMembers):
     """The fields in the matches of one rule. Each is converted when it is needed."""
 
-    def __init__(self, rule: CompiledRule, matches: pa.Array) -> None:
+    def __init__(self, rule: CompiledRule, matches: pa.Array, tail: str = "") -> None:
+        """With a ``tail``, the matches are those of the head."""
         self._rule = rule
         self._matches = matches
+        self._tail = tail
+
+    def as_layers(self, rows: Integers, texts: Objects) -> LayerGroup:
+        """Return the layers, given the row and the text of each match."""
+        messages = self._named(MESSAGE)
+        inner = np.where(identical_to(messages, MISSING), texts, messages)
+        indexes = np.arange(len(rows))
+        return LayerGroup(
+            self._rule.format, rows, self, indexes, inner, self._ranks(), spells_names=False
+        )
 
     @property
     def keys(self) -> Set[str]:
         return self._rule.field_names
 
     def values(self, key: str) -> Sequence[object]:
-        return self.named(key).tolist()  # type: ignore[no-any-return]
+        return self._named(key).tolist()  # type: ignore[no-any-return]
 
-    def named(self, name: str) -> Objects:
+    @cached_property
+    def _tail_matches(self) -> pa.Array:
+        return kernels().extract_regex(self._matches.field(REST_GROUP), self._tail)
+
+    def _group(self, name: str) -> pa.Array:
+        is_in_tail = self._matches.type.get_field_index(name) < 0
+        return (self._tail_matches if is_in_tail else self._matches).field(name)
+
+    def _named(self, name: str) -> Objects:
         """Return the last group of a field that has a value, or ``MISSING``."""
         values = None
         for group, own_name in self._rule.rule.groups:
             if own_name == name:
-                own = _decoded(self._matches.field(group))
+                own = _decoded(self._group(group))
                 values = (
                     own if values is None else np.where(identical_to(own, MISSING), values, own)
                 )
         return objects_of(repeat(MISSING), len(self._matches)) if values is None else values
 
-    def ranks(self) -> Objects | None:
+    def _ranks(self) -> Objects | None:
         """Return ``LayerGroup.ranks``."""
         rule = self._rule
         if not (rule.ranks or rule.rule.has_status_level):
