@@ -99,7 +99,7 @@ def _install(table):
     attributes = [
         {"numbers": numbers},
         *({"keys": each.keys, "default_level": each.level} for each in table.default_levels),
-        *(to_builtins(each) | {"lifted": dict(each.lifted)} for each in table.keyed_formats),
+        *(_keyed_attributes(each, rows) for each in table.keyed_formats),
     ]
     formats.JSON_FORMATS = [
         rows.JsonFormat(name=f"json-{number}", **shown, **each)
@@ -109,6 +109,17 @@ def _install(table):
     formats.TEXT_FORMAT_START = ""
     copied = import_module("millstream_server.sealing.format_changes.definition").current_table()
     assert convert(to_builtins(copied), TableDefinition) == table
+
+
+def _keyed_attributes(keyed, rows):
+    codes = rows.Codes(keyed.code_key, dict(keyed.code_levels), "%s")
+    return {
+        "keys": keyed.keys,
+        "is_wrapper": keyed.is_wrapper,
+        "lifted": dict(keyed.lifted),
+        "trace_key": keyed.trace_key,
+        "codes": codes if keyed.code_key else None,
+    }
 
 
 def _added(part, item):
@@ -200,6 +211,7 @@ EDITS = {
         "keyed_formats", KeyedDefinition(("s", "c"), lifted=(("level", ("s",)),))
     ),
     "remove lifted members": _removed("keyed_formats", keys=("@fields",)),
+    "remove the codes of a JSON format": _removed("keyed_formats", code_key="level"),
     "add an alias": _aliased("level", lambda old: (*old, "loglevel")),
     "add an alias of the time": _aliased("time", lambda old: (*old, "at")),
     "add an alias of the message": _aliased("message", lambda old: ("note", *old)),

@@ -31,14 +31,19 @@ _BEFORE_COLUMN = re.compile(
     r'[("]'
     r"|\S.*(?:[\[|\t\]>]|::) *+"  # a bracket or a separator
     rf"|(?!{_WORD}:)[\w.-]++:"  # the name of a component
+    r"|\[ ?[A-Z]++ ++"  # a level
     r"|(?:\S++ ++){0,3}(?:[A-Z-]|\S*\d) ++"  # a letter, an address or a number
 )
 _ONE_WORD = re.compile(r"\w++ ")
 _ZONE_FIRST = re.compile(r"\[([A-Z]{3,4}|[-+]\d+) ([^\]]++)\]")
 # A number alone could be an ID, so it needs a fraction, brackets or a known prefix.
 _EPOCH = re.compile(
-    r"(?:(?=\d{10}\.\d{3})|\[(?=[\d.]++\])|#\+?(?=\d++$)|(?:\S++ ){1,3}?(?:msg=)?audit\("
-    r"|\d++:signal-handler \()(1\d{9}(?:\.\d++)?)(?!\w)"
+    r"(?:(?:\d{1,7} ++)?(?=\d{10}\.\d{3})"  # Squid and strace
+    r"|\[(?=[\d.]++\])"  # Nagios and NSD
+    r"|#\+?(?=\d++$)"  # the history of a shell
+    r"|(?:\S++ ){1,3}?(?:msg=)?audit\("  # auditd
+    r"|\d++:signal-handler \("  # Redis
+    r")(1\d{9}(?:\.\d++)?)(?!\w)"
 )
 _EPOCH_AND_DATE = re.compile(r"(?:\S++ ){0,3}?(\d{10}) (\d{4}[-/.]\d\d[-/.]\d\d) ")
 # The label of daemontools, runit and s6, whose clock is ten seconds ahead.

@@ -42,7 +42,9 @@ LOGFMT = Format(name="logfmt", title="logfmt", samples=())
 MESSAGE_KEYS = (MESSAGE, *ALIASES[MESSAGE])
 #: The JSON formats whose keys change how an object is read, with their first key and all keys.
 KEYED_ROWS = [
-    (row.keys[0], set(row.keys), row) for row in JSON_FORMATS if row.is_wrapper or row.lifted
+    (row.keys[0], set(row.keys), row)
+    for row in JSON_FORMATS
+    if row.is_wrapper or row.lifted or row.codes
 ]
 #: A group of a text format with one of these values gives no field.
 ABSENT_VALUES = (None, "", "-")
@@ -53,7 +55,9 @@ TIMED_TEXT = "[{}] {}"
 _FORMAT_START = re.compile(TEXT_FORMAT_START, re.ASCII).match
 # This also finds logfmt, JSON, and the invisible characters that could hide a format.
 _FORMAT_PART = re.compile(rf"{TEXT_FORMAT_PART}|=|\{{|#033|\x1b|\ufeff", re.ASCII).search
-_CODES = {row.name: row.codes for row in TEXT_FORMATS if row.codes}
+# Codes are cached, and none in JSON is this long.
+_CODE_CHARS_MAX = 16
+_CODES = {row.name: row.codes for row in (*JSON_FORMATS, *TEXT_FORMATS) if row.codes}
 
 
 class Layer(msgspec.Struct):
@@ -153,6 +157,8 @@ def object_layer(fields: dict[str, Any]) -> Layer:
         if key in fields and fields.keys() >= keys:
             if row.lifted:
                 return _lifted_layer(row, fields) or _with_message(JSON, fields)
+            if row.codes:
+                return _with_code(row, _with_message(JSON, fields))
             if key == BYTES_KEY and type(fields[key]) is list:
                 fields[key] = _from_bytes(fields[key])
             if type(fields[key]) is str:
@@ -187,6 +193,13 @@ def _lifted_layer(row: JsonFormat, fields: dict[str, Any]) -> Layer | None:
     ]
     layer = _with_message(JSON, gathered([*fields.items(), *added]))
     layer.lifted_keys = row.keys
+    return _with_code(row, layer)
+
+
+def _with_code(row: JsonFormat, layer: Layer) -> Layer:
+    """Give a layer the level for which its code stands, if the format has codes."""
+    if row.codes and isinstance(code := layer.fields[row.codes.group], str | int):
+        layer.rank = rank_of_code(row.name, str(code)[:_CODE_CHARS_MAX])
     return layer
 
 

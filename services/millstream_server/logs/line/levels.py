@@ -55,7 +55,7 @@ def level_literals(ranks: Collection[int]) -> list[LevelLiteral]:
     """Return the literals of the lines that have one of these levels, but neither its name nor its
     number in ``CODED_LEVELS``."""
     literals = {(row.literal, row.literal) for row, rank in _DEFAULTS if rank in ranks}
-    for row in TEXT_FORMATS:
+    for row in (*JSON_FORMATS, *TEXT_FORMATS):
         if codes := row.codes:
             wanted = "|".join(code for name, code in codes.levels.items() if RANKS[name] in ranks)
             if wanted:

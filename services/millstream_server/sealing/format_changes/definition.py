@@ -9,7 +9,7 @@ from functools import cache
 from msgspec import Struct
 
 from millstream_server.logs.line.formats.level_names import LEVELS, RANKS
-from millstream_server.logs.line.formats.rows import TextFormat
+from millstream_server.logs.line.formats.rows import Format, JsonFormat, TextFormat
 from millstream_server.logs.line.formats.table import ALIASES, JSON_FORMATS, TEXT_FORMATS
 from millstream_server.logs.line.layers import KEYED_ROWS
 from millstream_server.logs.line.levels import CODED_LEVELS
@@ -51,6 +51,8 @@ class KeyedDefinition(_Definition, frozen=True):
     #: Pairs of a name and the path to its value.
     lifted: tuple[tuple[str, tuple[str, ...]], ...] = ()
     trace_key: str | None = None
+    code_key: str = ""
+    code_levels: tuple[tuple[str, str], ...] = ()
 
 
 class LevelName(_Definition, frozen=True):
@@ -91,10 +93,7 @@ def current_table() -> TableDefinition:
     """Return the table that the parser uses."""
     return TableDefinition(
         text_formats=tuple(map(_text_definition, TEXT_FORMATS)),
-        keyed_formats=tuple(
-            KeyedDefinition(row.keys, row.is_wrapper, tuple(row.lifted.items()), row.trace_key)
-            for _, _, row in KEYED_ROWS
-        ),
+        keyed_formats=tuple(_keyed_definition(row) for _, _, row in KEYED_ROWS),
         aliases=ALIASES,
         level_names=tuple(LevelName(name, _usual_name(name)) for name in RANKS),
         level_numbers=tuple(
@@ -111,17 +110,32 @@ def current_table() -> TableDefinition:
 
 
 def _text_definition(row: TextFormat) -> TextDefinition:
-    code_levels = row.codes.levels.items() if row.codes else ()
     return TextDefinition(
         name=row.name,
         pattern=row.pattern,
         literal=row.literal,
         is_wrapper=row.is_wrapper,
         code_group=row.codes.group if row.codes else "",
-        code_levels=tuple((_usual_name(name), codes) for name, codes in code_levels),
+        code_levels=_code_levels(row),
         names_sender=row.names_sender,
         decoded=DecodedDefinition(*row.decoded) if row.decoded else None,
     )
+
+
+def _keyed_definition(row: JsonFormat) -> KeyedDefinition:
+    return KeyedDefinition(
+        keys=row.keys,
+        is_wrapper=row.is_wrapper,
+        lifted=tuple(row.lifted.items()),
+        trace_key=row.trace_key,
+        code_key=row.codes.group if row.codes else "",
+        code_levels=_code_levels(row),
+    )
+
+
+def _code_levels(row: Format) -> tuple[tuple[str, str], ...]:
+    levels = row.codes.levels if row.codes else {}
+    return tuple((_usual_name(name), codes) for name, codes in levels.items())
 
 
 def _usual_name(name: str) -> str:

@@ -18,6 +18,19 @@ class FormatSample(NamedTuple):
     fields: Mapping[str, str]
 
 
+class Codes(NamedTuple):
+    """Levels that a format does not write by name."""
+
+    #: The group of the pattern, or the JSON key, that holds the code.
+    group: str
+    #: A regular expression for the codes of each level.
+    levels: Mapping[str, str]
+    #: A regular expression for a code, ``%s``, among its neighbours in lower-case stored bytes.
+    context: str
+    #: Replaces the format's literal, for a format whose lines do not all have a code.
+    literal: str = ""
+
+
 class Format(msgspec.Struct, frozen=True, kw_only=True):
     """A log format."""
 
@@ -35,6 +48,7 @@ class Format(msgspec.Struct, frozen=True, kw_only=True):
     literal: str = ""
     #: Fields that queries find but readers need not see, such as those that the message shows.
     routine: tuple[str, ...] = ()
+    codes: Codes | None = None
 
 
 class JsonFormat(Format, frozen=True, kw_only=True):
@@ -44,7 +58,7 @@ class JsonFormat(Format, frozen=True, kw_only=True):
     names: Mapping[str, tuple[str, ...]] = {}
     #: For each key that holds a level as a number, the level of each number.
     numbers: Mapping[str, Mapping[str, str]] = {}
-    #: The keys that identify a wrapper, or a line with a default level or with lifted fields. A
+    #: The keys that identify a wrapper, or a line with a default level, codes or lifted fields. A
     #: wrapper's line is in the first key.
     keys: tuple[str, ...] = ()
     default_level: str | None = None
@@ -53,19 +67,6 @@ class JsonFormat(Format, frozen=True, kw_only=True):
     lifted: Mapping[str, tuple[str, ...]] = {}
     #: The key whose text ends with the stack trace, if the lifted ``exception`` is an object.
     trace_key: str | None = None
-
-
-class Codes(NamedTuple):
-    """Levels that a format does not write by name."""
-
-    #: The group of the pattern that holds the code.
-    group: str
-    #: A regular expression for the codes of each level.
-    levels: Mapping[str, str]
-    #: A regular expression for a code, ``%s``, among its neighbours in lower-case stored bytes.
-    context: str
-    #: Replaces the format's literal, for a format whose lines do not all have a code.
-    literal: str = ""
 
 
 class DecodedField(NamedTuple):
@@ -87,7 +88,6 @@ class TextFormat(Format, frozen=True, kw_only=True):
     #: are fields, except those that begin with ``_``. Digits after a group's name are ignored.
     #: The group ``_pairs`` holds ``name=value`` pairs, and ``_json`` holds an object.
     pattern: str
-    codes: Codes | None = None
     decoded: DecodedField | None = None
 
     @property

@@ -67,11 +67,26 @@ ROWS: tuple[Format, ...] = (
         ),
     ),
     TextFormat(
+        name="mysql-slow",
+        title="The slow query log of MySQL and MariaDB",
+        literal="# time: ",
+        pattern=rf"(?=# Time: (?P<time>{ISO_TIME}|\d{{6}} [ \d]\d:\d\d:\d\d)"
+        r"(?:.{0,500}?\n# Query_time: (?P<query_time>[\d.]++))?)",
+        routine=("time", "query_time"),
+        samples=(
+            FormatSample(
+                f"# Time: {SAMPLE_TIME}\n# Query_time: 9.5  Lock_time: 0.0\nSELECT 1;",
+                None,
+                {"query_time": "9.5"},
+            ),
+        ),
+    ),
+    TextFormat(
         name="redis",
         title="Redis and Valkey",
         literal=" 00:00:00.000 ",
-        pattern=r"(?P<pid>\d++):(?P<role>[MSCX]) "
-        r"(?P<time>\d\d \w{3} \d{4} \d\d:\d\d:\d\d\.\d{3}) "
+        pattern=r"\[?(?P<pid>\d++)(?::(?P<role>[MSCX])|\]) "
+        r"(?P<time>\d\d \w{3} (?:\d{4} )?\d\d:\d\d:\d\d\.\d{3}) "
         rf"(?=(?P<_code>{_REDIS_FAILURE}|[-.*#] )). ",
         codes=Codes(
             "_code",
@@ -88,6 +103,7 @@ ROWS: tuple[Format, ...] = (
             FormatSample(
                 "7:M 31 Jan 2026 12:00:00.123 # Can't save in background: fork", "error", {}
             ),
+            FormatSample("[7] 31 Jan 12:00:00.123 * no stock", "notice", {"pid": "7"}),
         ),
     ),
 )

@@ -20,9 +20,11 @@ _PLAIN_LEVELS = "debug|info|notice|warn|warning|error|critical|fatal"
 _NO_LEVEL_PAIR = r"(?![^\n]*\blevel=[a-zA-Z])"
 _GAP = r"[ \t|:,-]{0,24}+"
 _AFTER_LEVEL = r"[ ]{0,8}+[\])>]?:?(?:[ \t]*+[|:-]{1,3}(?=\s))?[ \t]*+"
+# The text between a time and a distant level. Braces may hold a name, but no JSON.
+_BEFORE_LEVEL = r'(?:[^\n"{]{0,40}+\{[\w.:-]*+\})??[^\n"{]{0,100}?'
 # Farther from the time, a level must stand out from a sentence, by capitals or by brackets.
 _DISTINCT_LEVEL = (
-    rf"(?:(?<=[\s|.:-])(?={UPPER_LEVEL})|(?<=[\[<|])(?=\w++ *+[\]>|]))"
+    rf"(?:(?<=[\s|.:)\]-])(?={UPPER_LEVEL})|(?<=[\[<|])(?=\w++ *+[\]>|]))"
     rf"(?P<level>{LEVEL}){_LEVEL_END}"
 )
 
@@ -32,10 +34,17 @@ ROWS: tuple[Format, ...] = (
         name="level-first",
         title="Text that starts with a level",
         pattern=rf"(?:(?={UPPER_LEVEL}|\w++:)|\[ ?(?=\w++ *+\]))(?P<level>{LEVEL}){_LEVEL_END}"
-        rf"(?::(?P<logger>[\w.]++):|{_AFTER_LEVEL}(?:\[?(?P<time>{TIME_SYNTAX})\]?{_GAP})?)",
+        rf"(?::(?P<logger>[\w.]++):|{_AFTER_LEVEL}"
+        rf"(?:(?:\[(?P<thread>[A-Za-z][^\]\n]{{0,80}}+)\] (?=\d{{4}}-))?"
+        rf"\[?(?P<time>{TIME_SYNTAX})\]?{_GAP})?)",
         samples=(
             FormatSample("ERROR:shop.cart:no stock", "error", {**MESSAGE, "logger": "shop.cart"}),
             FormatSample(f"[warn] {SAMPLE_TIME} no stock", "warning", MESSAGE_AND_TIME),
+            FormatSample(
+                "INFO  [main] 2026-01-31 12:00:00,123 no stock",
+                "info",
+                {**MESSAGE, "thread": "main"},
+            ),
         ),
     ),
     TextFormat(
@@ -49,7 +58,7 @@ ROWS: tuple[Format, ...] = (
         rf"(?P<level2>{LEVEL}){_LEVEL_END}{_AFTER_LEVEL}"
         r"(?:(?P<logger2>[a-z]\w*+(?:\.[\w$]++)++)(?::| -) )?"
         # A level that may be part of a sentence stays in the message.
-        rf"|{_NO_LEVEL_PAIR}(?=[^\n\"{{]{{0,100}}?{_DISTINCT_LEVEL}"
+        rf"|{_NO_LEVEL_PAIR}(?={_BEFORE_LEVEL}{_DISTINCT_LEVEL}"
         rf"|(?:\S++ (?=\w++:)|\d++ )?(?P<level3>(?i:{_PLAIN_LEVELS}))[ :])|(?<=[\s|]))",
         samples=(
             FormatSample("2026-01-31 12:00:00,123 ERROR no stock", "error", MESSAGE),
@@ -74,6 +83,9 @@ ROWS: tuple[Format, ...] = (
                 {**MESSAGE_AND_TIME, "logger": "shop"},
             ),
             FormatSample("[12:00:00 FTL] no stock", "critical", MESSAGE),
+            FormatSample(f"[{SAMPLE_TIME}] {{cart.py:3}} ERROR - no stock", "error", {}),
+            FormatSample("2026.01.31 12:00:00.123456 [ 7 ] {} <Error> Cart: no stock", "error", {}),
+            FormatSample(f"{SAMPLE_TIME} [7]ERROR:cart:no stock", "error", {}),
         ),
     ),
     TextFormat(
@@ -86,6 +98,15 @@ ROWS: tuple[Format, ...] = (
             FormatSample(
                 f"E, [{SAMPLE_TIME} #7] ERROR -- : no stock", "error", {"time": SAMPLE_TIME}
             ),
+        ),
+    ),
+    TextFormat(
+        name="level-in-prefix",
+        title="Text with a level in its first brackets, or between double colons",
+        pattern=rf"(?=(?:\[ ?(?=\w++(?::| ++\d))|[\w-]++::(?=\w++::\d))(?P<level>{UPPER_LEVEL}))",
+        samples=(
+            FormatSample("[ERROR:cart.cc(42)] no stock", "error", {}),
+            FormatSample("Thread-7::WARNING::2026-01-31 12:00:00,123::no stock", "warning", {}),
         ),
     ),
     Format(

@@ -1,12 +1,14 @@
 """The formats of loggers and collectors that write JSON."""
 
 from millstream_server.logs.line.formats.families.shared import (
+    LEVEL_LETTERS,
     MESSAGE,
     MESSAGE_AND_TIME,
     SAMPLE_TIME,
     SYSLOG_LEVELS,
 )
 from millstream_server.logs.line.formats.rows import (
+    Codes,
     Format,
     FormatSample,
     JsonFormat,
@@ -14,6 +16,8 @@ from millstream_server.logs.line.formats.rows import (
 from millstream_server.logs.line.formats.stack_traces import STACK_KEY
 
 _SIX_LEVELS = ("trace", "debug", "info", "warning", "error", "critical")
+# Ends a key and precedes its value, also within other JSON.
+_BEFORE_VALUE = r'\\*"[\\": \t\r\nnrt]+'
 
 ROWS: tuple[Format, ...] = (
     JsonFormat(
@@ -222,6 +226,60 @@ ROWS: tuple[Format, ...] = (
                 f'{{"@timestamp":"{SAMPLE_TIME}","log.level":"ERROR","message":"no stock"}}',
                 "error",
                 MESSAGE_AND_TIME,
+            ),
+        ),
+    ),
+    JsonFormat(
+        name="hclog",
+        title="Vault, Consul, Nomad and Terraform",
+        names={"level": ("@level",), "logger": ("@module",)},
+        samples=(
+            FormatSample(
+                '{"@level":"error","@message":"no stock","@module":"core"}',
+                "error",
+                {**MESSAGE, "logger": "core"},
+            ),
+        ),
+    ),
+    JsonFormat(
+        name="postgresql-json",
+        title="PostgreSQL's jsonlog",
+        names={"level": ("error_severity",)},
+        samples=(
+            FormatSample('{"error_severity":"ERROR","message":"no stock"}', "error", MESSAGE),
+        ),
+    ),
+    JsonFormat(
+        name="mongodb",
+        title="MongoDB",
+        literal="$date",
+        keys=("ctx", "t", "s", "c"),
+        lifted={"time": ("t", "$date"), "logger": ("c",), "thread": ("ctx",)},
+        codes=Codes("s", {**LEVEL_LETTERS, "debug": "D[1-5]?"}, rf'"s{_BEFORE_VALUE}%s'),
+        samples=(
+            FormatSample(
+                f'{{"t":{{"$date":"{SAMPLE_TIME}"}},"s":"E",  "c":"STORAGE","ctx":"conn1",'
+                '"msg":"no stock"}',
+                "error",
+                {**MESSAGE_AND_TIME, "logger": "STORAGE", "thread": "conn1"},
+            ),
+        ),
+    ),
+    JsonFormat(
+        name="nextcloud",
+        title="Nextcloud and ownCloud",
+        literal="remoteaddr",
+        keys=("remoteAddr", "reqId", "app", "level"),
+        codes=Codes(
+            "level",
+            {name: str(code) for code, name in enumerate(_SIX_LEVELS[1:])},
+            rf"level{_BEFORE_VALUE}%s\b",
+        ),
+        samples=(
+            FormatSample(
+                '{"reqId":"a1","level":3,"remoteAddr":"::1","app":"core","message":"no stock"}',
+                "error",
+                MESSAGE,
             ),
         ),
     ),

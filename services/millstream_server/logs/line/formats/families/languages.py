@@ -3,6 +3,7 @@
 from millstream_server.logs.line.formats.families.shared import (
     ISO_TIME,
     LEVEL,
+    LEVEL_LETTERS,
     MESSAGE,
     MESSAGE_AND_TIME,
     SAMPLE_TIME,
@@ -15,7 +16,7 @@ from millstream_server.logs.line.formats.rows import (
     TextFormat,
 )
 
-_LETTERS = {"debug": "D", "info": "I", "warning": "W", "error": "E", "critical": "F"}
+_KLOG_LETTERS = Codes("_code", LEVEL_LETTERS, r"%s\d{4,8} \d\d:")
 
 
 ROWS: tuple[Format, ...] = (
@@ -25,12 +26,56 @@ ROWS: tuple[Format, ...] = (
         literal="0000 00:00:00.",
         pattern=r"(?P<_code>[DIWEF])(?P<time>(?:\d{4}){1,2} \d\d:\d\d:\d\d\.\d++) ++"
         r"(?P<pid>\d++) (?P<caller>[^\s\]]++)\] ?",
-        codes=Codes("_code", _LETTERS, r"%s\d{4,8} \d\d:"),
+        codes=_KLOG_LETTERS,
         samples=(
             FormatSample(
                 "E0131 12:00:00.123456       7 cart.go:42] no stock",
                 "error",
                 {**MESSAGE, "caller": "cart.go:42"},
+            ),
+        ),
+    ),
+    TextFormat(
+        name="cockroachdb",
+        title="CockroachDB",
+        literal="0000 00:00:00.",
+        pattern=r"(?P<_code>[IWEF])(?P<time>\d{6} \d\d:\d\d:\d\d\.\d++) "
+        r"(?P<thread>\d++) (?:\d++@)?(?P<caller>[^\s:]++:\d++) ++",
+        codes=_KLOG_LETTERS,
+        samples=(
+            FormatSample(
+                "E260131 12:00:00.123456 7 cart.go:42  no stock",
+                "error",
+                {**MESSAGE, "caller": "cart.go:42"},
+            ),
+        ),
+    ),
+    TextFormat(
+        name="gitea",
+        title="Gitea and Forgejo",
+        literal="() [",
+        pattern=r"(?P<time>\d{4}/\d\d/\d\d \d\d:\d\d:\d\d(?:\.\d++)?) "
+        r"(?P<caller>[^\s:]++:\d++):[^\s(]++\(\) \[(?P<_code>[TDIWEF])\] ",
+        codes=Codes("_code", {"trace": "T", **LEVEL_LETTERS}, r"\(\) \[%s\]"),
+        samples=(
+            FormatSample(
+                "2026/01/31 12:00:00 cart.go:42:Pay() [E] no stock",
+                "error",
+                {**MESSAGE, "caller": "cart.go:42"},
+            ),
+        ),
+    ),
+    TextFormat(
+        name="telegraf",
+        title="Telegraf",
+        literal="! ",
+        pattern=rf"(?P<time>{ISO_TIME}) (?P<_code>[TDIWE])! (?:\[(?P<logger>[\w.:-]++)\] )?",
+        codes=Codes("_code", {"trace": "T", **LEVEL_LETTERS}, " %s! "),
+        samples=(
+            FormatSample(
+                f"{SAMPLE_TIME} E! [agent] no stock",
+                "error",
+                {**MESSAGE_AND_TIME, "logger": "agent"},
             ),
         ),
     ),
@@ -85,11 +130,18 @@ ROWS: tuple[Format, ...] = (
         name="logcat",
         title="Android's logcat",
         literal=" 00:00:00.000 ",
-        pattern=r"(?P<time>\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}) ++(?P<pid>\d++) ++(?P<thread>\d++) "
-        r"(?P<_code>[VDIWEF]) (?:(?P<logger>[^\s:]++) *+: )?",
-        codes=Codes("_code", {"trace": "V", **_LETTERS}, r"\.\d\d\d +\d+ +\d+ %s "),
+        pattern=r"(?P<time>\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}) ++"
+        r"(?:(?:\w++ ++)??(?P<pid>\d++) ++(?P<thread>\d++) |(?=./))(?P<_code>[VDIWEF])"
+        r"(?: (?:(?P<logger>[^\s:]++) *+: )?|/(?P<logger2>[^\s(]++) *+\( *+(?P<pid2>\d++)\): )",
+        codes=Codes(
+            "_code", {"trace": "V", **LEVEL_LETTERS}, r"\.\d\d\d +(?:(?:\w+ +)?\d+ +\d+ )?%s[ /\\]"
+        ),
         samples=(
             FormatSample("01-31 12:00:00.123     7     9 E Cart: no stock", "error", MESSAGE),
+            FormatSample(
+                "01-31 12:00:00.123  root     7     9 W Cart: no stock", "warning", {"pid": "7"}
+            ),
+            FormatSample("01-31 12:00:00.123 E/Cart(    7): no stock", "error", {"logger": "Cart"}),
         ),
     ),
     TextFormat(
@@ -105,6 +157,30 @@ ROWS: tuple[Format, ...] = (
                 "[2026-01-31 12:00:00,123: ERROR/MainProcess] no stock",
                 "error",
                 {**MESSAGE, "process": "MainProcess"},
+            ),
+        ),
+    ),
+    TextFormat(
+        name="spring-boot",
+        title="Spring Boot",
+        literal=" --- [",
+        pattern=rf"(?P<time>{ISO_TIME}|\d{{4}}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{{3}}) ++"
+        r"(?P<level>TRACE|DEBUG|INFO|WARN|ERROR|FATAL) (?P<pid>\d++) --- "
+        r"(?:\[(?P<application>[^\]\n]++)\] )??\[ *+(?P<thread>[^\]\n]++)\] "
+        # The ids of a trace stay in the message. Outside a trace, their column is blank.
+        r"(?:(?:\[ ++\] )?(?P<logger>\S++) ++: "
+        r"|(?=\[[\da-f]++-[\da-f]++\] (?P<logger2>\S++) ++: ))",
+        samples=(
+            FormatSample(
+                f"{SAMPLE_TIME} ERROR 7 --- [shop] [           main] c.shop.Cart    : no stock",
+                "error",
+                {**MESSAGE_AND_TIME, "pid": "7", "thread": "main", "logger": "c.shop.Cart"},
+            ),
+            FormatSample(
+                "2026-01-31 12:00:00.123  WARN 7 --- [nio-8080-exec-1] [4bf92f35-00f067aa] "
+                "c.C.[Tomcat] : no stock",
+                "warning",
+                {"thread": "nio-8080-exec-1", "logger": "c.C.[Tomcat]"},
             ),
         ),
     ),
@@ -157,6 +233,17 @@ ROWS: tuple[Format, ...] = (
         samples=(FormatSample("/cart.js:3\npay()\n^\n\nTypeError: no stock", "error", {}),),
     ),
     TextFormat(
+        name="ruby",
+        title="Uncaught errors of Ruby",
+        literal="0:in ",
+        pattern=r"(?=[^\s:]++:\d++:in [`'][^'\n]*+': [^\n]*? "
+        r"\((?:[\w:]++(?<=(?P<level>Error))|(?P<level2>Err)no::\w++)\)(?:\r?\n|\Z))",
+        samples=(
+            FormatSample("cart.rb:3:in 'pay': no stock (KeyError)\n\tfrom shop.rb:9", "error", {}),
+            FormatSample("cart.rb:3:in `read': no file (Errno::ENOENT)", "error", {}),
+        ),
+    ),
+    TextFormat(
         name="java-util-logging",
         title="java.util.logging",
         pattern=r"(?P<time>[A-Z][a-z]{2} \d\d, \d{4} \d\d?:\d\d:\d\d [AP]M) "
@@ -173,8 +260,12 @@ ROWS: tuple[Format, ...] = (
         name="panic",
         title="Panics of Go and Rust",
         literal="panic",
-        pattern=r"(?=(?:thread '[^'\n]*+' (?:\(\d++\) )?)?(?P<_code>panic)(?:: |ked at ))",
+        pattern=r"(?=(?:thread '[^'\n]*+' (?:\(\d++\) )?|http2?: )?"
+        r"(?P<_code>panic)(?:: |ked at | serving \S+: ))",
         codes=Codes("_code", {"error": "panic"}, "%s"),
-        samples=(FormatSample("panic: no stock\n\ngoroutine 1 [running]:", "error", {}),),
+        samples=(
+            FormatSample("panic: no stock\n\ngoroutine 1 [running]:", "error", {}),
+            FormatSample("http: panic serving 10.0.0.7:50312: no stock", "error", {}),
+        ),
     ),
 )

@@ -3,6 +3,7 @@
 from millstream_server.logs.line.formats.level_names import RANKS
 
 SYSLOG_LEVELS = ("emergency", "alert", "critical", "error", "warning", "notice", "info", "debug")
+LEVEL_LETTERS = {"debug": "D", "info": "I", "warning": "W", "error": "E", "critical": "F"}
 
 ISO_TIME = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?(?:Z|[-+]\d\d:?\d\d)"
 UPPER_LEVEL = rf"(?:{'|'.join(RANKS).upper()})(?:[1-8]|[-+]\d\d?)?\b"

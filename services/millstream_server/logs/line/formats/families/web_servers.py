@@ -1,6 +1,6 @@
 """The access logs and error logs of web servers and proxies."""
 
-from millstream_server.logs.line.formats.families.shared import LEVEL, MESSAGE
+from millstream_server.logs.line.formats.families.shared import LEVEL, MESSAGE, SAMPLE_TIME
 from millstream_server.logs.line.formats.pairs import QUOTED
 from millstream_server.logs.line.formats.rows import (
     Codes,
@@ -10,16 +10,21 @@ from millstream_server.logs.line.formats.rows import (
 )
 
 # A status follows the quoted request, or precedes HAProxy's bytes, cookies and termination state.
-# With a shared context, a scan needs one pass for all access logs.
+# uWSGI and Gin end it with a sign. With a shared context, a scan needs one pass for all of them.
 _STATUS = Codes(
     "status",
     {"info": r"[0-3]\d\d", "warning": r"4\d\d", "error": r"5\d\d"},
-    r' %s(?:(?<=" \d\d\d)| \+?\d+ [^ ]+ [^ ]+ [-a-z]{4} )',
+    r' %s(?:(?<=" \d\d\d)| \+?\d+ [^ ]+ [^ ]+ [-a-z]{4} |\)| \|)',
 )
 _REQUEST = (
     r'(?P<method>[A-Z]++) (?P<path>(?:[^\s?"\\]++|\\.| (?!HTTP/))++)'
     r"(?:\?(?P<query>(?:\S++| (?!HTTP/))*+))? "
     r"(?P<protocol>HTTP/[\d.]++)"
+)
+_FROM_TIME = (
+    r"\[(?P<time>\d\d/\w{3}/\d{4}[: ]\d\d:\d\d:\d\d(?: [-+]\d{4})?)\] "
+    rf'"(?P<message>{_REQUEST}|{QUOTED})" (?P<status>\d{{3}}) (?P<bytes>\d++|-)'
+    rf'(?: "(?P<referer>{QUOTED})" "(?P<user_agent>{QUOTED})")?(?: "-")? ?(?P<rest>.*)'
 )
 _IN_REQUEST = ("query", "protocol")
 _ACCESS = {"method": "GET", "path": "/cart", "status": "502", "client": "10.0.0.7"}
@@ -32,10 +37,7 @@ ROWS: tuple[Format, ...] = (
         literal="0] ",
         pattern=r"(?:(?:(?P<server>[\w.-]++:\d++) )?(?P<client>[^\s,]*+)"
         r"(?:, ?(?P<proxies>(?:[^\s,]++|, ?)++))? - (?P<user>[^\[\n]{1,128}?) "
-        r"|(?P<client2>\S++) (?P<ident>\S++) (?P<user2>\S++) )?"
-        r"\[(?P<time>\d\d/\w{3}/\d{4}[: ]\d\d:\d\d:\d\d(?: [-+]\d{4})?)\] "
-        rf'"(?P<message>{_REQUEST}|{QUOTED})" (?P<status>\d{{3}}) (?P<bytes>\d++|-)'
-        rf'(?: "(?P<referer>{QUOTED})" "(?P<user_agent>{QUOTED})")?(?: "-")? ?(?P<rest>.*)',
+        r"|(?P<client2>\S++) (?P<ident>\S++) (?P<user2>\S++) )?" + _FROM_TIME,
         codes=_STATUS,
         routine=_IN_REQUEST,
         samples=(
@@ -47,6 +49,83 @@ ROWS: tuple[Format, ...] = (
             ),
             FormatSample(
                 '::1 - kim [31/Jan/2026:13:00:00 +0100] "-" 408 -', "warning", {"user": "kim"}
+            ),
+        ),
+    ),
+    TextFormat(
+        name="access-vhost",
+        title="Access logs that begin with a virtual host",
+        literal="0] ",
+        pattern=r"(?P<server>(?:[\w-]++\.)++[a-z]++|localhost) (?P<client>[\da-f.:]++) - "
+        rf"(?P<user>\S++) {_FROM_TIME}",
+        codes=_STATUS,
+        routine=_IN_REQUEST,
+        samples=(
+            FormatSample(
+                'shop.example 10.0.0.7 - - [31/Jan/2026:12:00:00 +0000] "GET /cart HTTP/1.1" 502 9',
+                "error",
+                {**_ACCESS, "server": "shop.example"},
+            ),
+        ),
+    ),
+    TextFormat(
+        name="envoy",
+        title="Access logs of Envoy and Istio",
+        literal="0z] ",
+        pattern=r"\[(?P<time>\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z)\] "
+        rf'"(?P<message>{_REQUEST})" (?P<status>\d{{3}}|0) (?P<response_flags>[A-Z,-]++) '
+        # Istio adds three columns.
+        r'(?:(?P<response_details>\S++ \S++ "[^"]*+") )?'
+        r"(?P<bytes_received>\d++) (?P<bytes>\d++) (?P<duration_ms>\d++) (?P<rest>.*)",
+        codes=_STATUS,
+        routine=_IN_REQUEST,
+        samples=(
+            FormatSample(
+                f'[{SAMPLE_TIME}] "GET /cart HTTP/1.1" 503 UF 0 91 12 - "-" "curl/8.5.0"',
+                "error",
+                {"path": "/cart", "response_flags": "UF", "duration_ms": "12"},
+            ),
+            FormatSample(
+                f'[{SAMPLE_TIME}] "GET /cart HTTP/2" 200 - via_upstream - "-" 0 91 12 11 "-"',
+                "info",
+                {"bytes": "91", "duration_ms": "12"},
+            ),
+        ),
+    ),
+    TextFormat(
+        name="uwsgi",
+        title="uWSGI's access lines",
+        literal="0] ",
+        pattern=r"\[pid: (?P<pid>\d++)\|[^\]]*+\] (?P<client>\S*+) \((?P<user>[^)]*+)\) \{[^}]*+\} "
+        r"\[(?P<time>\w{3} \w{3} [ \d]\d [\d:]{8} \d{4})\] "
+        r"(?P<message>(?P<method>[A-Z]++) (?P<path>[^\s?]++)(?:\?(?P<query>\S*+))?) "
+        r"=> generated (?P<bytes>\d++) bytes in (?P<duration_ms>\d++) msecs (?:via \S++ )?"
+        r"\((?P<protocol>HTTP/[\d.]++) (?P<status>\d{3})\) ?(?P<rest>.*)",
+        codes=_STATUS,
+        routine=_IN_REQUEST,
+        samples=(
+            FormatSample(
+                "[pid: 7|app: 0|req: 1/1] 10.0.0.7 () {9 vars in 99 bytes} [Sat Jan 31 12:00:00 "
+                "2026] GET /cart => generated 9 bytes in 12 msecs (HTTP/1.1 502)",
+                "error",
+                {**_ACCESS, "duration_ms": "12"},
+            ),
+        ),
+    ),
+    TextFormat(
+        name="gin",
+        title="Gin's access lines",
+        literal=" - ",
+        pattern=r"\[GIN\] (?P<time>\d{4}/\d\d/\d\d - \d\d:\d\d:\d\d) \| (?P<status>\d{3}) \| *+"
+        r"(?P<latency>\S++) \| *+(?P<client>[^\s|]*+) ?\| "
+        r'(?=(?P<method>[A-Z]++) ++"?(?P<path>[^\s?"]++)(?:\?(?P<query>[^\s"]*+))?)',
+        codes=_STATUS,
+        routine=_IN_REQUEST,
+        samples=(
+            FormatSample(
+                '[GIN] 2026/01/31 - 12:00:00 | 502 |    12.5ms |   10.0.0.7 | GET      "/cart"',
+                "error",
+                {**_ACCESS, "latency": "12.5ms"},
             ),
         ),
     ),
