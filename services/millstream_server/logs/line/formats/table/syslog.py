@@ -2,15 +2,6 @@
 
 import re
 
-from millstream_server.logs.line.formats.families.shared import (
-    ISO_TIME,
-    LEVEL,
-    MESSAGE,
-    MESSAGE_AND_TIME,
-    SAMPLE_TIME,
-    SYSLOG_LEVELS,
-    UPPER_LEVEL,
-)
 from millstream_server.logs.line.formats.pairs import QUOTED
 from millstream_server.logs.line.formats.rows import (
     Codes,
@@ -18,6 +9,15 @@ from millstream_server.logs.line.formats.rows import (
     Format,
     FormatSample,
     TextFormat,
+)
+from millstream_server.logs.line.formats.table.shared import (
+    ISO_TIME,
+    LEVEL,
+    MESSAGE,
+    MESSAGE_AND_TIME,
+    SAMPLE_TIME,
+    SYSLOG_LEVELS,
+    UPPER_LEVEL,
 )
 
 _PRIORITY = Codes(

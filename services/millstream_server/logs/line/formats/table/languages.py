@@ -1,6 +1,12 @@
 """The text formats of programming languages' loggers, and their uncaught errors."""
 
-from millstream_server.logs.line.formats.families.shared import (
+from millstream_server.logs.line.formats.rows import (
+    Codes,
+    Format,
+    FormatSample,
+    TextFormat,
+)
+from millstream_server.logs.line.formats.table.shared import (
     ISO_TIME,
     LEVEL,
     LEVEL_LETTERS,
@@ -8,12 +14,6 @@ from millstream_server.logs.line.formats.families.shared import (
     MESSAGE_AND_TIME,
     SAMPLE_TIME,
     UPPER_LEVEL,
-)
-from millstream_server.logs.line.formats.rows import (
-    Codes,
-    Format,
-    FormatSample,
-    TextFormat,
 )
 
 _KLOG_LETTERS = Codes("_code", LEVEL_LETTERS, r"%s\d{4,8} \d\d:")

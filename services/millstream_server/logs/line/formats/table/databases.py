@@ -1,16 +1,16 @@
 """The text formats of databases."""
 
-from millstream_server.logs.line.formats.families.shared import (
-    ISO_TIME,
-    MESSAGE,
-    MESSAGE_AND_TIME,
-    SAMPLE_TIME,
-)
 from millstream_server.logs.line.formats.rows import (
     Codes,
     Format,
     FormatSample,
     TextFormat,
+)
+from millstream_server.logs.line.formats.table.shared import (
+    ISO_TIME,
+    MESSAGE,
+    MESSAGE_AND_TIME,
+    SAMPLE_TIME,
 )
 
 # Redis has no level above warning, so only the first words of a message identify a failure.

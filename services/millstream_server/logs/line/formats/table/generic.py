@@ -1,16 +1,16 @@
 """The rules for text that has no format of its own in the table."""
 
-from millstream_server.logs.line.formats.families.shared import (
+from millstream_server.logs.line.formats.rows import (
+    Format,
+    FormatSample,
+    TextFormat,
+)
+from millstream_server.logs.line.formats.table.shared import (
     LEVEL,
     MESSAGE,
     MESSAGE_AND_TIME,
     SAMPLE_TIME,
     UPPER_LEVEL,
-)
-from millstream_server.logs.line.formats.rows import (
-    Format,
-    FormatSample,
-    TextFormat,
 )
 from millstream_server.logs.line.formats.times import TIME_SYNTAX
 

@@ -1,7 +1,12 @@
-"""The table of log formats. To add a format, add a row with a sample to a module in ``families``.
+"""The table of log formats. To add a format, add a row with a sample to the module of its family.
 ``rows`` explains the attributes of a row."""
 
-from millstream_server.logs.line.formats.families import (
+from millstream_server.logs.line.formats.rows import (
+    Format,
+    JsonFormat,
+    TextFormat,
+)
+from millstream_server.logs.line.formats.table import (
     containers,
     databases,
     generic,
@@ -10,12 +15,7 @@ from millstream_server.logs.line.formats.families import (
     syslog,
     web_servers,
 )
-from millstream_server.logs.line.formats.families.shared import UPPER_LEVEL
-from millstream_server.logs.line.formats.rows import (
-    Format,
-    JsonFormat,
-    TextFormat,
-)
+from millstream_server.logs.line.formats.table.shared import UPPER_LEVEL
 
 #: Of the text formats, the first that matches applies.
 FORMATS: tuple[Format, ...] = (

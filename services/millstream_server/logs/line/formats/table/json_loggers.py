@@ -1,12 +1,5 @@
 """The formats of loggers and collectors that write JSON."""
 
-from millstream_server.logs.line.formats.families.shared import (
-    LEVEL_LETTERS,
-    MESSAGE,
-    MESSAGE_AND_TIME,
-    SAMPLE_TIME,
-    SYSLOG_LEVELS,
-)
 from millstream_server.logs.line.formats.rows import (
     Codes,
     Format,
@@ -14,6 +7,13 @@ from millstream_server.logs.line.formats.rows import (
     JsonFormat,
 )
 from millstream_server.logs.line.formats.stack_traces import STACK_KEY
+from millstream_server.logs.line.formats.table.shared import (
+    LEVEL_LETTERS,
+    MESSAGE,
+    MESSAGE_AND_TIME,
+    SAMPLE_TIME,
+    SYSLOG_LEVELS,
+)
 
 _SIX_LEVELS = ("trace", "debug", "info", "warning", "error", "critical")
 # Ends a key and precedes its value, also within other JSON.

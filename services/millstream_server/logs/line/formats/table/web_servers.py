@@ -1,6 +1,5 @@
 """The access logs and error logs of web servers and proxies."""
 
-from millstream_server.logs.line.formats.families.shared import LEVEL, MESSAGE, SAMPLE_TIME
 from millstream_server.logs.line.formats.pairs import QUOTED
 from millstream_server.logs.line.formats.rows import (
     Codes,
@@ -8,6 +7,7 @@ from millstream_server.logs.line.formats.rows import (
     FormatSample,
     TextFormat,
 )
+from millstream_server.logs.line.formats.table.shared import LEVEL, MESSAGE, SAMPLE_TIME
 
 # A status follows the quoted request, or precedes HAProxy's bytes, cookies and termination state.
 # uWSGI and Gin end it with a sign. With a shared context, a scan needs one pass for all of them.

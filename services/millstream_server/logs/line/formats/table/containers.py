@@ -1,16 +1,16 @@
 """The prefixes that container runtimes and their tools put before a program's line."""
 
-from millstream_server.logs.line.formats.families.shared import (
+from millstream_server.logs.line.formats.rows import (
+    Format,
+    FormatSample,
+    TextFormat,
+)
+from millstream_server.logs.line.formats.table.shared import (
     ISO_TIME,
     LEVEL,
     MESSAGE,
     MESSAGE_AND_TIME,
     SAMPLE_TIME,
-)
-from millstream_server.logs.line.formats.rows import (
-    Format,
-    FormatSample,
-    TextFormat,
 )
 
 _NANOSECONDS = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}(?:Z|[-+]\d\d:\d\d)"
