@@ -19,7 +19,7 @@ from millstream_server.logs.line.line_time import line_time_ns
 
 # Each starts with a literal, which makes a search fast.
 _DATE_SIGNS = [
-    re.compile(rf"{sign}\d\d?{sign}(?<!\d{{3}}.\d\d.)\d\d(?:\d\d)?,? (?:- )?\d\d?:", re.ASCII)
+    re.compile(rf"{sign}\d\d?{sign}(?<!\d{{3}}.\d\d.)\d\d(?:\d\d)?(?:,? | - |-)\d\d?:", re.ASCII)
     for sign in "/-"
 ]
 _DATE = re.compile(r"(\d\d?)([-/])(\d\d?)\2(\d\d|\d{4})\b", re.ASCII)

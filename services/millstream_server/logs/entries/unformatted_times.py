@@ -29,9 +29,9 @@ _SENTENCE = re.compile(rf"(?<!\S){_WORD}:? [a-z]{{2,}}+(?![^\s:,])")
 # The text before a time that is a column.
 _BEFORE_COLUMN = re.compile(
     r'[("]'
-    r"|\S.*(?:[\[|\t\]>]|::) *+"  # a bracket or a separator
+    r"|(?:\S| \[).*(?:[\[|\t\]>]|::) *+"  # a bracket or a separator
     rf"|(?!{_WORD}:)[\w.-]++:"  # the name of a component
-    r"|\[ ?[A-Z]++ ++"  # a level
+    r"|\[ ?[A-Z]++ ++|\([A-Z]\) "  # a level
     r"|(?:\S++ ++){0,3}(?:[A-Z-]|\S*\d) ++"  # a letter, an address or a number
 )
 _ONE_WORD = re.compile(r"\w++ ")
@@ -50,9 +50,13 @@ _EPOCH_AND_DATE = re.compile(r"(?:\S++ ){0,3}?(\d{10}) (\d{4}[-/.]\d\d[-/.]\d\d)
 _TAI64N = re.compile(r"@40000000([\da-f]{8})([0-3][\da-f]{7}) ")
 _TAI_AHEAD_S = 10
 _TIME_KEY = re.compile(
-    r"[@_]?(?:event|log|edgestart)?_?(?:time|timestamp|datetime)_?(?:[mun]s|utc|local|iso8601)?",
+    r"[@_]?(?:event|log|edgestart)?_?(?:time|timestamp|datetime)_?(?:[mun]s|utc|local|iso8601)?|t",
     re.IGNORECASE,
 )
+# Firewalls write the time of an event among many pairs.
+_TIME_PAIR = re.compile(r"(?: eventtime|utcTime| rt)=(\S++)")
+# In some locales, Java writes the month of an access line as "Sept" or "sept.".
+_LOCAL_MONTH = re.compile(r"(?<=\[\d\d/)([A-Za-z]{3})[a-z]?\.?(?=/\d{4}:)")
 
 
 def unformatted_time_ns(
@@ -61,7 +65,7 @@ def unformatted_time_ns(
     """Return the time of a line, or None. The arguments are those of ``line_time_ns``."""
     if not MAY_HAVE_TIME.search(text):
         return None
-    times = _in_json(text) if text[0] == "{" else _in_text(visible_text(text[:_START_CHARS]))
+    times = _in_json(text) if text[0] == "{" else _in_text(visible_text(text))
     for time in times:
         time_ns = parse_time_ns(time, zone, reference_ns, layouts)
         if time_ns and time_ns < reference_ns + _DAY_NS:
@@ -85,6 +89,12 @@ def _in_json(text: str) -> Iterator[str]:
 
 
 def _in_text(text: str) -> Iterator[str]:
+    yield from _at_start(_LOCAL_MONTH.sub(lambda month: month[1].title(), text[:_START_CHARS]))
+    if pair := _TIME_PAIR.search(text):
+        yield pair[1]
+
+
+def _at_start(text: str) -> Iterator[str]:
     if epoch := _EPOCH.match(text):
         yield epoch[1]
     elif label := _TAI64N.match(text):

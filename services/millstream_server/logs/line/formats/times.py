@@ -55,7 +55,7 @@ _ZONE_HOURS = {
 }
 _CLOCK = r"(?P<hour>\d\d?):(?P<minute>\d\d?):"
 _WEEKDAY = "(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)"
-_AFTER_DATE = rf",? (?:- )?{_CLOCK}"
+_AFTER_DATE = rf"(?:,? | - |-){_CLOCK}"
 # Each notation up to the seconds. If several fit, the first that gives a valid date applies.
 _MINUTES = (
     r"(?P<year>\d{4})[-/.:](?P<month>\d\d)[-/.:](?P<day>\d\d)(?:[T_-]| - |  ?)"

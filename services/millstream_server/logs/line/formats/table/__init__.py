@@ -8,6 +8,7 @@ from millstream_server.logs.line.formats.rows import (
 )
 from millstream_server.logs.line.formats.table import (
     containers,
+    daemons,
     databases,
     generic,
     json_loggers,
@@ -24,6 +25,7 @@ FORMATS: tuple[Format, ...] = (
     *syslog.ROWS,
     *web_servers.ROWS,
     *databases.ROWS,
+    *daemons.ROWS,
     *languages.ROWS,
     *generic.ROWS,
 )

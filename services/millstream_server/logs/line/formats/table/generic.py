@@ -22,9 +22,11 @@ _GAP = r"[ \t|:,-]{0,24}+"
 _AFTER_LEVEL = r"[ ]{0,8}+[\])>]?:?(?:[ \t]*+[|:-]{1,3}(?=\s))?[ \t]*+"
 # The text between a time and a distant level. Braces may hold a name, but no JSON.
 _BEFORE_LEVEL = r'(?:[^\n"{]{0,40}+\{[\w.:-]*+\})??[^\n"{]{0,100}?'
-# Farther from the time, a level must stand out from a sentence, by capitals or by brackets.
+# Farther from the time, a level must stand out from a sentence, by capitals, by brackets or
+# by a detached colon.
 _DISTINCT_LEVEL = (
-    rf"(?:(?<=[\s|.:)\]-])(?={UPPER_LEVEL})|(?<=[\[<|])(?=\w++ *+[\]>|]))"
+    rf"(?:(?<=[\s|.:)\]-])(?={UPPER_LEVEL})|(?<=[\[<|])(?=\w++ *+[\]>|])"
+    r"|(?<= )(?=[a-z]++ ++: ))"
     rf"(?P<level>{LEVEL}){_LEVEL_END}"
 )
 
