@@ -31,6 +31,15 @@ ROWS: tuple[Format, ...] = (
         ),
     ),
     TextFormat(
+        name="monit",
+        title="Monit",
+        literal="0] ",
+        # The zone precedes the time, so the text after it would be a wrong value for ``time``.
+        pattern=r"(?=\[[A-Z]{3,4} [A-Z][a-z]{2} [ \d]\d \d\d:\d\d:\d\d\] "
+        r"(?P<level>debug|info|notice|warning|error|critical|alert|emergency) *+: )",
+        samples=(FormatSample("[CET Jan 31 13:00:00] error    : no stock", "error", {}),),
+    ),
+    TextFormat(
         name="telegraf",
         title="Telegraf",
         literal="! ",

@@ -33,20 +33,27 @@ _DISTINCT_LEVEL = (
 
 ROWS: tuple[Format, ...] = (
     TextFormat(
-        name="level-first",
-        title="Text that starts with a level",
-        pattern=rf"(?:(?={UPPER_LEVEL}|\w++:)|\[ ?(?=\w++ *+\]))(?P<level>{LEVEL}){_LEVEL_END}"
-        rf"(?::(?P<logger>[\w.]++):|{_AFTER_LEVEL}"
-        rf"(?:(?:\[(?P<thread>[A-Za-z][^\]\n]{{0,80}}+)\] (?=\d{{4}}-))?"
-        rf"\[?(?P<time>{TIME_SYNTAX})\]?{_GAP})?)",
+        name="level-and-thread",
+        title="Text that starts with a level, a thread and a time, as from Cassandra",
+        literal="] 0000-",
+        pattern=r"(?P<level>TRACE|DEBUG|INFO|WARN|ERROR) ++\[(?P<thread>[A-Za-z][^\]\n]{0,80}+)\] "
+        r"(?P<time>\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d[,.]\d{3}) (?![-+]\d|[A-Z]{3,4} )",
         samples=(
-            FormatSample("ERROR:shop.cart:no stock", "error", {**MESSAGE, "logger": "shop.cart"}),
-            FormatSample(f"[warn] {SAMPLE_TIME} no stock", "warning", MESSAGE_AND_TIME),
             FormatSample(
                 "INFO  [main] 2026-01-31 12:00:00,123 no stock",
                 "info",
                 {**MESSAGE, "thread": "main"},
             ),
+        ),
+    ),
+    TextFormat(
+        name="level-first",
+        title="Text that starts with a level",
+        pattern=rf"(?:(?={UPPER_LEVEL}|\w++:)|\[ ?(?=\w++ *+\]))(?P<level>{LEVEL}){_LEVEL_END}"
+        rf"(?::(?P<logger>[\w.]++):|{_AFTER_LEVEL}(?:\[?(?P<time>{TIME_SYNTAX})\]?{_GAP})?)",
+        samples=(
+            FormatSample("ERROR:shop.cart:no stock", "error", {**MESSAGE, "logger": "shop.cart"}),
+            FormatSample(f"[warn] {SAMPLE_TIME} no stock", "warning", MESSAGE_AND_TIME),
         ),
     ),
     TextFormat(
@@ -100,6 +107,7 @@ ROWS: tuple[Format, ...] = (
             FormatSample(
                 f"E, [{SAMPLE_TIME} #7] ERROR -- : no stock", "error", {"time": SAMPLE_TIME}
             ),
+            FormatSample(f"web {SAMPLE_TIME} cart:7 error : no stock", "error", {}),
         ),
     ),
     TextFormat(
