@@ -25,6 +25,8 @@ _DATE_SIGNS = [
 _DATE = re.compile(r"(\d\d?)([-/])(\d\d?)\2(\d\d|\d{4})\b", re.ASCII)
 # The meanings of each abbreviation, the most frequent first.
 _OFFSETS = {"CST": ("-0600", "+0800"), "IST": ("+0530", "+0100", "+0200")}
+# One search for their last letter is faster than a search for each.
+_ABBREVIATION_SIGN = re.compile(rf"T(?<= (?:{'|'.join(_OFFSETS)}))")
 # Go writes an abbreviation after the offset.
 _ABBREVIATIONS = {
     name: re.compile(rf" {name}\b(?<=[\dM] {name})(?<![-+]\d{{4}} {name})") for name in _OFFSETS
@@ -39,7 +41,7 @@ _RECENT_NS = 20 * 60 * SECOND_NS
 
 def has_ambiguous_time(text: str) -> bool:
     """Return True if a text may have a time whose meaning depends on its source."""
-    return _has_ambiguous_date(text) or any(map(text.__contains__, _OFFSETS))
+    return _has_ambiguous_date(text) or bool(_ABBREVIATION_SIGN.search(text))
 
 
 class TimeConventions:
@@ -59,7 +61,7 @@ class TimeConventions:
         now_ns = now_ms * 1_000_000
         if _has_ambiguous_date(text):
             self._learn_layouts(list(filter(_has_ambiguous_date, text.split("\n"))), now_ns)
-        for name, pattern in _ABBREVIATIONS.items():
+        for name, pattern in _ABBREVIATIONS.items() if _ABBREVIATION_SIGN.search(text) else ():
             if name not in self._offsets and name in text:
                 self._learn_offset(name, list(filter(pattern.search, text.split("\n"))), now_ns)
 

@@ -34,6 +34,7 @@ _BEFORE_COLUMN = re.compile(
     r"|\[ ?[A-Z]++ ++|\([A-Z]\) "  # a level
     r"|(?:\S++ ++){0,3}(?:[A-Z-]|\S*\d) ++"  # a letter, an address or a number
 )
+_CLOCK = re.compile(r":\d\d?:\d")
 _ONE_WORD = re.compile(r"\w++ ")
 _ZONE_FIRST = re.compile(r"\[([A-Z]{3,4}|[-+]\d+) ([^\]]++)\]")
 # A number alone could be an ID, so it needs a fraction, brackets or a known prefix.
@@ -89,8 +90,8 @@ def _in_json(text: str) -> Iterator[str]:
 
 
 def _in_text(text: str) -> Iterator[str]:
-    yield from _at_start(_LOCAL_MONTH.sub(lambda month: month[1].title(), text[:_START_CHARS]))
-    if pair := _TIME_PAIR.search(text):
+    yield from _at_start(text[:_START_CHARS])
+    if "=" in text and (pair := _TIME_PAIR.search(text)):
         yield pair[1]
 
 
@@ -103,7 +104,8 @@ def _at_start(text: str) -> Iterator[str]:
         noon_ns = parse_time_ns(f"{columns[2]} 12:00:00")
         if noon_ns and abs(int(columns[1]) * SECOND_NS - noon_ns) < 2 * _DAY_NS:
             yield columns[1]
-    else:
+    elif _CLOCK.search(text):
+        text = _LOCAL_MONTH.sub(lambda month: month[1].title(), text)
         if bracketed := _ZONE_FIRST.match(text):
             yield f"{bracketed[2]} {bracketed[1]}"
         if (found := TIME.search(text)) and _is_own_time(found):

@@ -37,7 +37,9 @@ ROWS: tuple[Format, ...] = (
         title="Text that starts with a level, a thread and a time, as from Cassandra",
         literal="] 0000-",
         pattern=r"(?P<level>TRACE|DEBUG|INFO|WARN|ERROR) ++\[(?P<thread>[A-Za-z][^\]\n]{0,80}+)\] "
-        r"(?P<time>\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d[,.]\d{3}) (?![-+]\d|[A-Z]{3,4} )",
+        r"(?P<time>\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d[,.]\d{3}) "
+        # A zone may follow, without which the time would be wrong.
+        r"(?![-+]\d|[A-Z]{3,4} )",
         samples=(
             FormatSample(
                 "INFO  [main] 2026-01-31 12:00:00,123 no stock",
