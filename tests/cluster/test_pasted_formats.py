@@ -26,6 +26,7 @@ PYTHON_FORMAT = "%(asctime)s ~ %(levelname)-8s ~ %(path)s ~ %(took_ms)d ~ %(mess
 # The second log has the route that the client meant, from which the test computes its own p95.
 NGINX_CONFIG = """
 daemon off;
+user %(user)s;  # The default group may not exist.
 master_process off;
 pid nginx.pid;
 events {}
@@ -94,10 +95,16 @@ def write_logs(folder):
 
         shop = start([sys.executable, "-c", SHOP, PYTHON_FORMAT])
         port = stack.enter_context(ports_in_a_row(1))
-        values = {"format": NGINX_FORMAT, "port": port, "shop_port": int(shop.stdout.readline())}
+        values = {
+            "format": NGINX_FORMAT,
+            "port": port,
+            "shop_port": int(shop.stdout.readline()),
+            "user": f"{folder.owner()} {folder.group()}",
+        }
         (folder / "nginx.conf").write_text(NGINX_CONFIG % values)
+        subprocess.run([*nginx, "-t"], check=True)
         start(nginx)
-        wait_until((folder / "nginx.pid").exists, "nginx to listen")
+        wait_until((folder / "nginx.pid").read_text, "nginx to listen")
         sent = send_requests(port)
     logged = map(str.split, (folder / "routes.log").read_text().splitlines())
     return [(route, float(seconds)) for route, seconds in logged], sent
