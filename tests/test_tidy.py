@@ -49,6 +49,7 @@ BINARY_OR_GENERATED = {
     ".json",
     ".gz",
     ".tgz",
+    ".txz",
 }
 FORBIDDEN_NAMES = {"utils", "util", "common", "manager", "helpers", "misc"}
 IMPORT_ROOTS = (

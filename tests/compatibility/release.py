@@ -1,8 +1,8 @@
 """Snapshots of the data and the public surface of each release, in ``released/<name>/``::
 
-    data.tgz        the data folder of an embedded node, written by the release
-    archive.tgz     its archive and continuous backup; older snapshots have any archive in data.tgz
-    backup.tgz      a separate backup
+    data.txz        the data folder of an embedded node, written by the release
+    archive.txz     its archive and continuous backup; older snapshots have any archive in data.tgz
+    backup.txz      a separate backup
     stored.json.gz  the contents that must be readable from that folder
     surface.json    the names and options that programs and scripts could rely on
 
@@ -47,7 +47,7 @@ RELEASES = sorted(path.parent.name for path in RELEASED.glob("*/surface.json"))
 def unpack(name: str, folder: Path) -> None:
     """Extract the data folder of a release to ``folder/data``, and the others beside it."""
     folder.mkdir(parents=True)
-    for path in (RELEASED / name).glob("*.tgz"):
+    for path in (RELEASED / name).glob("*.t[gx]z"):  # Older snapshots use gzip.
         with tarfile.open(path) as packed:
             if hasattr(tarfile, "data_filter"):  # added in Python 3.11.4
                 packed.extraction_filter = tarfile.data_filter
@@ -127,7 +127,7 @@ def keep(name: str, working: Path) -> None:
     folder = RELEASED / name
     folder.mkdir(parents=True)
     for part in ("data", "archive", "backup"):
-        with tarfile.open(folder / f"{part}.tgz", "w:gz") as packed:
+        with tarfile.open(folder / f"{part}.txz", "w:xz") as packed:
             packed.add(working / part, part)
     (folder / "stored.json.gz").write_bytes(gzip.compress(json.dumps(stored).encode()))
     if ".dev" not in tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]:
