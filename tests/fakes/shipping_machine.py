@@ -64,10 +64,11 @@ class Machine:
         self.crash()
         self.report = ShipReport(Output(stderr=self.stderr, quiet=quiet))
         options = ShipOptions(topic, None, "web-1", UTC, self.state, encoding=encoding)
-        patterns = [str(self.folder / pattern)]
+        names = pattern if isinstance(pattern, list) else [pattern]
+        patterns = [str(self.folder / name) for name in names]
         self.context = ShipContext(options, patterns, follow, again, self, self.report, descriptors)
         self.context.deleted_bytes_max = deleted_bytes_max
-        self.context.exclusions = Exclusions(excluded)
+        self.context.exclusions = Exclusions(excluded, patterns)
         self.context.from_end = from_end
         self.store = PositionStore(self.state, topic)
         if topic == unidentified("logs"):

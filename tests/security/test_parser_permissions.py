@@ -129,3 +129,19 @@ def test_changes_of_parsers_are_audited_even_if_they_are_denied(user, monkeypatc
     assert (created["who"], created["topics"]) == ("carol", ["logs.open"])
     assert (denied["parsers"], denied["result"]) == (["mine"], "refused")
     assert (deleted["parser"], deleted["result"]) == ("mine", "done")
+
+
+@pytest.mark.full
+def test_ship_uses_parsers_with_only_the_permission_to_write(secured, root, tmp_path, capsys):
+    secured.create_topic("shipped")
+    root.create_parser(
+        Parser("odd", topics=["shipped"], pattern="<time>~<message>", time_layout="%Hh%M %d.%m.%y")
+    )
+    (tmp_path / "token").write_text(secured.token("writer", ("WRITE", "topic:shipped")))
+    (tmp_path / "a.log").write_text("12h34 31.01.25~paid\ntea\n")
+    words = f"ship {tmp_path}/a.log --topic shipped --timezone UTC --state-dir {tmp_path}/state"
+    login = ["-b", secured.addresses[0], "--token-file", f"{tmp_path}/token"]
+    assert main([*words.split(), *login]) == 0
+    printed = "".join(capsys.readouterr())
+    assert "sent 1 record " in printed
+    assert "--since 2025-01-31T12:34:00Z" in printed

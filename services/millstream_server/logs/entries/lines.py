@@ -94,7 +94,7 @@ class LineSplitter:
         except UnicodeDecodeError:
             if encoding == UTF_8:
                 self.invalid_lines[offset] = row
-                if not (self.suspects_code_page or self._declared):
+                if not self.suspects_code_page:
                     self.suspects_code_page = suggests_code_page(row)
             return decode(row, encoding)
 

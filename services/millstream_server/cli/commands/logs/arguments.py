@@ -38,7 +38,7 @@ Extract = Annotated[
     typer.Option(
         "--extract",
         metavar="PATTERN",
-        help="Define fields by a pattern, such as `'took <ms> ms'`. Can be repeated.",
+        help="Define fields by a pattern, such as `'took <ms> ms'`.",
     ),
 ]
 ExtractRegex = Annotated[
@@ -46,7 +46,7 @@ ExtractRegex = Annotated[
     typer.Option(
         "--extract-regex",
         metavar="REGEX",
-        help="Define fields by the named groups of an RE2 expression. Can be repeated.",
+        help="Define fields by the named groups of an RE2 expression.",
     ),
 ]
 

@@ -55,8 +55,8 @@ def ship(
         typer.Option(
             "--exclude",
             metavar="PATTERN",
-            help="Leave out the files with such a name, as in `'*.gz'`. A pattern with a slash is "
-            "for the paths of files or folders. Can be repeated.",
+            help="Leave out the files and folders with such a name or path, as in `'*.gz'` or "
+            "`nginx/old`.",
         ),
     ] = None,
     from_end: Annotated[
@@ -86,7 +86,7 @@ def ship(
         typer.Option(
             "--field",
             metavar="NAME=VALUE",
-            help="A field for every line, such as `env=prod`. Can be repeated.",
+            help="Fields for every line, such as `env=prod,team=shop`.",
         ),
     ] = None,
     encoding: Annotated[

@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime, tzinfo
+from itertools import chain
 from pathlib import Path
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
@@ -14,6 +15,7 @@ from millstream_server.logs.line.split_lines import SPLIT_HEADER
 from millstream_server.logs.line.time_zones import zone_named
 
 _FIELD_NAME = re.compile(r"\w[\w./-]*")
+_NEXT_FIELD = re.compile(rf", *(?={_FIELD_NAME.pattern}=)")
 # Every record repeats them, in the space that the largest entry leaves.
 _FIELDS_BYTES_MAX = 4096
 
@@ -39,7 +41,7 @@ class ShipOptions:
 def parse_fields(pairs: Iterable[str]) -> tuple[tuple[str, bytes], ...]:
     """Return the headers for the values of --field. Raises UsageError."""
     fields: dict[str, bytes] = {}
-    for pair in pairs:
+    for pair in chain.from_iterable(map(_NEXT_FIELD.split, pairs)):
         name, _, value = pair.partition("=")
         if not (value and _FIELD_NAME.fullmatch(name)):
             raise UsageError(f"--field takes NAME=VALUE, such as env=prod, not {pair!r}")

@@ -8,6 +8,7 @@ import os
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from datetime import UTC, datetime
 from hashlib import blake2b
 from pathlib import Path
 
@@ -84,7 +85,11 @@ class ParserFeed:
         while not self._is_closed.is_set():
             parsers = self._fetch(admin)
             if self._is_late and parsers != self._parsers:
-                self._warn("the cluster responded late, so its new parsers apply only from now on")
+                self._warn(
+                    "the cluster responded late, so ship read the lines before "
+                    f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ} without its new parsers; those lines "
+                    "may have other times, such as their arrival time, and may not be joined"
+                )
             self._is_late = False
             self._parsers = parsers
             self.error = None

@@ -1,10 +1,12 @@
 """Finds the lines that ``--from-end`` skips.
 
 Only the first run with a pattern skips anything. A service keeps the option in its command, and
-must still send the files that appeared while it was stopped.
+must still send the files that appeared while it was stopped. A shell may have expanded the
+pattern, so a new path counts as known if the command has any argument of an earlier run.
 """
 
-from collections.abc import Mapping
+import os
+from collections.abc import Collection, Mapping
 from contextlib import closing, suppress
 
 from millstream_server.cli.commands.logs.shipping.files.content import FileContent, FileId, id_of
@@ -21,14 +23,16 @@ _STEP_BYTES = 1024 * 1024
 
 
 def existing_ends(
-    listing: FileListing, states: Mapping[str, RotatedLogState]
+    listing: FileListing, patterns: Collection[str], states: Mapping[str, RotatedLogState]
 ) -> dict[FileId, ContentMark]:
     """Return the end of the last whole line of each file whose log and pattern are new."""
     known_patterns = {pattern for state in states.values() for pattern in state.patterns}
+    has_run = not known_patterns.isdisjoint(patterns)
     ends = {}
     for live_path, matches in listing.matches.items():
         for path, match in matches.items():
-            if live_path in states or match.pattern in known_patterns:
+            is_added_path = has_run and os.path.lexists(match.pattern)
+            if live_path in states or match.pattern in known_patterns or is_added_path:
                 continue
             # The file's examination reports an error.
             with suppress(OSError), closing(FileContent(path)) as content:

@@ -466,8 +466,9 @@ class RotatedLog:
                 position.split_seed = moved.split_seed
         self._check_continuity(file, match)
         source = FileSource(context, self.live_path, position)
-        if position.marks == [skipped]:
+        if skipped and position.marks == [skipped]:
             source.skipped_marks = position.marks
+            context.report.warn(f"--from-end skipped {skipped.offset:,} bytes of {file.path}")
         # A newly found rotated file is older than a live file that is still unread.
         index = len(self._sources)
         order = age_order(file.path, self.live_path)

@@ -84,7 +84,7 @@ def ship_files(
             report,
             spare,
             deleted_bytes_max=deleted_bytes_max,
-            exclusions=Exclusions(excluded),
+            exclusions=Exclusions(excluded, patterns),
             from_end=from_end,
             current_parsers=parsers.current,
         )
@@ -203,6 +203,9 @@ class _ShipLoop:
 
     def _report_unmatched(self) -> None:
         report = self._context.report
+        for pattern in sorted(self._context.exclusions.unused):
+            advice = "; repeat the option for each pattern" if "," in pattern else ""
+            report.warn(f"--exclude {pattern!r} matches none of the current files{advice}")
         for pattern in sorted(self._tracker.unmatched):
             if os.path.exists(pattern) and not (os.path.isdir(pattern) or os.path.isfile(pattern)):
                 report.fail(f"{pattern} is not a regular file; use `millstream ship < {pattern}`")

@@ -39,7 +39,9 @@ class LogTracker:
         self._links = LinkFollower(context.report)
         self._load()
         if context.from_end:
-            context.skipped_ends = existing_ends(self._list_files(), store.load_all())
+            context.skipped_ends = existing_ends(
+                self._list_files(), context.patterns, store.load_all()
+            )
 
     @property
     def is_stale(self) -> bool:

@@ -69,7 +69,8 @@ def test_created_and_deleted_parsers_arrive_after_an_outage(shipper, monkeypatch
         shipper.response = []
         wait_until(lambda: not feed.current(), "its deletion")
     [warning] = shipper.warnings
-    assert "responded late" in warning
+    assert "responded late, so ship read the lines before 20" in warning
+    assert "may have other times" in warning
 
 
 def test_a_parser_of_a_later_release_is_reported_and_skipped(shipper):

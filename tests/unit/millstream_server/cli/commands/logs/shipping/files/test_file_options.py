@@ -4,6 +4,7 @@ import gzip
 
 import pytest
 
+from millstream_server.cli.commands.logs.shipping.options import parse_fields
 from millstream_server.cli.main import main
 from tests.fakes.shipping_machine import TIMED, Machine
 
@@ -81,6 +82,12 @@ def test_another_code_page_is_reported_until_it_is_named(machine, encoding, text
     assert "--encoding" in machine.messages
 
 
+def test_a_code_page_that_is_declared_as_utf_8_is_reported(machine):
+    machine.write("库存不足\n".encode("gbk"))
+    machine.run(encoding="utf-8")
+    assert "--encoding" in machine.messages
+
+
 def test_western_text_and_truncated_utf_8_are_not_reported(machine):
     machine.write("Größe päivämäärä “été”\n".encode("cp1252") + "库存不足".encode()[:-1])
     assert len(machine.run()) == 2
@@ -118,3 +125,24 @@ def test_following_reports_a_file_without_times_once(machine):
 def test_an_invalid_option_of_ship_is_explained(capsys, words, problem):
     assert main(["ship", *words.split()]) == 2
     assert problem in capsys.readouterr().err
+
+
+def test_from_end_sends_a_new_file_of_a_pattern_that_the_shell_expands(machine):
+    machine.write(["old"])
+    assert machine.run(["app.log"], from_end=True) == []
+    assert f"skipped 4 bytes of {machine.folder}/app.log" in machine.messages
+    machine.write(["created"], "b.log")
+    machine.write(["of a new pattern"], "c.txt")
+    assert machine.run(["app.log", "b.log", "*.txt"], from_end=True) == ["created"]
+
+
+@pytest.mark.parametrize("pattern", ["old", "old/", "old/*", "o*", "d/old", "old/b.log"])
+def test_a_relative_exclusion_applies_at_any_depth(machine, pattern):
+    for name in ("d/bold/b.log", "d/old/b.log"):
+        machine.write([name], name)
+    assert machine.run("**/*.log", excluded=[pattern, machine.folder.name]) == ["d/bold/b.log"]
+    assert machine.context.exclusions.unused == {machine.folder.name}
+
+
+def test_a_comma_before_a_name_separates_fields():
+    assert parse_fields(["env=prod,teams=a,b"]) == (("env", b"prod"), ("teams", b"a,b"))
