@@ -1,9 +1,6 @@
 """The commands of ``millstream parser``."""
 
-import sys
-from contextlib import nullcontext
 from dataclasses import replace
-from itertools import islice
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -21,9 +18,6 @@ if TYPE_CHECKING:
 
 # Above the broker's own time limits for a test, whose messages are more helpful.
 _TEST_TIMEOUT_S = 60
-# These keep a request within the broker's limits.
-_FILE_LINES_MAX = 1000
-_FILE_BYTES_MAX = 512 * 1024
 
 
 def create(
@@ -143,6 +137,7 @@ def try_parser(
         millstream parser test --pattern '<level>|<message>' --file billing.log
     """
     from millstream import Parser
+    from millstream_server.cli.commands.parsers import sample_file
 
     formats = options.format_of(pattern, regex, nginx, python, logback)
     settings = options.settings_of(where, topics, time_layout, time_zone, levels)
@@ -151,13 +146,14 @@ def try_parser(
     if file and (since or until):
         raise UsageError("--since and --until select stored lines, and cannot be used with --file")
     since_ms, until_ms = time_range_of(since, until, now_ms())
-    lines = _first_lines(file) if file else None
+    start = sample_file.start_of(file) if file else None
     parser = Parser(name or "")
     with invocation.admin() as admin:
         is_stored = any(info.name == name for info in admin.list_parsers())
         if is_stored or not formats:
             parser = admin.describe_parser(parser.name).parser
     parser = replace(parser, **formats, **settings)
+    lines = None if start is None else sample_file.entries_in(start, parser)
     with _with_test_timeout(invocation).admin() as admin:
         trial = admin.test_parser(parser, since=since_ms, until=until_ms, lines=lines)
     invocation.output.show(document(trial))
@@ -226,16 +222,3 @@ def _with_test_timeout(invocation: Invocation) -> Invocation:
     if invocation.timeout_s != DEFAULT_TIMEOUT_S:
         return invocation
     return replace(invocation, properties=invocation.settings, timeout_s=_TEST_TIMEOUT_S)
-
-
-def _first_lines(path: str) -> list[str]:
-    """Return the first lines of a file that are not blank. Raises UsageError or OSError."""
-    with nullcontext(sys.stdin.buffer) if path == "-" else open(path, "rb") as file:
-        start = file.read(_FILE_BYTES_MAX)
-    if b"\0" in start:
-        raise UsageError(f"{path} is not UTF-8 text: decompress or convert it first")
-    lines = start.splitlines()
-    if len(start) == _FILE_BYTES_MAX and len(lines) > 1:
-        lines.pop()  # It may be incomplete.
-    texts = (line.decode("utf-8-sig", "replace") for line in lines if line.strip())
-    return list(islice(texts, _FILE_LINES_MAX))

@@ -93,7 +93,7 @@ def test_a_parser_can_precede_its_topics(run):
 
 def test_a_draft_is_tried_on_a_file_without_its_condition(run, admin):
     draft = f"test --where service=x --pattern '{PATTERN}' --file FILE --format json"
-    trial = json.loads(run(draft, "\r\n".join(LINES * 10_000)))
+    trial = json.loads(run(draft, "\r\n".join([*LINES[:2], "WARN starting"] * 10_000)))
     assert (trial["testedLines"], trial["matchedLines"]) == (1000, 667)
     assert trial["samples"][0]["fields"]["message"] == "paid"
     assert admin.list_parsers() == []
@@ -165,3 +165,14 @@ def test_parsers_cannot_be_stored_during_an_upgrade():
         assert admin.list_parsers() == []
         with pytest.raises(UnsupportedError, match="parsers need metadata version 11"):
             admin.create_parser(Parser("billing", pattern=PATTERN), validate_only=True)
+
+
+def test_a_traceback_in_a_file_is_tested_with_its_entry(run):
+    traceback = 'Traceback (most recent call last):\n  File "a.py", line 1, in pay\nKeyError: 7'
+    text = f"{LINES[1]}\n{traceback}\n{LINES[0]}"
+    assert "2 of 2 lines" in run(f"test --pattern '{PATTERN}' --level BAD=error --file FILE", text)
+
+
+def test_ship_reports_an_exclusion_that_matches_nothing(run):
+    command = "FILE --state-dir FILE.state --dry-run --exclude 'debug*,b.log'"
+    assert "'debug*,b.log' matches none" in run(command, "tea\n", group="ship")

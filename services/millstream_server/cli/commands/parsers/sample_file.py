@@ -1,0 +1,40 @@
+"""Reads the file of ``parser test``, and joins its lines as ``ship`` would."""
+
+import sys
+from contextlib import nullcontext
+from dataclasses import replace
+
+from millstream import Parser
+from millstream._admin.parsers.messages import parser_message
+from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.wall_clock import now_ms
+from millstream_server.logs.entries.reader import EntryReader
+from millstream_server.logs.entries.source_parsers import ParserSource
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.parsers.definition import rule_of
+from millstream_server.logs.parsers.errors import FormatError
+
+# These keep a request within the broker's limits.
+_ENTRIES_MAX = 1000
+_BYTES_MAX = 512 * 1024
+
+
+def start_of(path: str) -> bytes:
+    """Return the first lines of a file, or of stdin for ``-``. Raises UsageError or OSError."""
+    with nullcontext(sys.stdin.buffer) if path == "-" else open(path, "rb") as file:
+        start = file.read(_BYTES_MAX)
+    if b"\0" in start:
+        raise UsageError(f"{path} is not UTF-8 text: decompress or convert it first")
+    whole_lines = start.rpartition(b"\n")[0]
+    return whole_lines if whole_lines and len(start) == _BYTES_MAX else start
+
+
+def entries_in(data: bytes, parser: Parser) -> list[str]:
+    """Return the first entries, regardless of the parser's condition."""
+    try:
+        parsers = ParserSet([rule_of(parser_message(replace(parser, where="")))])
+    except FormatError:  # The broker reports it.
+        parsers = NO_PARSERS
+    reader = EntryReader(parsers=ParserSource(lambda: parsers, ()))
+    entries = reader.feed(data, now_ms()) + reader.finish(now_ms())
+    return [entry.value.decode() for entry in entries[:_ENTRIES_MAX]]
