@@ -138,4 +138,5 @@ class _FieldTimeline(SourceTimeline):
 def _selected(parsers: ParserSet, prefix: str, headers: Headers) -> tuple[CompiledRule, ...]:
     line = ParsedLine("", None, prefix.encode(errors="replace"), headers)
     numbers = parsers.selecting(condition_texts(line, parsers.tested_fields))
-    return tuple(parsers.compiled[number] for number in numbers)
+    rules = [parsers.compiled[number] for number in numbers]
+    return (*rules, *(rule.first_line_rule for rule in rules if rule.first_line_rule))

@@ -7,6 +7,8 @@ message can contain a line break, so a stack trace never becomes part of another
 
 import re
 
+from msgspec.structs import replace
+
 from millstream_server.logs.line.parsers.rule import ParserRule
 from millstream_server.logs.line.parsers.times import layout_expression
 from millstream_server.logs.parsers.errors import FormatError
@@ -32,6 +34,7 @@ _TIME = (
     rf"|(?:{_WEEKDAY},? )?(?:{_DATE})?{_CLOCK}{_ZONE}"
     r"|(?:[A-Za-z]+,? ){0,2}\d.*?"
 )
+_ESCAPED = re.compile(r"\\.")
 _SPECIAL = re.compile(r"[\\.+*?()|\[\]{}^$]")
 
 
@@ -78,9 +81,15 @@ class RuleBuilder:
     def line_rule(self, expression: str) -> ParserRule:
         """Return the rule for an expression that describes a whole line."""
         start, message, rest = expression.rpartition(f"{_LINES})")
+        through_message = rf"\A{start}(?s:.*))"
         if message and not rest.replace(" *", "").strip():
-            return self.rule(rf"\A{start}(?s:.*))")
-        return self.rule(rf"\A{expression.rstrip(' ')}{_LINE_END}")
+            return self.rule(through_message)
+        rule = self.rule(rf"\A{expression.rstrip(' ')}{_LINE_END}")
+        syntax = _ESCAPED.sub("", rest)
+        is_in_group = syntax.count(")") > syntax.count("(")
+        if message and not is_in_group:
+            return replace(rule, first_line_expression=through_message)
+        return rule
 
     def rule(self, expression: str) -> ParserRule:
         """Return the rule for a complete expression."""

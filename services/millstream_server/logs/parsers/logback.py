@@ -27,6 +27,8 @@ _NEXT_DATE = re.compile(r"([ T,.|_-]{0,3})%d(?:ate)?(?=\{)")
 _KEY = re.compile(r"\s*([\w.-]+)\s*(?::-.*)?")
 _ESCAPES = {"t": "\t", "n": "\n", "r": "", "_": ""}
 _IN_BRACKETS = r"(?:[^\]\n]|\]\S)*?\]??"
+# Such as Cart$Item, <init>, or ? if it is unknown. In contrast, a logger can have any name.
+_JAVA_NAME = r"[^\s:;,=@|/\[\]]*?"
 _LINE_BREAK = literal("\n")
 
 #: The field and the shape for each conversion word. ``file`` would hide the path of the log.
@@ -37,9 +39,9 @@ _FIELDS = {
         ("c lo logger", "logger", WORD),
         ("t tn thread threadName", "thread", ANY),
         ("T tid threadId", "thread_id", ANY),
-        ("C class", "class", WORD),
-        ("M method", "function", WORD),
-        ("F file", "filename", WORD),
+        ("C class", "class", _JAVA_NAME),
+        ("M method", "function", _JAVA_NAME),
+        ("F file", "filename", _JAVA_NAME),
         ("L line", "line", r"[-?\d]*"),
         ("l location", "location", WORD),
         ("pid processId", "pid", r"[?\d]*"),

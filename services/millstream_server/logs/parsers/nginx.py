@@ -82,7 +82,10 @@ def nginx_rule(text: str, builder: RuleBuilder) -> ParserRule:
             shape = ANY
         is_before_query = text.startswith(("$is_args", "${is_args}"), token.end())
         expression += _variable(variable, r'[^?"\s]*' if is_before_query else shape, builder)
-    return replace(builder.line_rule(expression), has_status_level=builder.has("status"))
+    rule = builder.line_rule(expression)
+    names = sorted({name for _, name in rule.groups})
+    lists = [name for name in names if name == "upstream_addr" or _NUMBER_LIST.fullmatch(name)]
+    return replace(rule, has_status_level=builder.has("status"), list_fields=tuple(lists))
 
 
 def _joined_arguments(text: str, position: int) -> str:

@@ -5,12 +5,14 @@ from random import Random
 
 import pytest
 
+from millstream.v1.parser_service_pb2 import PARSER_SYNTAX_NGINX
 from millstream_server.logs.line.core_fields import interpret
 from millstream_server.logs.line.fields import LineField
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.search.language.groups import labels_of
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.language.values import digest
+from tests.fakes.odd_lines import Records
 from tests.fakes.parsed_lines import (
     PARSED_FIELDS,
     ParsedRecords,
@@ -18,6 +20,7 @@ from tests.fakes.parsed_lines import (
     lines_for_parsers,
     query_for_parsers,
     random_parsers,
+    rule,
 )
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 
@@ -52,3 +55,20 @@ async def test_hits_and_counts_agree_with_the_line_parser_while_parsers_change(s
             log.parsers = parsers
             counted = random.choice((*PARSED_FIELDS, "message"))
             await check_query(log, lines, query_for_parsers(random), counted)
+
+
+@pytest.mark.parametrize("copies", [1, 30])
+async def test_each_attempt_of_nginx_is_a_value(copies, tmp_path):
+    text = "$status $upstream_response_time $upstream_status $host"
+    parsers = ParserSet([rule(syntax=PARSER_SYNTAX_NGINX, format=text)])
+    attempts = ("0.5 200", "1.0, 2.0 502, 200", "-, 4.0 : 8.0 -, 502 : 404", "- -", "-, - -, -")
+    values = [f"200 {each} shop".encode() for each in attempts] * copies
+    records = Records(values, [[]] * len(values))
+    batches = batches_of(records)
+    lines = ParsedRecords(records, parsers).lines()
+    assert LineField("upstream_response_time").texts(lines[2]) == ["4.0", "8.0"]
+    for log in (UnsealedLog(batches), SealedLog(tmp_path, batches, parsers=parsers)):
+        log.parsers = parsers
+        assert len((await log.search("upstream_status=502")).hits) == 2 * copies
+        for query in ("", "upstream_status=*", "upstream_response_time>1.5"):
+            await check_query(log, lines, query, "upstream_status")

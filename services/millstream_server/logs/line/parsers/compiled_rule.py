@@ -7,6 +7,8 @@ further lines then continue the message. A format of several lines matches the w
 from functools import cached_property, lru_cache
 from typing import Any
 
+from msgspec.structs import replace
+
 from millstream_server.logs.line.folding import fold
 from millstream_server.logs.line.formats.level_names import RANKS, rank_of
 from millstream_server.logs.line.formats.rows import ParserFormat
@@ -58,9 +60,12 @@ class CompiledRule:
 
     def layer_of(self, text: str) -> Layer | None:
         """Return the layer of a text that matches. Without a message, it shows the whole text."""
-        fields = self.fields_in(text)
+        fields: dict[str, Any] | None = self.fields_in(text)
         if fields is None:
             return None
+        for name in self.rule.list_fields:
+            if name in fields:
+                fields[name] = list_values(fields[name])
         message = fields.pop(MESSAGE, text)
         rank = self.implied_rank(fields.get("level", ""), fields.get("status", ""))
         return Layer(self.format, fields, message, None, rank)
@@ -71,6 +76,15 @@ class CompiledRule:
         if rank is None and self.rule.has_status_level and rank_of(level) is None:
             return STATUS_RANKS.get(status)
         return rank
+
+    @cached_property
+    def first_line_rule(self) -> "CompiledRule | None":
+        """The rule for a line that lacks the end of the format, because its message continues."""
+        expression = self.rule.first_line_expression
+        if not expression:
+            return None
+        groups = tuple(pair for pair in self.rule.groups if f"(?P<{pair[0]}>" in expression)
+        return CompiledRule(replace(self.rule, expression=expression, groups=groups))
 
     @cached_property
     def _regex(self) -> Any:
@@ -84,6 +98,12 @@ class CompiledRule:
     def _numbered_groups(self) -> list[tuple[int, str]]:
         numbers = self._regex.groupindex
         return [(numbers[group.encode()], name) for group, name in self.rule.groups]
+
+
+def list_values(text: str) -> str | list[str]:
+    """Return the values in one of ``list_fields``. A single value remains a text."""
+    values = text.replace(" : ", ", ").split(", ")
+    return text if len(values) == 1 else [each for each in values if each not in ABSENT_VALUES]
 
 
 @lru_cache(maxsize=1024)

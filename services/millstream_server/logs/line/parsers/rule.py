@@ -38,3 +38,7 @@ class ParserRule(_Part, frozen=True):
     time_layout: str = ""
     #: The zone of times that state none. Empty: the reader's zone.
     time_zone: str = ""
+    #: The fields in which ``, `` and `` : `` separate several values, as after nginx's retries.
+    list_fields: tuple[str, ...] = ()
+    #: If text follows the message, the expression for the first of an entry's several lines.
+    first_line_expression: str = ""

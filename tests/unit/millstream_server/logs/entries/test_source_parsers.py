@@ -81,3 +81,10 @@ def test_any_mixture_of_matching_and_other_lines_keeps_every_line_in_order():
         entries = chance.choices(parts, k=20)
         texts, _ = read(entries, size=chance.choice([50, 10**6]))
         assert "\n".join(texts) == "\n".join(entries)
+
+
+def test_a_message_continues_if_the_end_of_its_format_is_on_a_later_line():
+    parser = pb.Parser(syntax=pb.PARSER_SYNTAX_LOGBACK, format="[%d] %p %m (%c)%n")
+    messages = ("[cart 1] \n****\n* Tea (green) is back!\n****", "paid") * 4
+    entries = [f"[2026-01-31 11:00:00,000] INFO {text} (shop.Cart)" for text in messages]
+    assert read(entries, parser=parser)[0] == entries

@@ -183,3 +183,22 @@ def test_a_mistyped_format_is_rejected_or_gives_a_usable_rule():
         with suppress(FormatError):
             usable += bool(compiled_rule(compile_format(syntax, text)).fields_in(line))
     assert usable
+
+
+@pytest.mark.parametrize(
+    ("text", "value"),
+    [
+        ("retry took a while, call took 12 ms", "12"),
+        ("took 1 ms, then took 2 ms", "1"),
+        ("took about 3 ms", "about 3"),
+    ],
+)
+def test_without_anchors_a_single_word_is_preferred(text, value):
+    rule = compile_format("pattern", "took <ms> ms", is_anchored=False)
+    assert compiled_rule(rule).fields_in(text) == {"ms": value}
+
+
+def test_a_java_class_takes_no_part_of_the_thread():
+    rule = compile_format("logback", "[%t:%C{1}@%L] %m%n")
+    fields = compiled_rule(rule).fields_in("[Peer[id=1]/0:0:80:Café$Cart@7] paid")
+    assert (fields["thread"], fields["class"]) == ("Peer[id=1]/0:0:80", "Café$Cart")

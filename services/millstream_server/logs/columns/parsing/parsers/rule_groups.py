@@ -11,12 +11,12 @@ import pyarrow as pa
 from millstream_server.logs.columns.buffers import flag_array, flags_of, kernels, listed, numbers_of
 from millstream_server.logs.columns.lists import Objects, containing, identical_to, objects_of
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup, groups_of
-from millstream_server.logs.columns.parsing.members.flat import MISSING, FlatMembers
+from millstream_server.logs.columns.parsing.members.flat import MISSING, FlatMembers, MemberInputs
 from millstream_server.logs.columns.parsing.parsers.divided_expressions import REST_GROUP, divided
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.line.layers import ABSENT_VALUES, MESSAGE
-from millstream_server.logs.line.parsers.compiled_rule import CompiledRule
+from millstream_server.logs.line.parsers.compiled_rule import CompiledRule, list_values
 
 # Arrow compiles the expression for each call, which takes longer than matching fewer texts.
 _KERNEL_TEXTS_MIN = 24
@@ -80,7 +80,18 @@ class _ExtractedGroups(FlatMembers):
         return self._rule.field_names
 
     def values(self, key: str) -> Sequence[object]:
-        return self._named(key).tolist()  # type: ignore[no-any-return]
+        texts: list[object] = self._named(key).tolist()
+        if key not in self._rule.rule.list_fields:
+            return texts
+        values = {text: list_values(text) if isinstance(text, str) else text for text in set(texts)}
+        return list(map(values.__getitem__, texts))
+
+    def places(self, names: Sequence[str]) -> Iterator[MemberInputs]:
+        for path, values in super().places(names):
+            if path[0] in self._rule.rule.list_fields:
+                yield path, [tuple(each) if isinstance(each, list) else each for each in values]
+            else:
+                yield path, values
 
     @cached_property
     def _tail_matches(self) -> pa.Array:
