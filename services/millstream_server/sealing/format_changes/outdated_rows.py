@@ -15,6 +15,7 @@ import stringzilla
 
 from millstream_server.logs.columns.buffers import (
     Strings,
+    binary_array,
     headers_of,
     string_array,
     strings_of,
@@ -47,6 +48,9 @@ def outdated_rows(changes: Sequence[TableChange], lines: RawLines) -> Mask:
     is_candidate = np.zeros(len(lines), bool)
     text_changes = []
     for change in changes:
+        if change.patterns and is_candidate.all():  # Its words could save no parsing.
+            text_changes.append(change)
+            continue
         has_words = words.may_have_all(change.words)
         if not change.patterns:
             is_outdated |= has_words
@@ -67,11 +71,15 @@ def _has_changed_format(changes: Sequence[TableChange], layers: LayerChains) -> 
     examined = examined_texts(layers)
     texts = Texts(examined.texts.tolist())
     is_outdated = layers.is_unsure.copy()
+    if not len(texts):
+        return is_outdated
+    starts = binary_array(texts.starts.distinct)
     for change in changes:
-        indexes = np.flatnonzero(~is_outdated[examined.rows])
-        if not len(indexes):
-            break
         any_pattern = "|".join(map(relaxed, change.patterns))
+        may_match = matching(starts, any_pattern)[texts.starts.indexes]
+        indexes = np.flatnonzero(may_match & ~is_outdated[examined.rows])
+        if not len(indexes):
+            continue
         indexes = indexes[matching(taken(texts.array, indexes), any_pattern)]
         indexes = indexes[_are_divided_differently(change.patterns, texts.take(indexes).items)]
         is_outdated[examined.rows[indexes]] = True
@@ -105,6 +113,8 @@ class _WordSearch:
         for word in words:
             in_sets = np.any([items.may_have(word) for items in self._headers], axis=0)
             found &= self._values.may_have(word) | in_sets.take(self._set_codes)
+            if not found.any():
+                break
         return found
 
 
