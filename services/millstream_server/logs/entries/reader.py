@@ -56,6 +56,7 @@ from millstream_server.logs.entries.source_parsers import (
     EntryStart,
     ParserSource,
     SourceParsers,
+    keeps_usual_times,
 )
 from millstream_server.logs.entries.split_ids import SplitIds
 from millstream_server.logs.entries.time_conventions import TimeConventions
@@ -296,14 +297,15 @@ class EntryReader:
             chars_max=self._bytes_max // 8,
             trace_signs=trace_signs,
         )
-        has_parser = self._parsers.is_active and any(
-            self._parsers.rules_for(each.prefix, each.headers) for each in set(finder.wrappers)
-        )
+        rules = self._parsers.rules_for_any(finder.wrappers)
+        needs_each_line = not all(map(keeps_usual_times, rules))
+        if rules and not needs_each_line:
+            finder.keep_dated_lines(times)
         index = 0
         while index < len(texts):
             draft = _EntryDraft(offsets[index], texts[index], times[index], now_ms)
             self._add_line(draft, trace_signs[index])
-            if has_parser:
+            if needs_each_line:
                 index += 1
                 continue
             run = finder.run_after(index, self._is_single_line(draft))

@@ -65,6 +65,15 @@ class RunFinder:
         begins = [*map(all, zip(*conditions, strict=True)), False]
         self._is_whole = [*map(and_, begins, values_at(begins, followers)), False]
 
+    def keep_dated_lines(self, times_ms: list[int | None]) -> None:
+        """Limit the runs to lines that no parser could join: they and their followers have no
+        wrapper, and start an entry with a time."""
+        is_plain = map(eq, self.wrappers, repeat(_NO_WRAPPER))
+        signs = zip(times_ms, map(surely_starts_entry, self.texts), is_plain, strict=True)
+        is_dated = [*map(all, signs), False]
+        is_next_dated = [*is_dated[1:], False]
+        self._is_whole = list(map(all, zip(self._is_whole, is_dated, is_next_dated, strict=True)))
+
     def run_after(self, index: int, is_single_line: bool) -> slice:
         """Return the run, possibly empty, after a line that the reader has examined.
         ``is_single_line`` is True if that line began an entry."""

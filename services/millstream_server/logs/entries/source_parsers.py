@@ -5,26 +5,28 @@ match starts an entry only if it has a valid time or level. Conditions are teste
 headers and on a container's wrapper, so a source that no parser selects is read at full speed.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from datetime import tzinfo
 from functools import lru_cache
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from millstream_server.logs.entries.containers import Headers
+from millstream_server.logs.entries.containers import Headers, UnwrappedLine
 from millstream_server.logs.entries.time_conventions import TimeConventions
 from millstream_server.logs.entries.timeline import SourceTimeline
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.formats.level_names import LEVELS, rank_of
 from millstream_server.logs.line.formats.text import visible_text
 from millstream_server.logs.line.formats.times import parse_time_ns
-from millstream_server.logs.line.parsers.compiled_rule import CompiledRule
+from millstream_server.logs.line.parsers.compiled_rule import CompiledRule, compiled_rule
 from millstream_server.logs.line.parsers.conditions import condition_texts
 from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.line.parsers.rule import ParserRule
 from millstream_server.logs.line.parsers.times import rule_time_ns
 from millstream_server.logs.line.time_zones import zone_named
+
+_START_FIELDS = ("time", "level", "status", "message")
 
 
 class ParserSource(NamedTuple):
@@ -80,6 +82,12 @@ class SourceParsers:
         """Return the rules that select the lines with a container's prefix and headers."""
         return _selected(self._parsers, prefix, self._source.headers + headers)
 
+    def rules_for_any(self, lines: Iterable[UnwrappedLine]) -> set[CompiledRule]:
+        """Return the rules that select at least one of some lines."""
+        if not self.is_active:
+            return set()
+        return {rule for line in set(lines) for rule in self.rules_for(line.prefix, line.headers)}
+
     def start_in(
         self, text: str, rules: tuple[CompiledRule, ...], usual_ms: int | None, now_ms: int
     ) -> EntryStart | None:
@@ -118,6 +126,13 @@ class SourceParsers:
         return timeline.read(time, now_ms)
 
 
+def keeps_usual_times(compiled: CompiledRule) -> bool:
+    """True if ``start_in`` never replaces the time that a line has without any parser."""
+    rule = compiled.rule
+    starts = [rf"\A(?P<{group}>" for group, name in rule.groups if name == "time"]
+    return not (rule.time_layout or rule.time_zone) and all(map(rule.expression.startswith, starts))
+
+
 class _FieldTimeline(SourceTimeline):
     """Reads the values of a rule's field ``time``, instead of whole lines."""
 
@@ -138,5 +153,11 @@ class _FieldTimeline(SourceTimeline):
 def _selected(parsers: ParserSet, prefix: str, headers: Headers) -> tuple[CompiledRule, ...]:
     line = ParsedLine("", None, prefix.encode(errors="replace"), headers)
     numbers = parsers.selecting(condition_texts(line, parsers.tested_fields))
-    rules = [parsers.compiled[number] for number in numbers]
+    rules = [_for_starts(parsers.rules[number]) for number in numbers]
     return (*rules, *(rule.first_line_rule for rule in rules if rule.first_line_rule))
+
+
+def _for_starts(rule: ParserRule) -> CompiledRule:
+    """Return a rule that decodes only the fields that ``start_in`` needs."""
+    groups = tuple((group, name) for group, name in rule.groups if name in _START_FIELDS)
+    return compiled_rule(replace(rule, groups=groups))

@@ -88,3 +88,11 @@ def test_a_message_continues_if_the_end_of_its_format_is_on_a_later_line():
     messages = ("[cart 1] \n****\n* Tea (green) is back!\n****", "paid") * 4
     entries = [f"[2026-01-31 11:00:00,000] INFO {text} (shop.Cart)" for text in messages]
     assert read(entries, parser=parser)[0] == entries
+
+
+def test_lines_with_usual_times_are_read_alike_in_bulk_and_one_by_one():
+    parser = pb.Parser(syntax=pb.PARSER_SYNTAX_LOGBACK, format="%d %p %m%n")
+    dated = [f"2026-01-31 11:00:{second:02},000 INFO paid" for second in range(20)]
+    others = ["tea", "", "  milk", TRACEBACK, "WARN x", "web-1  | started"]
+    texts = random.Random(1).choices(dated + others, k=500)
+    assert read(texts, parser=parser) == read(texts, parser=parser, size=7)
