@@ -70,8 +70,8 @@ def file_changes(record: ParserRecord, parsers: ParserSet) -> FileChanges | None
 def _has_changed_name(rule: ParserRule, changes: Sequence[TableChange]) -> bool:
     """A field of the rule may have become an alias, although its lines do not spell that word."""
     names = {name.rpartition(".")[2].lower() for _, name in rule.groups}
-    words = (word.text for change in changes if not change.patterns for word in change.words)
-    return not names.isdisjoint(words)
+    words = (word for change in changes if not change.patterns for word in change.words)
+    return any(word.text in names and not word.is_key for word in words)
 
 
 def with_parser_marks(table: FieldTable, layers: LayerChains) -> FieldTable:
