@@ -38,6 +38,17 @@ _MESSAGES = (
     *('done {"n": 3}', "ERROR no stock", "\ufeffWARN late", "cart | x=1", "cart | name=1"),
     *("cart | paid", "n#033[m=4", "sta#0#033[m33[mtus=1 msg=a", 'msg="x \\u006e=5"'),
 )
+ACCESS_LINE = '::1 - - [31/Jan/2026:12:00:00 +0000] "{}" 500 5 "-" "{}"'
+#: Access lines in which a visitor has named other values for their fields.
+MISLEADING_REQUESTS = (
+    ACCESS_LINE.format("GET /a?status=200 HTTP/1.1", "c"),
+    ACCESS_LINE.format("GET /a?service=shop&path=/health HTTP/1.1", "c"),
+    ACCESS_LINE.format("GET /a?n=1&hostname=db&level=info HTTP/1.1", "c"),
+    ACCESS_LINE.format("GET /a HTTP/1.1", "c status=200 service=shop n=1 c"),
+    ACCESS_LINE.format("GET /a HTTP/1.1", "c host=db c"),
+    ACCESS_LINE.format("GET /a HTTP/1.1", "c") + ' {"status": 200}',
+    ACCESS_LINE.format("msg=a status=200 service=shop", "c"),
+)
 _HEADER_NAMES = ("service", "service.name", "host", "file", "level", "lvl", "n", "other")
 _HEADER_VALUES = (b"shop", b"web", b"error", b"INFO", b"1", b"", b"\xff", None)
 _BROKEN = (
@@ -138,7 +149,7 @@ def _few(random, choices):
 
 
 def _message(random):
-    return _few(random, random.choice((_MESSAGES, SAMPLE_TEXTS)))
+    return _few(random, random.choice((_MESSAGES + MISLEADING_REQUESTS, SAMPLE_TEXTS)))
 
 
 def _pairs(random):

@@ -22,7 +22,7 @@ from millstream_server.sealing.format_changes.definition import (
     current_table,
 )
 from tests.fakes.escaped_lines import MUTATIONS
-from tests.fakes.odd_lines import SAMPLE_TEXTS, Records, odd_lines
+from tests.fakes.odd_lines import MISLEADING_REQUESTS, SAMPLE_TEXTS, Records, odd_lines
 from tests.log_formats import WRAPPERS
 
 _PACKAGES = ("logs", "sealing", "search")
@@ -36,6 +36,7 @@ BILLING = TextDefinition(
 _TAG = TextDefinition("tag", r"@(?P<service>[a-z]++): ", is_wrapper=True)
 _THREAD = TextDefinition("thread", r"\[(?P<time>[^\]]++)\] ~(?P<level>\w++)~")
 _EDITED_LINES = (
+    *MISLEADING_REQUESTS,
     "billing|error|7|2026-01-31T12:00:00.123456Z|no stock",
     "@shop: ERROR no stock",
     "~error~ no stock",
@@ -85,6 +86,7 @@ def _install(table):
             literal=row.literal,
             is_wrapper=row.is_wrapper,
             names_sender=row.names_sender,
+            quotes_request=row.quotes_request,
             decoded=row.decoded and rows.DecodedField(**to_builtins(row.decoded)),
             codes=rows.Codes(row.code_group, dict(row.code_levels), "%s")
             if row.code_group
@@ -204,6 +206,7 @@ EDITS = {
     "alter codes": _altered("access", code_levels=lambda _: (("debug", r"\d+"),)),
     "unwrap a wrapper": _altered("rfc3164", is_wrapper=lambda _: False),
     "ignore a sender": _altered("rfc3164", names_sender=lambda _: False),
+    "trust a request": _altered("access", quotes_request=lambda _: False),
     "rename a decoded field": _altered("rfc5424", decoded=lambda old: replace(old, name="n")),
     "add a JSON wrapper": _added("keyed_formats", KeyedDefinition(("line", "tag"), True)),
     "remove a JSON wrapper": _removed("keyed_formats", keys=("log", "stream")),

@@ -388,12 +388,20 @@ class LineField:
             has_own_value = _has_value(found)
             if every_reading or not (has_own_value and self.name in SOURCE_HEADERS):
                 envelope = self.locate_in_envelope(line, has_own_value=has_own_value)
-        if is_named:
+        if is_named and not self._ignores_pairs(line, found + envelope):
             pairs, readings = line.pairs()
             found += self.locate_in(pairs)
             if readings and (every_reading or not found):
                 found += self.locate_in(readings)
         return found + envelope
+
+    def _ignores_pairs(self, line: ParsedLine, supplied: list[Located]) -> bool:
+        """A request for ``/?status=200`` must not give an access line a second status."""
+        if not supplied or not any(layer.format.quotes_request for layer in line.layers):
+            return False
+        zeros = ZERO_IDS.get(self.name)
+        present = [(value, path) for value, path in supplied if value != zeros]
+        return self.is_only_found_by_name and _has_value(present)
 
     def _is_from_parser(self, line: ParsedLine) -> bool:
         if line.parsers is None or line.parsers.field_names.isdisjoint(self.names):

@@ -114,6 +114,8 @@ def layers_from(outermost: Layer | None) -> list[Layer]:
             break
         if layer and outer.format.names_sender and _is_overruled(outer, layer):
             break
+        if layer and outer.format.quotes_request and layer.format is LOGFMT:
+            break  # A malformed request may consist of pairs.
         if layer and layer.inner == text:  # The format only describes its text.
             return layers if layer == outer else [*layers, layer]
     return layers

@@ -72,8 +72,14 @@ def _text_changes(old: TableDefinition, new: TableDefinition) -> Iterator[TableC
     for name in old_rows | new_rows:
         if name in moved:
             yield from (_any_match(rows[name]) for rows in (old_rows, new_rows) if name in rows)
-        elif _essence(old_rows[name], old) != _essence(new_rows[name], new):
-            yield from _alterations(old_rows[name], new_rows[name])
+            continue
+        before = old_rows[name]
+        after = new_rows[name]
+        if before.quotes_request != after.quotes_request:
+            yield from _matches_with_pairs(after)
+            before = replace(before, quotes_request=after.quotes_request)
+        if _essence(before, old) != _essence(after, new):
+            yield from _alterations(before, after)
 
 
 def _essence(row: TextDefinition, table: TableDefinition) -> TextDefinition:
@@ -98,6 +104,16 @@ def _alterations(old: TextDefinition, new: TextDefinition) -> Iterator[TableChan
 def _any_match(row: TextDefinition) -> TableChange:
     parts = map(str.strip, _NOT_SPELLED.split(row.literal))
     return TableChange(_words(parts), (re.compile(row.pattern, PATTERN_FLAGS),))
+
+
+def _matches_with_pairs(row: TextDefinition) -> Iterator[TableChange]:
+    """Describe the lines of a format in which ``parse_pairs`` may find something: those with an
+    equals sign, which JSON may escape, and those whose text ends with an object."""
+    words, patterns = _any_match(row)
+    for sign in ("=", "u003d"):
+        yield TableChange((*words, Word(sign)), patterns)
+    with_object = _any_match(replace(row, pattern=rf"(?=.*\}})(?:{row.pattern})"))
+    yield TableChange((*words, Word("}")), with_object.patterns)
 
 
 def _word_changes(old: TableDefinition, new: TableDefinition) -> Iterator[TableChange]:

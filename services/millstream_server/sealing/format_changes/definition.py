@@ -41,6 +41,7 @@ class TextDefinition(_Definition, frozen=True):
     code_levels: tuple[tuple[str, str], ...] = ()
     names_sender: bool = False
     decoded: DecodedDefinition | None = None
+    quotes_request: bool = False
 
 
 class KeyedDefinition(_Definition, frozen=True):
@@ -119,6 +120,7 @@ def _text_definition(row: TextFormat) -> TextDefinition:
         code_levels=_code_levels(row),
         names_sender=row.names_sender,
         decoded=DecodedDefinition(*row.decoded) if row.decoded else None,
+        quotes_request=row.quotes_request,
     )
 
 

@@ -27,6 +27,7 @@ from millstream_server.logs.columns.parsing.layers.chains import LayerChains
 from millstream_server.logs.columns.parsing.layers.relaxed_patterns import relaxed
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.raw_lines import RawLines
+from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.texts import Texts, matching
 from millstream_server.logs.line.layers import BYTES_KEY
 from millstream_server.logs.line.parsers.parser_set import NO_PARSERS
@@ -63,11 +64,14 @@ def outdated_rows(changes: Sequence[TableChange], lines: RawLines) -> Mask:
         # Conditions see the built-in formats alone, which also apply within a parser's message.
         for parsers in {NO_PARSERS, lines.parsers}:
             layers = ParsedLines(candidates.with_parsers(parsers)).layers
-            is_outdated[rows] |= _has_changed_format(text_changes, layers)
+            is_outdated[rows] |= _has_changed_format(text_changes, layers, words, rows)
     return is_outdated
 
 
-def _has_changed_format(changes: Sequence[TableChange], layers: LayerChains) -> Mask:
+def _has_changed_format(
+    changes: Sequence[TableChange], layers: LayerChains, words: "_WordSearch", rows: Integers
+) -> Mask:
+    """``layers`` has these ``rows`` of the lines that ``words`` searches."""
     examined = examined_texts(layers)
     texts = Texts(examined.texts.tolist())
     is_outdated = layers.is_unsure.copy()
@@ -81,6 +85,9 @@ def _has_changed_format(changes: Sequence[TableChange], layers: LayerChains) -> 
         if not len(indexes):
             continue
         indexes = indexes[matching(taken(texts.array, indexes), any_pattern)]
+        if len(indexes):
+            has_words = words.may_have_all(change.words)[rows]
+            indexes = indexes[has_words[examined.rows[indexes]]]
         indexes = indexes[_are_divided_differently(change.patterns, texts.take(indexes).items)]
         is_outdated[examined.rows[indexes]] = True
     return is_outdated

@@ -15,6 +15,7 @@ import numpy as np
 from millstream_server.logs.columns.cells import (
     IRREGULAR,
     Cell,
+    Mask,
     cell_of,
     counted_cell,
     main_value,
@@ -172,6 +173,15 @@ class ParsedLines:
         rows, texts = self._pair_texts()
         return TextPairs(rows, texts.tolist())
 
+    @cached_property
+    def quotes_request(self) -> Mask:
+        """The access lines, in which a layer or a header overrides the pairs."""
+        rows = np.zeros(len(self), bool)
+        for group in chain.from_iterable(self.layers.depths):
+            if group.format.quotes_request:
+                rows[group.rows] = True
+        return rows
+
     def _pair_texts(self) -> tuple[Integers, Objects]:
         """Return the rows that have a text in which the parser looks for pairs, and those texts."""
         texts = self.free_texts.copy()
@@ -265,6 +275,8 @@ class ParsedLines:
             return IRREGULAR if is_skipped[row] else read(field, self.line(row))
 
         contexts: list[Integers] = [chains, is_named]
+        if pair_places and self.quotes_request.any():
+            contexts.append(self.quotes_request.astype(np.int8))
         if field.name == LEVEL.name and pair_places:
             contexts.append(overruled_pair_depths(self.layers.depths, len(self)))
         return inputs.cells(contexts, unsure, cell_at)

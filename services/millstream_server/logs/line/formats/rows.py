@@ -42,6 +42,9 @@ class Format(msgspec.Struct, frozen=True, kw_only=True):
     #: The wrapper is a syslog header. Pairs in its message do not replace its host, and
     #: ``priorities`` says when the message may lower its level.
     names_sender: bool = False
+    #: This is an access line. A visitor chooses much of its text, so the pairs in that text do not
+    #: add to a field that a layer or a header supplies.
+    quotes_request: bool = False
     #: Lower-case text that every such line contains, and few other lines do. ``0`` stands for any
     #: digit. It has no quote, slash or backslash, which JSON would escape. A search for a field or
     #: a level that the line does not spell out skips the records without it.

@@ -25,6 +25,7 @@ STATUS_RANKS = {
     )
     for status in statuses
 }
+_REQUEST_FIELDS = ("path", "request", "uri", "url")
 
 
 class CompiledRule:
@@ -32,7 +33,12 @@ class CompiledRule:
 
     def __init__(self, rule: ParserRule) -> None:
         self.rule = rule
-        self.format = ParserFormat(name=f"parser:{rule.name}", title=rule.name, samples=())
+        self.format = ParserFormat(
+            name=f"parser:{rule.name}",
+            title=rule.name,
+            samples=(),
+            quotes_request=_describes_access_line(rule),
+        )
         #: The fields of the rule's layers. The message is their inner text instead.
         self.field_names = frozenset(name for _, name in rule.groups) - {MESSAGE}
         #: The rank for each of the program's own level names, which are folded.
@@ -110,3 +116,8 @@ def list_values(text: str) -> str | list[str]:
 def compiled_rule(rule: ParserRule) -> CompiledRule:
     """Return the compiled form of a rule, which all sets with the rule share."""
     return CompiledRule(rule)
+
+
+def _describes_access_line(rule: ParserRule) -> bool:
+    names = {name for _, name in rule.groups}
+    return rule.has_status_level or ("status" in names and not names.isdisjoint(_REQUEST_FIELDS))

@@ -46,7 +46,7 @@ def line_of(value, headers=()):
         ({"message": json.dumps({"msg": "Größe"})}, "größe"),
         ({"level": 50}, "level>=50 level=error"),
         ('2026-01-31T12:00:00Z\terror\tno stock\t{"user": "kim"}', "user=kim"),
-        (ACCESS % "/a?status=open&id=7", "status=open id=7 status=200"),
+        (ACCESS % "/a?status=open&id=7", "query=*status=open* status!=open id=7 status=200"),
     ],
 )
 def test_a_query_finds_what_a_reader_sees(value, query):

@@ -145,15 +145,27 @@ def test_columns_and_streams_are_current_before_and_after_a_merge_of_two_tables(
 
 
 @pytest.mark.full
-def test_a_stored_file_with_a_recorded_table_gives_current_results():
-    values = pq.read_table(GOLDEN / "other-table" / "golden.parquet", columns=["value"])["value"]
+@pytest.mark.parametrize("name", ["other-table", "format-attributes"])
+def test_a_stored_file_with_a_recorded_table_gives_current_results(name):
+    values = pq.read_table(GOLDEN / name / "golden.parquet", columns=["value"])["value"]
     disk = Disk(group_bytes=20_000)
-    source = golden(disk, "other-table", len(values))
+    source = golden(disk, name, len(values))
     rows = rows_in(disk.filled(source))
     headers = [[(each["name"].decode(), each["value"]) for each in row["headers"]] for row in rows]
     lines = Records([row["value"] for row in rows], headers)
     assert recorded_table(disk.open(source).manifest.parser.table).text_formats[0].name == "billing"
     check_segment(disk, source, lines)
+
+
+def test_a_stored_table_keeps_the_attributes_that_release_0_4_lacks():
+    disk = Disk()
+    manifest = disk.open(golden(disk, "format-attributes", 100)).manifest
+    table = recorded_table(manifest.parser.table)
+    rows = {row.name: row for row in table.text_formats}
+    assert rows["access"].quotes_request
+    assert rows["rfc5424"].names_sender
+    assert rows["rfc5424"].decoded.name == "facility"
+    assert any(row.code_key and row.code_levels for row in table.keyed_formats)
 
 
 @pytest.mark.parametrize("name", cases(["format-1", "format-2"], default=["format-1"]))

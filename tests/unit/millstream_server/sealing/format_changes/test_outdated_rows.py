@@ -19,7 +19,7 @@ from millstream_server.sealing.format_changes.changes import (
 from millstream_server.sealing.format_changes.definition import current_table
 from millstream_server.sealing.format_changes.outdated_rows import outdated_rows
 from millstream_server.sealing.format_changes.starts import StartSummaries, summarize_starts
-from tests.fakes.odd_lines import FIELDS, Records
+from tests.fakes.odd_lines import ACCESS_LINE, FIELDS, MISLEADING_REQUESTS, Records
 from tests.fakes.other_tables import EDITS, edited_table, lines_for_edits, modules_with
 from tests.suites import cases
 
@@ -110,6 +110,15 @@ def test_similar_lines_that_keep_their_results_are_not_outdated(edit, outdated):
     assert outdated_rows(changes, lines.raw()).tolist() == [False, False, True]
 
 
+def test_only_the_access_lines_with_pairs_are_outdated_in_a_file_of_release_0_4():
+    texts = [ACCESS_LINE.format("GET /a HTTP/1.1", "c"), "paid status=200", *MISLEADING_REQUESTS]
+    wrapped = [json.encode({"log": text, "stream": "stdout"}) for text in texts]
+    escaped = [value.replace(b"=", rb"\u003d") for value in wrapped]
+    for values in (list(map(str.encode, texts)), wrapped, escaped):
+        is_outdated = outdated_rows(changes_since(b""), Records(values).raw())
+        assert is_outdated.tolist() == [text in MISLEADING_REQUESTS for text in texts]
+
+
 def test_the_first_table_never_changes_because_files_that_record_nothing_have_it():
     assert sha256(recording._FIRST_TABLE).hexdigest()[:16] == "8c9dd2f0c15a060e"
 
@@ -131,7 +140,7 @@ def test_a_table_with_an_unknown_attribute_applies_to_every_line():
 def test_every_attribute_of_a_format_is_in_its_definition_or_cannot_change_a_result():
     defined = {"name", "is_wrapper", "literal", "pattern", "codes", "group", "levels"}
     defined |= {"names", "numbers", "keys", "default_level", "lifted", "trace_key"}
-    defined |= {"names_sender", "decoded"}
+    defined |= {"names_sender", "decoded", "quotes_request"}
     without_effect = {"title", "samples", "routine", "context"}
     attributes = {*TextFormat.__struct_fields__, *JsonFormat.__struct_fields__, *Codes._fields}
     assert attributes == defined | without_effect, "extend TableDefinition and changes_between"

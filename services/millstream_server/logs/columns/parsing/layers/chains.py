@@ -38,7 +38,7 @@ from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, Integers
 from millstream_server.logs.columns.texts import CharacterClass, Texts, visible
 from millstream_server.logs.line.formats.json_object import parse_object
-from millstream_server.logs.line.layers import LAYERS_MAX, TIMED_TEXT
+from millstream_server.logs.line.layers import LAYERS_MAX, LOGFMT, TIMED_TEXT
 from millstream_server.logs.line.parsers.own_texts import is_carrier
 
 _OBJECT_START = CharacterClass(r"[\s{]")
@@ -181,6 +181,7 @@ class LayerChains:
         has_no_format = self._mask(rows) & ~self._mask(rows_in(groups))
         groups = [*map(_HeldWrappers(outer, self._row_count).among, groups)]
         groups = [without_overruled_words(outer, group) for group in groups]
+        groups = [_without_requests(outer, group) for group in groups]
         timed_rows, timed = _after_times(outer, texts, has_no_format)
         if len(timed):
             for found in self._text_groups(timed_rows, timed, np.ones(len(timed), bool)):
@@ -273,6 +274,14 @@ def _possible_carriers(texts: Texts) -> Integers:
     if not len(texts):
         return np.zeros(0, np.intp)
     return np.flatnonzero(texts.starting_with(_OBJECT_START) | TextStarts(texts).may_have_wrapper())
+
+
+def _without_requests(outer: Sequence[LayerGroup], group: LayerGroup) -> LayerGroup:
+    """A malformed request in an access line is not logfmt, even if it consists of pairs."""
+    if group.format is not LOGFMT:
+        return group
+    access = [each for each in outer if each.format.quotes_request]
+    return group.only(~np.isin(group.rows, rows_in(access))) if access else group
 
 
 def _after_times(

@@ -39,6 +39,7 @@ ROWS: tuple[Format, ...] = (
         r"(?:, ?(?P<proxies>(?:[^\s,]++|, ?)++))? - (?P<user>[^\[\n]{1,128}?) "
         r"|(?P<client2>\S++) (?P<ident>\S++) (?P<user2>\S++) )?" + _FROM_TIME,
         codes=_STATUS,
+        quotes_request=True,
         routine=_IN_REQUEST,
         samples=(
             FormatSample(
@@ -59,6 +60,7 @@ ROWS: tuple[Format, ...] = (
         pattern=r"(?P<server>(?:[\w-]++\.)++[a-z]++|localhost) (?P<client>[\da-f.:]++) - "
         rf"(?P<user>\S++) {_FROM_TIME}",
         codes=_STATUS,
+        quotes_request=True,
         routine=_IN_REQUEST,
         samples=(
             FormatSample(
@@ -78,6 +80,7 @@ ROWS: tuple[Format, ...] = (
         r'(?:(?P<response_details>\S++ \S++ "[^"]*+") )?'
         r"(?P<bytes_received>\d++) (?P<bytes>\d++) (?P<duration_ms>\d++) (?P<rest>.*)",
         codes=_STATUS,
+        quotes_request=True,
         routine=_IN_REQUEST,
         samples=(
             FormatSample(
@@ -102,6 +105,7 @@ ROWS: tuple[Format, ...] = (
         r"=> generated (?P<bytes>\d++) bytes in (?P<duration_ms>\d++) msecs (?:via \S++ )?"
         r"\((?P<protocol>HTTP/[\d.]++) (?P<status>\d{3})\) ?(?P<rest>.*)",
         codes=_STATUS,
+        quotes_request=True,
         routine=_IN_REQUEST,
         samples=(
             FormatSample(
@@ -120,6 +124,7 @@ ROWS: tuple[Format, ...] = (
         r"(?P<latency>\S++) \| *+(?P<client>[^\s|]*+) ?\| "
         r'(?=(?P<method>[A-Z]++) ++"?(?P<path>[^\s?"]++)(?:\?(?P<query>[^\s"]*+))?)',
         codes=_STATUS,
+        quotes_request=True,
         routine=_IN_REQUEST,
         samples=(
             FormatSample(
@@ -137,6 +142,7 @@ ROWS: tuple[Format, ...] = (
         rf'"(?P<message>{_REQUEST})" '
         r"(?P<status>\d{3})\b ?(?P<reason>[A-Za-z' -]*+\Z)?(?P<rest>.*)",
         codes=_STATUS,
+        quotes_request=True,
         routine=(*_IN_REQUEST, "client_port"),
         samples=(
             FormatSample(
@@ -159,6 +165,7 @@ ROWS: tuple[Format, ...] = (
         r'"(?P<message>(?:(?P<method>[A-Z]++) (?:https?://[^\s/"]++)?(?P<path>[^\s?"]++)'
         r'(?:\?(?P<query>[^\s"]*+))?(?: (?P<protocol>HTTP/[\d.]++))?)?[^"]*+)"? ?(?P<rest>.*)',
         codes=_STATUS,
+        quotes_request=True,
         routine=(*_IN_REQUEST, "client_port", "connection_counts", "queue_lengths"),
         samples=(
             FormatSample(

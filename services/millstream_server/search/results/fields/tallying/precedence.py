@@ -132,6 +132,8 @@ class ShownValues:
         may_override = _may_override(row_count, self._field, members)
         # In an unsure line, a colour code may hide a name from the parser.
         may_override |= self._records.is_unsure
+        for pairs in (member for member in members if member.part is PAIRS):
+            may_override[pairs.rows] |= self._records.quotes_request[pairs.rows]
         needs_parser = (np.bincount(rows, minlength=row_count) > 1) & may_override
         # Of two spellings of one value, the parser's order decides which one is shown.
         value_codes, distinct = numbered(identities(values.texts), len(values.texts))

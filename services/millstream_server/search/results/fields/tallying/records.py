@@ -77,6 +77,8 @@ class DecodedRecords:
         self._lines: dict[int, ParsedLine] = {}
         #: The rows that only the line parser can read.
         self.is_unsure = lines.layers.is_unsure
+        #: The access lines.
+        self.quotes_request = lines.quotes_request
         #: The rows with fields that no query can name.
         self.is_unnamed: Mask = np.zeros(len(lines), bool)
         self._found = found = FlatValues(len(lines), with_prefixes=with_prefixes)
