@@ -1244,6 +1244,7 @@ class SampleOptions(_message.Message):
     GROUPING_FIELD_NUMBER: _builtins.int
     WITHOUT_FIELD_NUMBER: _builtins.int
     COUNTING_FIELD_NUMBER: _builtins.int
+    OUTER_GROUPING_FIELD_NUMBER: _builtins.int
     expression: _builtins.str
     """The range aggregation, in LogQL."""
     first_end_ns: _builtins.str
@@ -1264,6 +1265,10 @@ class SampleOptions(_message.Message):
     def counting(self) -> _search_service_pb2.SearchCounting:
         """If it has an interval, this count gives the same result as the pipeline, so summaries and columns can stand for lines."""
 
+    @_builtins.property
+    def outer_grouping(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The labels that an enclosing `by` or `on` names. With `without`, the other fields of parsers do not distinguish series."""
+
     def __init__(
         self,
         *,
@@ -1275,10 +1280,11 @@ class SampleOptions(_message.Message):
         grouping: _abc.Iterable[_builtins.str] | None = ...,
         without: _builtins.bool = ...,
         counting: _search_service_pb2.SearchCounting | None = ...,
+        outer_grouping: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["counting", b"counting"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counting", b"counting", "expression", b"expression", "first_end_ns", b"first_end_ns", "grouping", b"grouping", "range_ns", b"range_ns", "step_ns", b"step_ns", "window_count", b"window_count", "without", b"without"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counting", b"counting", "expression", b"expression", "first_end_ns", b"first_end_ns", "grouping", b"grouping", "outer_grouping", b"outer_grouping", "range_ns", b"range_ns", "step_ns", b"step_ns", "window_count", b"window_count", "without", b"without"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

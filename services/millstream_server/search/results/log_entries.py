@@ -12,6 +12,7 @@ from msgspec import Struct, msgpack
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
+from millstream_server.logs.line.levels import LEVEL
 from millstream_server.search.language.terms import Term
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.results.hits import HitCollector
@@ -83,7 +84,9 @@ class LogEntryCollector(HitCollector):
         assert found is not None
         time_ns = sort_ms * NANOS_PER_MS + nanos
         time_ns = max(-_TIME_NS_MAX, min(time_ns, _TIME_NS_MAX))
-        entry = LogEntry(time_ns, found.text, found.stream, found.metadata, found.parsed)
+        fields = found.unhidden_fields()
+        fields.pop(LEVEL.name, None)  # Grafana would prefer its spelling to `detected_level`.
+        entry = LogEntry(time_ns, found.text, found.stream, found.metadata, found.parsed | fields)
         hit = search_pb.SearchHit(topic=self._request.topic, nanos=nanos)
         hit.record.partition = self._request.partition
         hit.record.offset = offset

@@ -25,7 +25,7 @@ def compiled(source: ScanFilter) -> CompiledFilter:
     if source.language == "logql":
         from millstream_server.search.logql.pipeline.pipeline import pipeline_for
 
-        term = pipeline_for(source.text)
+        term = pipeline_for(source.text, source.parsers.field_names)
     elif source.language == "erasure":
         term = ErasureQuery(source.text, anywhere=source.anywhere)
     else:

@@ -14,6 +14,7 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, Mask, as_readings
 from millstream_server.logs.columns.lists import Objects, identical_to, mask_of, objects_of
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.table import Cells, Floats
 from millstream_server.logs.columns.text_column import TextColumn, accepted_texts
 from millstream_server.logs.columns.text_tests import TextPattern, TextTest
@@ -21,6 +22,7 @@ from millstream_server.logs.line import streams
 from millstream_server.search.logql.columns.json_labels import JsonLabels
 from millstream_server.search.logql.columns.label_values import LabelValues
 from millstream_server.search.logql.columns.logfmt_labels import logfmt_values
+from millstream_server.search.logql.columns.parser_labels import parser_values
 from millstream_server.search.logql.pipeline.label_filters import (
     COMPARISONS,
     acceptor_for,
@@ -42,6 +44,7 @@ class LineColumns(msgspec.Struct, frozen=True):
     read_texts: Callable[[], TextColumn]
     #: Returns the cells of a ``label_field``.
     read_cells: Callable[[str], Cells]
+    read_lines: Callable[[], ParsedLines]
 
     def label(self, name: str, *, or_metadata: bool) -> LabelValues:
         """Return a label as it is stored."""
@@ -64,7 +67,7 @@ def processed_columns(
     has_renamed = any(name.endswith(streams.EXTRACTED) for name in names)
     if pipeline.changes_text or is_strict or has_renamed:
         return None
-    columns = ProcessedColumns(lines, sorted(names))
+    columns = ProcessedColumns(pipeline, lines, sorted(names))
     if among is not None:
         columns.is_kept &= among
     for stage in pipeline.stages:
@@ -75,10 +78,13 @@ def processed_columns(
 class ProcessedColumns:
     """Like a ``ProcessedLine`` for each line."""
 
-    def __init__(self, lines: LineColumns, names: list[str]) -> None:
+    def __init__(self, pipeline: Pipeline, lines: LineColumns, names: list[str]) -> None:
+        self._pipeline = pipeline
         self._lines = lines
         self._names = names
         self._labels: dict[str, Objects] = {}
+        # The lines in which only a user's parser supplies a label, so that a stage may replace it.
+        self._is_field: dict[str, Mask] = {}
         #: The lines that have passed all filters so far.
         self.is_kept = np.ones(lines.count, bool)
         #: The lines about which this object says nothing.
@@ -89,6 +95,8 @@ class ProcessedColumns:
         if name not in self._labels:
             self._labels[name], is_unsure = self._lines.label(name, or_metadata=True)
             self.is_unsure |= is_unsure & self.is_kept
+            if fields := self._pipeline.fields_for(name):
+                self._fill_from_parsers(name, fields)
         return self._labels[name]
 
     def fail(self, rows: Mask, kind: str, details: str) -> None:
@@ -135,6 +143,13 @@ class ProcessedColumns:
     def _texts(self) -> TextColumn:
         return self._lines.read_texts()
 
+    def _fill_from_parsers(self, name: str, fields: list[str]) -> None:
+        found = parser_values(self._lines.read_lines(), fields)
+        is_missing = ~mask_of(self._labels[name])
+        self._labels[name][is_missing] = found.texts[is_missing]
+        self._is_field[name] = is_missing
+        self.is_unsure |= found.is_unsure & is_missing & self.is_kept
+
     def _parse_json(self, stage: tree.Json) -> None:
         rows = np.flatnonzero(self.is_kept)
         labels = JsonLabels(stage, self._texts.only(self.is_kept))
@@ -153,10 +168,16 @@ class ProcessedColumns:
         for name in self._names:
             texts = self.get(name)
             is_missing = ~mask_of(texts[rows])
+            is_field = self._is_field.get(name)
+            if is_field is not None:
+                is_missing |= is_field[rows]
             if is_missing.any():
                 found = values_of(name)
-                texts[rows[is_missing]] = found.texts[is_missing]
                 self.is_unsure[rows[is_missing & found.is_unsure]] = True
+                if is_field is not None:
+                    is_missing &= mask_of(found.texts)
+                    is_field[rows[is_missing]] = False
+                texts[rows[is_missing]] = found.texts[is_missing]
 
     def _rename(self, stage: tree.LabelFormat) -> None:
         for new, old in stage.renames:
@@ -164,6 +185,8 @@ class ProcessedColumns:
             texts = self.get(old)[has_value]
             self.get(old)[has_value] = ""
             self.get(new)[has_value] = texts
+            if new in self._is_field:
+                self._is_field[new][has_value] = False
 
     def _drop(self, stage: tree.Drop) -> None:
         selected = {name: self._selected(stage, name) for name in self._names}

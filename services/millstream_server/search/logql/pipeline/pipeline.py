@@ -12,6 +12,7 @@ from millstream_server.search.language.requirements import Requirements
 from millstream_server.search.language.terms import FieldCondition
 from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for, filter_for
+from millstream_server.search.logql.pipeline.parser_labels import labels_by_field, parser_labels_of
 from millstream_server.search.logql.pipeline.processed import (
     ERROR,
     ERROR_DETAILS,
@@ -33,19 +34,24 @@ from millstream_server.search.logql.syntax.parser import parse_log_query
 _ALWAYS_PRESENT = (streams.TOPIC, streams.SERVICE_NAME, streams.DETECTED_LEVEL)
 
 
-def pipeline_for(text: str) -> "Pipeline":
+def pipeline_for(text: str, parser_fields: Iterable[str] = ()) -> "Pipeline":
     """Return the pipeline of a scan's filter. Raises QueryError."""
     try:
-        return Pipeline(parse_log_query(text, may_match_all=True))
+        return Pipeline(parse_log_query(text, may_match_all=True), parser_fields=parser_fields)
     except LogQLError as error:
         raise QueryError(str(error), 0) from None
 
 
 class Pipeline:
     """Selects lines, and computes their labels. If the caller names the labels that it ``reads``,
-    all other labels may be missing or wrong."""
+    all other labels may be missing or wrong. ``parser_fields`` are those of the topic's parsers."""
 
-    def __init__(self, query: tree.LogQuery, reads: Iterable[str] | None = None) -> None:
+    def __init__(
+        self,
+        query: tree.LogQuery,
+        reads: Iterable[str] | None = None,
+        parser_fields: Iterable[str] = (),
+    ) -> None:
         self.query = query
         #: The matchers of the selector that can exclude a line.
         self.matchers = [matcher for matcher in query.matchers if not _selects_all(matcher)]
@@ -69,6 +75,12 @@ class Pipeline:
         self.has_later_filters = any(map(_is_filter, self.stages))
         self._text_filters = list(map(text_filter_for, self.line_filters))
         self._needed = None if reads is None else self._needed_for(reads)
+        #: The label for each field of a parser that may be read.
+        self.parser_labels = {
+            field: name
+            for field, name in labels_by_field(parser_fields).items()
+            if name not in self._present and (self._needed is None or name in self._needed)
+        }
         self._functions = [function_for(stage, self._needed) for stage in self.stages]
         self._matches_by_processing = reads is not None or self.has_later_filters
         tests = list(self._tests_of_cells())
@@ -77,8 +89,12 @@ class Pipeline:
         self._last: tuple[ParsedLine | None, ProcessedLine | None] = None, None
 
     def keeps(self, name: str) -> bool:
-        """True if no stage can add, change or remove a label."""
+        """True if no stage or parser can add, change or remove a label."""
         return self._is_kept(name, self.stages)
+
+    def fields_for(self, name: str) -> list[str]:
+        """Return the fields of parsers that supply a label."""
+        return [field for field, label in self.parser_labels.items() if label == name]
 
     def process(self, line: ParsedLine) -> ProcessedLine | None:
         """Return a line after all stages, or None if it is filtered out."""
@@ -135,6 +151,8 @@ class Pipeline:
         return None if any(name.endswith(streams.EXTRACTED) for name in names) else frozenset(names)
 
     def _is_kept(self, name: str, stages: Sequence[tree.Stage]) -> bool:
+        if self.fields_for(name):
+            return False
         return not any(may_change(each, name, is_present=name in self._present) for each in stages)
 
     def _tests_of_cells(self) -> Iterator[tuple[str, Callable[[CellReadings], bool]] | None]:
@@ -177,6 +195,8 @@ class Pipeline:
                 return None
         metadata = streams.structured_metadata(line.headers, labels) if line.headers else {}
         processed = ProcessedLine(text, labels, metadata)
+        if self.parser_labels:
+            processed.fields = parser_labels_of(line, self.parser_labels)
         if text == line.text:
             processed.members = _written_members(line)
         for function in self._functions:

@@ -12,22 +12,30 @@ ERROR_DETAILS = "__error_details__"
 class ProcessedLine:
     """A line's text and labels. No name occurs in more than one kind of label."""
 
-    __slots__ = ("members", "metadata", "parsed", "stream", "text")
+    __slots__ = ("fields", "members", "metadata", "parsed", "stream", "text")
 
     def __init__(self, text: str, stream: dict[str, str], metadata: dict[str, str]) -> None:
         self.text = text
         self.stream = stream
         self.metadata = metadata
         self.parsed: dict[str, str] = {}
+        #: The labels from a user's parser. A label of any other kind hides them.
+        self.fields: dict[str, str] = {}
         #: The members of the text, if it has already been parsed as a JSON object.
         self.members: dict[str, Any] | None = None
 
     def get(self, name: str) -> str:
         """Return the value of a label, which is empty if the label is missing."""
-        return self.stream.get(name) or self.metadata.get(name) or self.parsed.get(name, "")
+        value = self.stream.get(name) or self.metadata.get(name) or self.parsed.get(name)
+        return value or self.fields.get(name, "")
+
+    def unhidden_fields(self) -> dict[str, str]:
+        """Return the ``fields`` that no other label hides."""
+        hidden = self.labels() if self.fields else {}
+        return {name: value for name, value in self.fields.items() if name not in hidden}
 
     def labels(self) -> dict[str, str]:
-        """Return the labels of all kinds that have a value."""
+        """Return the labels that have a value, except ``fields``."""
         parsed = {name: value for name, value in self.parsed.items() if value}
         return self.stream | self.metadata | parsed
 
@@ -40,7 +48,7 @@ class ProcessedLine:
 
     def remove(self, name: str) -> None:
         """Remove a label, if the line has it."""
-        for labels in (self.stream, self.metadata, self.parsed):
+        for labels in (self.stream, self.metadata, self.parsed, self.fields):
             labels.pop(name, None)
 
     def fail(self, kind: str, details: str) -> None:

@@ -113,7 +113,7 @@ def _drop(listed: _Listed, line: ProcessedLine) -> None:
 
 def _keep(listed: _Listed, line: ProcessedLine) -> None:
     kept = _selected(listed, line) | {ERROR, ERROR_DETAILS}
-    for name in {*line.stream, *line.metadata, *line.parsed} - kept:
+    for name in {*line.stream, *line.metadata, *line.parsed, *line.fields} - kept:
         line.remove(name)
 
 

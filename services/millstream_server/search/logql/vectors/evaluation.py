@@ -26,8 +26,10 @@ from millstream_server.search.logql.vectors.aggregations import (
 from millstream_server.search.logql.vectors.operators import combine, combine_scalars
 from millstream_server.search.results.samples.merge import SampleTotals
 
+#: The labels that the enclosing ``by`` and ``on`` clauses name.
+OuterLabels = tuple[str, ...]
 #: Returns the series of a range aggregation. It may already sum them by the grouping.
-Sampler = Callable[[RangeAggregation, range, Grouping | None], Awaitable[Matrix]]
+Sampler = Callable[[RangeAggregation, range, Grouping | None, OuterLabels], Awaitable[Matrix]]
 
 #: The samples of all operands together. No function or operator increases their number.
 SAMPLES_MAX = 2_000_000
@@ -51,9 +53,11 @@ class MetricEvaluator:
         self._times_ns = times_ns
         self._samples = 0
         # A repeated operand, as in (a - b) / a, must see the same lines each time.
-        self._sampled: dict[tuple[RangeAggregation, Grouping | None], Matrix] = {}
+        self._sampled: dict[tuple[RangeAggregation, Grouping | None, OuterLabels], Matrix] = {}
 
-    async def value_of(self, node: MetricQuery, summed: Grouping | None = None) -> Matrix | float:
+    async def value_of(
+        self, node: MetricQuery, summed: Grouping | None = None, outer: OuterLabels = ()
+    ) -> Matrix | float:
         """Evaluate an expression. ``summed`` is the grouping of a directly enclosing sum."""
         match node:
             case Number():
@@ -61,17 +65,20 @@ class MetricEvaluator:
             case Vector():
                 return self._counted({(): dict.fromkeys(self._times_ns, node.value)})
             case RangeAggregation():
-                if (node, summed) not in self._sampled:
-                    self._sampled[node, summed] = await self._sampler(node, self._times_ns, summed)
-                return self._counted(self._sampled[node, summed])
+                key = node, summed, outer
+                if key not in self._sampled:
+                    self._sampled[key] = await self._sampler(node, self._times_ns, summed, outer)
+                return self._counted(self._sampled[key])
             case VectorAggregation():
                 grouping = (node.grouping or ONE_GROUP) if node.function == "sum" else None
-                operand = await self.value_of(node.operand, grouping)
+                inner = _with_named(outer, node.grouping)
+                operand = await self.value_of(node.operand, grouping, inner)
                 assert isinstance(operand, dict)
                 return await _run(aggregate(node, operand))
             case BinaryOperation():
-                left = await self.value_of(node.left)
-                right = await self.value_of(node.right)
+                inner = _with_named(outer, node.matching)
+                left = await self.value_of(node.left, outer=inner)
+                right = await self.value_of(node.right, outer=inner)
                 if isinstance(left, dict) or isinstance(right, dict):
                     return await _run(combine(node, left, right))
                 return combine_scalars(node, left, right)
@@ -84,6 +91,12 @@ class MetricEvaluator:
                 "time range, or sum by fewer labels"
             )
         return {labels: matrix[labels] for labels in sorted(matrix) if matrix[labels]}
+
+
+def _with_named(outer: OuterLabels, grouping: Grouping | None) -> OuterLabels:
+    if grouping is None or grouping.without:
+        return outer
+    return tuple(sorted({*outer, *grouping.names}))
 
 
 async def _run(calculation: Calculation) -> Matrix:
@@ -99,14 +112,18 @@ async def _run(calculation: Calculation) -> Matrix:
 
 
 async def _range_samples(
-    context: QueryContext, node: RangeAggregation, times_ns: range, summed: Grouping | None = None
+    context: QueryContext,
+    node: RangeAggregation,
+    times_ns: range,
+    summed: Grouping | None,
+    outer: OuterLabels,
 ) -> Matrix:
     """Evaluate an aggregation at some times. If the caller will sum the series by a grouping, they
     may already be summed. Raises LogQLError and ServiceError."""
     matrix: Matrix = {}
     if not times_ns:
         return matrix
-    totals = SampleTotals(node, times_ns, summed)
+    totals = SampleTotals(node, times_ns, summed, outer)
     failures = await run_aggregation(context, node.query, totals.windows.times_ms, totals)
     if failures:
         raise ServiceError(

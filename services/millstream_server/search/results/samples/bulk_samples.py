@@ -6,7 +6,7 @@ minute, a block of ten thousand lines thus needs one state for each status and m
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Set
 from itertools import count
 from typing import Any, NamedTuple
 
@@ -18,6 +18,7 @@ from millstream_server.logs.columns.table import Floats, Integers, group_rows
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.streams import DERIVED_FROM
+from millstream_server.search.logql.columns.parser_labels import parser_values
 from millstream_server.search.logql.columns.processed_columns import (
     LineColumns,
     ProcessedColumns,
@@ -55,7 +56,10 @@ class BulkSamples:
         grouping: tree.Grouping,
         pipeline: Pipeline,
         windows: SampleWindows,
+        series_fields: Set[str],
     ) -> None:
+        """``series_fields`` are the parsers' labels that a grouping with ``without`` keeps."""
+        self._series_fields = series_fields
         self._rows = rows
         self._grouping = grouping
         self._windows = windows
@@ -64,12 +68,14 @@ class BulkSamples:
             rows.context.topic,
             lambda: TextColumn.decoded(rows.lines.raw.values),
             lambda field: rows.table([field]).cells(field),
+            lambda: rows.lines,
         )
         #: The rows that must pass through the pipeline one by one, such as those with errors.
         self.needs_line: Mask = np.ones(len(rows), bool)
         self._is_sample = np.zeros(len(rows), bool)
         self._values: Floats = np.ones(len(rows))
         self._label_columns: dict[str, Objects] = {}
+        self._field_columns: list[Objects] = []
         columns = self._processed(node, pipeline)
         if columns is not None:
             self._read(node, pipeline, columns)
@@ -88,6 +94,7 @@ class BulkSamples:
         keys = [firsts, stops, *(_codes(texts[indexes]) for texts in self._label_columns.values())]
         if self._grouping.without:
             keys.append(self._rows.headers.codes[indexes])
+            keys += (_codes(texts[indexes]) for texts in self._field_columns)
         numbers, examples = group_rows(len(indexes), keys)
         members = indexes[numbers.argsort(kind="stable")]
         bounds = np.append(0, np.bincount(numbers).cumsum())
@@ -148,6 +155,12 @@ class BulkSamples:
             for name in DERIVED_FROM:
                 self._label_columns[name], is_unsure = self._lines.label(name, or_metadata=False)
                 needs_line |= is_unsure
+            renames = (stage for stage in pipeline.stages if isinstance(stage, tree.LabelFormat))
+            for name in set(self._series_fields).union(*map(names_read, renames)):
+                if fields := pipeline.fields_for(name):
+                    texts, is_unsure = parser_values(self._rows.lines, fields)
+                    self._field_columns.append(texts)
+                    needs_line |= is_unsure
         else:
             self._label_columns = {name: columns.get(name) for name in self._grouping.names}
         self.needs_line = needs_line | columns.is_unsure

@@ -8,14 +8,15 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
-from millstream_server.logs.line.streams import TOPIC, loki_nanos
+from millstream_server.logs.line.levels import LEVEL
+from millstream_server.logs.line.streams import DETECTED_LEVEL, TOPIC, loki_nanos
 from millstream_server.search.language.terms import Term
 from millstream_server.search.logql.pipeline.label_filters import filter_for
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.logql.pipeline.processed import ERROR, ERROR_DETAILS, ProcessedLine
 from millstream_server.search.logql.pipeline.stages import names_read
 from millstream_server.search.logql.series import Labels
-from millstream_server.search.logql.syntax.tree import Grouping
+from millstream_server.search.logql.syntax.tree import Grouping, Keep
 from millstream_server.search.logql.syntax.units import convert
 from millstream_server.search.results.samples.bulk_samples import BulkSamples, SampleGroup
 from millstream_server.search.results.samples.functions import (
@@ -42,9 +43,11 @@ _BULK_ROWS_MAX = 16_384
 def sample_collector(request: pb.SearchSpanRequest, term: Term | None) -> LineCollector:
     """Return a collector that also takes counts, if a count can stand for the pipeline."""
     assert isinstance(term, Pipeline)
-    if request.samples.counting.interval_ms:
-        return _CountedSampleCollector(request, term)
-    return _BulkSampleCollector(request, term)
+    asked = request.samples
+    narrowed = _narrowed(term, asked.expression, Grouping(tuple(asked.grouping), asked.without))
+    if asked.counting.interval_ms and all(map(narrowed.keeps, asked.grouping)):
+        return _CountedSampleCollector(request, narrowed)
+    return _BulkSampleCollector(request, narrowed)
 
 
 class _SampleCollector(PerLineCollector):
@@ -57,7 +60,8 @@ class _SampleCollector(PerLineCollector):
         node = range_aggregation_in(asked.expression)
         self._node = node
         self._grouping = Grouping(tuple(asked.grouping), asked.without)
-        self._pipeline = _narrowed(pipeline, asked.expression, self._grouping)
+        self._pipeline = pipeline
+        self._series_fields = {*asked.outer_grouping, *_kept_names(pipeline)}
         super().__init__(self._pipeline)
         self._windows = SampleWindows(
             int(asked.first_end_ns), int(asked.step_ns), asked.window_count, int(asked.range_ns)
@@ -126,7 +130,8 @@ class _SampleCollector(PerLineCollector):
     def _labels_of(self, processed: ProcessedLine) -> Labels:
         names = self._grouping.names
         if self._grouping.without:
-            pairs = sorted(processed.labels().items())
+            named = {name: processed.get(name) for name in self._series_fields}
+            pairs = sorted((processed.labels() | named).items())
             return tuple([pair for pair in pairs if pair[1] and pair[0] not in names])
         return tuple([(name, text) for name in names if (text := processed.get(name))])
 
@@ -147,7 +152,9 @@ class _BulkSampleCollector(_SampleCollector):
         if len(rows) <= HANDFUL:
             return self._add_lines(rows, np.ones(len(rows), bool))
         rows = rows.nearest(_BULK_ROWS_MAX)
-        samples = BulkSamples(rows, self._node, self._grouping, self._pipeline, self._windows)
+        samples = BulkSamples(
+            rows, self._node, self._grouping, self._pipeline, self._windows, self._series_fields
+        )
         groups, fitting_count = self._fitting_groups(rows, samples)
         count = self._add_lines(rows, samples.needs_line & rows.is_nearest(fitting_count))
         count = min(count, fitting_count)
@@ -227,7 +234,22 @@ def _narrowed(pipeline: Pipeline, expression: str, grouping: Grouping) -> Pipeli
     if grouping.without:
         return pipeline
     unwrap = range_aggregation_in(expression).unwrap
-    reads = set(grouping.names)
+    reads: set[str] = set().union(*map(names_read, pipeline.stages))
     if unwrap:
         reads.update([unwrap.name], *map(names_read, unwrap.filters))
-    return Pipeline(pipeline.query, reads)
+    fields = set(pipeline.parser_labels)
+    if DETECTED_LEVEL in grouping.names and LEVEL.name not in reads:
+        # Grafana's log volume groups by both names. A parser's level is in `detected_level`, which
+        # summaries can count.
+        fields.discard(LEVEL.name)
+    return Pipeline(pipeline.query, reads.union(grouping.names), fields)
+
+
+def _kept_names(pipeline: Pipeline) -> list[str]:
+    """Return the labels that ``| keep`` names."""
+    return [
+        label if isinstance(label, str) else label.name
+        for stage in pipeline.stages
+        if isinstance(stage, Keep)
+        for label in stage.labels
+    ]

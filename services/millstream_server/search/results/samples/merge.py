@@ -31,7 +31,13 @@ _ADVICE = (
 class SampleTotals:
     """An ``Aggregation``. Its generators yield to the event loop, and raise LogQLError."""
 
-    def __init__(self, node: RangeAggregation, times_ns: range, summed: Grouping | None) -> None:
+    def __init__(
+        self,
+        node: RangeAggregation,
+        times_ns: range,
+        summed: Grouping | None,
+        outer_grouping: tuple[str, ...] = (),
+    ) -> None:
         self._node = node
         self._times_ns = times_ns
         step_ns = times_ns.step if len(times_ns) > 1 else node.range_ns
@@ -47,6 +53,7 @@ class SampleTotals:
             window_count=len(times_ns),
             grouping=grouping.names,
             without=grouping.without,
+            outer_grouping=outer_grouping,
             counting=_count_for(node, self.windows, grouping),
         )
         self._reducer = reducer_for(node)

@@ -25,7 +25,9 @@ def other_by_bytes(term: Term, block: LineBlock) -> MatchVerdict:
 def other_by_parsing(term: Term, block: LineBlock) -> MatchVerdict:
     """Decide lines that ``other_by_bytes`` has left open."""
     if isinstance(term, Pipeline):
-        lines = LineColumns(len(block), block.topic, lambda: block.texts, block.label_cells)
+        lines = LineColumns(
+            len(block), block.topic, lambda: block.texts, block.label_cells, lambda: block.lines
+        )
         return verdict_of_labels(term, lines)
     if isinstance(term, HasTemplate):
         return _by_signatures(term, block)

@@ -20,7 +20,8 @@ from millstream_server.search.logql.calls import lines as line_queries
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.lines import follow_lines, query_lines
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
-from millstream_server.search.logql.syntax.parser import parse_log_query
+from millstream_server.search.logql.syntax.parser import parse, parse_log_query
+from millstream_server.search.logql.vectors.evaluation import evaluate
 from millstream_server.search.scan import scan
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.parsed_lines import rule
@@ -184,3 +185,58 @@ async def test_a_users_parser_gives_lines_their_detected_level(log_of, context_o
     log.may_need_refresh = True
     found = await ask(context_of(log), '{app="shop"} | detected_level="error"')
     assert [entry.line for entry in found.entries] == ["E|7|lost"] * 100
+
+
+@pytest.fixture(params=[1, 100], ids=["line by line", "in bulk"])
+def parsed_requests(request, log_of, context_of):
+    """A context with several copies of five lines, and the number of copies."""
+    lines = [
+        (b"I|200|/a|1|ok", {}),
+        (b"E|502|/b|7|lost", {}),
+        (b"E|503|/a|3|upstream status=404", {}),
+        (b"E|500|/b|2|lost", {"status": "201"}),
+        (b"starting", {}),
+    ]
+    log = log_of(
+        [
+            (at, NOW_MS, None, value, STREAM.headers(at, metadata.items()))
+            for at, (value, metadata) in enumerate(lines * request.param)
+        ]
+    )
+    pattern = "<level>|<status>|<url.path>|<ms>|<message>"
+    log.parsers = ParserSet([rule(format=pattern, levels={"E": "error", "I": "info"})])
+    log.may_need_refresh = True
+    return context_of(log), request.param
+
+
+async def test_entries_have_the_fields_of_parsers_that_no_label_hides(parsed_requests):
+    context, copies = parsed_requests
+    found = await ask(context, ALL + '| status="502"')
+    fields = {"status": "502", "url_path": "/b", "ms": "7"}
+    assert [entry.parsed for entry in found.entries] == [fields] * copies
+    entry = (await ask(context, ALL + "| ms=2")).entries[0]
+    assert (entry.metadata, entry.parsed) == ({"status": "201"}, {"url_path": "/b", "ms": "2"})
+
+
+async def test_metrics_use_the_fields_of_parsers_that_they_name(parsed_requests):
+    context, copies = parsed_requests
+    time_ns = NOW_NS + 10**9
+    counts = {
+        "sum(count_over_time(ALL | status >= 500 [1h]))": {"": 2},
+        'sum(count_over_time(ALL | url_path="/a" [1h]))': {"": 2},
+        'sum(count_over_time(ALL | level="E" [1h]))': {"": 3},
+        "sum(count_over_time(ALL | logfmt | status >= 500 [1h]))": {"": 1},
+        "sum(count_over_time(ALL | drop ms | ms > 0 [1h]))": {},
+        "sum by (url_path) (count_over_time(ALL [1h]))": {"/a": 2, "/b": 2, "": 1},
+        "sum by (url_path) (sum_over_time(ALL | unwrap ms [1h]))": {"/a": 4, "/b": 9},
+        "max by (url_path) (sum_over_time(ALL | unwrap ms [1h]))": {"/a": 3, "/b": 7},
+        "count_over_time(ALL | keep url_path [1h])": {"/a": 2, "/b": 2, "": 1},
+        "count_over_time(ALL | label_format p=url_path | keep p [1h])": {"/a": 2, "/b": 2, "": 1},
+        "max(count_over_time(ALL [1h]))": {"": 2},
+        'sum by (level, detected_level) (count_over_time(ALL |= "E" [1h]))': {"error": 3},
+    }
+    for text, expected in counts.items():
+        query = parse(text.replace("ALL", ALL))
+        matrix = await evaluate(context, query, range(time_ns, time_ns + 1))
+        found = {"".join(dict(key).values()): matrix[key][time_ns] / copies for key in matrix}
+        assert found == expected, text

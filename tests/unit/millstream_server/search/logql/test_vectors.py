@@ -21,7 +21,7 @@ SERIES = {
 
 
 def evaluated(query, sampled=None, steps=STEPS):
-    async def sample(node, _times_ns, summed):
+    async def sample(node, _times_ns, summed, _outer):
         if sampled is not None:
             sampled.append(summed)
         return {
