@@ -16,7 +16,12 @@ from millstream_server.search.derived_fields.extractions import (
     Extraction,
     extraction_for,
 )
-from millstream_server.search.derived_fields.routes import ROUTE_SOURCES, routes_in
+from millstream_server.search.derived_fields.routes import (
+    PATH,
+    PATH_PARAMETERS,
+    ROUTE_SOURCES,
+    routes_in,
+)
 
 ROUTE = "@route"
 PATTERN = "@pattern"
@@ -80,6 +85,8 @@ class RouteField(DerivedField):
     def first_text(self, line: ParsedLine) -> str | None:
         for name, source in self.sources.items():
             texts = source.shown_texts(line)
+            if name == PATH and not isinstance(source, ExtractedField):
+                texts = [text for text in texts if not _is_parameter(text, line)]
             if texts and (route := next(filter(None, routes_in(name, texts)), None)):
                 return route
         return None
@@ -134,6 +141,12 @@ def derived_field(name: str) -> DerivedField | None:
         return None
     field = field_for(shown_name, extractions)
     return field if isinstance(field, DerivedField) and field.name == name else None
+
+
+def _is_parameter(path: str, line: ParsedLine) -> bool:
+    return any(
+        start.encode() in line.value and start + path in line.free_text for start in PATH_PARAMETERS
+    )
 
 
 def _own_or_extracted(name: str, extractions: Sequence[Extraction]) -> LineField:

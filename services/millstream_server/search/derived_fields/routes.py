@@ -27,6 +27,8 @@ ROUTE_SOURCES = (
     *("request.uri", "request.url", "request.path", "httpRequest.requestUrl"),
     *("uri", "url", "request", "http.route", "route", "@route"),
 )
+#: ``GET /files?path=/etc`` has the field ``path``, but the parameter is not the request's path.
+PATH_PARAMETERS = ("?path=", "&path=")
 
 _METHOD = "(?:GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS)"
 _ORIGIN = r"(?:https?|wss?)://[^\s/?#\"]{1,300}+"

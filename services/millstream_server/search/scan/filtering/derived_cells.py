@@ -25,6 +25,7 @@ from millstream_server.logs.columns.lists import (
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines, counted_field
 from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.columns.text_column import TextColumn
+from millstream_server.logs.columns.text_tests import escaped
 from millstream_server.logs.columns.texts import visible_texts
 from millstream_server.logs.line.fields import LineField
 from millstream_server.logs.line.layers import MESSAGE
@@ -36,7 +37,7 @@ from millstream_server.search.derived_fields.fields import (
     RouteField,
     derived_field,
 )
-from millstream_server.search.derived_fields.routes import PATH, routes_in
+from millstream_server.search.derived_fields.routes import PATH, PATH_PARAMETERS, routes_in
 from millstream_server.search.scan.filtering.field_texts import (
     LineMessages,
     RowTexts,
@@ -44,6 +45,9 @@ from millstream_server.search.scan.filtering.field_texts import (
 )
 
 _PLAIN_ROUTE = RouteField(()).name
+#: The query for the lines whose ``path`` may be a parameter of a URL. The search index needs six
+#: characters without a question mark.
+PATH_PARAMETER_QUERY = '"path=/" OR "path=http" OR "path=ws"'
 
 
 def table_of(lines: ParsedLines, names: Sequence[str]) -> FieldTable:
@@ -145,6 +149,10 @@ class _Derivation:
             rows = rows[identical_to(found, None)[indexes]]
             if not len(rows):
                 break
+        texts = TextColumn.decoded(self._lines.raw.values)
+        for start in PATH_PARAMETERS:
+            if texts.may_contain(start.encode()):
+                routes[texts.matching(escaped(start))] = IRREGULAR
         return Cells.of(routes.tolist())
 
     def _source_cells(self, source: LineField) -> Cells:

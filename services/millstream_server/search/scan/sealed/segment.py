@@ -54,6 +54,7 @@ from millstream_server.sealing.rows.schema import Rows
 from millstream_server.search.scan.block_cache import header_sets_bytes, table_bytes
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.filtering.derived_cells import (
+    PATH_PARAMETER_QUERY,
     has_stored_source,
     stored_sources,
     with_derived,
@@ -149,7 +150,9 @@ class SearchedSegment:
         """Return the cells of those fields that have a column, as ``from_arrow`` does, and of
         the fields that stand for labels."""
         if has_stored_source(names):
-            return with_derived(self.fields(groups, stored_sources(names), as_numbers))
+            table = self.fields(groups, stored_sources(names), as_numbers)
+            needs_lines = self.may_match(ScanFilter(PATH_PARAMETER_QUERY), list(groups))
+            return table if needs_lines else with_derived(table)
         labels = label_fields(names)
         if labels:
             table = self.fields(groups, line_fields(names), as_numbers)

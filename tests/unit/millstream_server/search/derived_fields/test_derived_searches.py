@@ -104,6 +104,12 @@ async def test_sealed_lines_keep_extractions_of_the_same_name_apart(tmp_path):
     assert await counts_by(log, "", "@route") == {"/a/<*>": 200, "/b/<*>": 200}
 
 
+async def test_a_parameter_named_path_is_not_the_route_of_a_sealed_line(tmp_path):
+    lines = [{"path": "/a"}, {"msg": "GET /x?path=/y"}, {"msg": "GET /x?a=1&path=/y"}]
+    log = sealed_log(tmp_path, lines * 200)
+    assert await counts_by(log, "", "@route") == {"/a": 200, "/x": 400}
+
+
 async def test_routes_come_from_a_stored_column_of_paths(tmp_path, monkeypatch):
     log = sealed_log(tmp_path, [{"path": f"/{'ab'[row % 2]}/{row % 20}"} for row in range(400)])
     columns = set()

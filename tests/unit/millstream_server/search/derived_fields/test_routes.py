@@ -78,6 +78,8 @@ def test_versions_and_names_with_digits_are_kept():
         ("GET /orders/17 took 5 ms", "/orders/<*>"),
         ('Started POST "/orders/17.json" for ::1', "/orders/<*>.json"),
         ("failed (GET https://shop:8443/jobs/17:cancel).", "/jobs/<*>:cancel"),
+        ("GET /x?path=/y", "/x"),
+        ({"path": "/own", "message": "GET /x?path=/y"}, "/own"),
         ("GET /login?url=/home", "/login"),
         ({"req": {"url": "/static/main.3f9a2c1b.chunk.js"}}, "/static/main.<*>.chunk.js"),
         ({"uri": "/assets/index-BxK_a-Zq.css"}, "/assets/index-<*>.css"),
