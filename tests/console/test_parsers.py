@@ -48,6 +48,14 @@ def test_marked_parts_of_a_line_become_fields_of_a_search_and_of_a_parser(page):
     edit_and_delete_parser(page)
 
 
+def test_the_buttons_stay_in_view_when_the_dialog_is_taller_than_the_window(page):
+    dialog = start_from_first_line(page)
+    button(dialog, "35").click()
+    expect(field(dialog, "Preview")).to_contain_text("3 of 4 lines")
+    page.set_viewport_size({"width": 1280, "height": 360})
+    expect(button(dialog, "Use in this search")).to_be_in_viewport(ratio=1)
+
+
 def start_from_first_line(page):
     visit(page, "logs", open=f"{TOPIC}:0:0")
     return open_dialog(page, "Extract fields")
