@@ -43,6 +43,8 @@ class World:
         self.now_ms, self.up_since_ms = START_MS, 0
         self.readable, self.existing = {"logs.a", "logs.b"}, {"logs.a", "logs.b"}
         self.lines, self.gaps, self.rejection = [], (), ""
+        self.parser_fields = set()
+        self.unseen_fields = set()
         self.stored, self.sent, self.history = [], [], []
         self.ledger = AlertLedger(STEP_MS)
         #: Called before each step that has an effect. It may raise ``Crash``.
@@ -104,6 +106,7 @@ class World:
             machine.resume(self.now_ms, self.up_since_ms)
             machine.check_topics(self.readable, self.existing)
             machine.note_rejection(self.rejection, self.now_ms)
+            machine.check_fields(self.parser_fields, self.unseen_fields)
             for _ in machine.advance(self, self.now_ms):
                 if machine.events:
                     self._store()

@@ -10,7 +10,8 @@ are expected to appear, the window is decided later. A gap that lasts makes the 
 notifies like any other alert. After an interruption, up to an hour of windows is replayed.
 """
 
-from collections.abc import Container, Generator, Iterable, Iterator, Mapping, Sequence
+import sys
+from collections.abc import Container, Generator, Iterable, Iterator, Mapping, Sequence, Set
 
 from msgspec.structs import replace
 
@@ -46,6 +47,7 @@ _PATIENCE_MS = {
     "transaction": 90_000,
     "unavailable": 30_000,
     "no_topic": 30_000,
+    "no_field": sys.maxsize,  # The rule is unknown instead.
 }
 _TOO_MANY = WindowGap("cut", "it has too many groups to track; narrow its query or its fields")
 
@@ -89,6 +91,7 @@ class RuleMachine:
         self.window_gaps: Sequence[WindowGap] = ()
         self._gap_since_ms = 0
         self._lost_topic: WindowGap | None = None
+        self._lost_field: WindowGap | None = None
         self._rejection: WindowGap | None = None
 
     @property
@@ -129,6 +132,25 @@ class RuleMachine:
         topics, self._lost_topic = _covered_topics(self.state, readable, existing)
         self.has_changed |= topics != self.state.topics
         self.state.topics = topics
+
+    def check_fields(self, supplied: Set[str], unseen: Set[str]) -> None:
+        """Take note of the rule's fields that parsers supply, and of those that no line has. If a
+        field has disappeared with its parser, the lack of values must not resolve an alert."""
+        state = self.state
+        lost = [name for name in state.parser_fields if name in unseen and name not in supplied]
+        fields = tuple(sorted({*supplied, *lost}))
+        self.has_changed |= fields != state.parser_fields
+        state.parser_fields = fields
+        message = (
+            f"no parser supplies {', '.join(lost)} any longer; restore the parser, or change "
+            "the rule"
+        )
+        self._lost_field = WindowGap("no_field", message) if lost else None
+
+    @property
+    def lacks_field(self) -> bool:
+        """True if the only gap is a field that has disappeared with its parser."""
+        return self.gap is not None and self.gap.kind == "no_field"
 
     def note_rejection(self, reason: str, now_ms: int) -> None:
         """Take note of why a partition rejects lines, if it does. Senders are retrying them."""
@@ -198,10 +220,10 @@ class RuleMachine:
     def _note_gap(self, gap: WindowGap | None, now_ms: int) -> None:
         """Conclude a tick. A gap that lasts is a failure, which notifies like any other alert."""
         state = self.state
-        if self.gap is None:
+        if self.gap is None or self.lacks_field:
             self._gap_since_ms = now_ms
         self.gap = gap
-        if gap is None and state.failure is not None:
+        if (gap is None or self.lacks_field) and state.failure is not None:
             self.announcer.resolve(state.failure, now_ms)
             state.failure = None
             state.quiet_since_ms = now_ms
@@ -258,7 +280,7 @@ class RuleMachine:
 
     def _window(self, values: RuleValues, end_ms: int) -> QueryWindow:
         window = values.window(end_ms)
-        own = [gap for gap in (self._lost_topic, self._rejection) if gap is not None]
+        own = [gap for gap in (self._lost_topic, self._lost_field, self._rejection) if gap]
         return replace(window, gaps=(*own, *window.gaps)) if own else window
 
     def _aligned(self, time_ms: int) -> int:

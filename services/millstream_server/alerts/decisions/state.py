@@ -72,6 +72,8 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
     topics: dict[str, int] = {}
     #: True once a line has given the rule a value, which shows that its fields are spelled right.
     has_matched: bool = False
+    #: The rule's fields that a parser supplies, or supplied until they disappeared from the lines.
+    parser_fields: tuple[str, ...] = ()
 
 
 class TransitionEvent(Struct, kw_only=True, omit_defaults=True):

@@ -47,7 +47,7 @@ def status_of(
         status.state = pb.ALERT_STATE_FAILING
         status.since_ms = state.failure.since_ms
         status.error = state.failure.message
-    elif alerts:
+    elif alerts and not machine.lacks_field:
         status.state = pb.ALERT_STATE_FIRING
         status.since_ms = min(alert.since_ms for alert in alerts)
     elif machine.gap is not None or not machine.has_decided:

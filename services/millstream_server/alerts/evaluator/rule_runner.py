@@ -123,6 +123,8 @@ class RuleRunner:
         machine = self.machine
         rule = self.machine.state.rule
         machine.note_rejection(series.rejection, now_ms)
+        if (reader := series.reader) is not None:
+            machine.check_fields(reader.parser_fields(), reader.diagnosis.unseen_fields)
         try:
             for _ in machine.advance(series, now_ms):
                 await asyncio.sleep(0)

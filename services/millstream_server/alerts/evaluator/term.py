@@ -122,7 +122,7 @@ class EvaluatorTerm:
             status.delivery_error = "; ".join(failed)
             evaluated = response.rules[rule_id]
             evaluated.updated_ms = rule.updated_ms
-            evaluated.is_doubtful = status.error == DOUBTFUL
+            evaluated.is_doubtful = status.error == DOUBTFUL or runner.machine.lacks_field
             evaluated.status.CopyFrom(status)
         return response
 

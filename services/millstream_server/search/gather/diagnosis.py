@@ -7,7 +7,7 @@ are often specific to one topic.
 """
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from difflib import get_close_matches
 from itertools import islice
 
@@ -56,13 +56,17 @@ class _Topic:
 class FieldDiagnosis:
     """Collects the evidence from the scans of one search."""
 
-    def __init__(self, query: str, counting: search_pb.SearchCounting) -> None:
+    def __init__(
+        self, query: str, counting: search_pb.SearchCounting, hit_fields: Sequence[str] = ()
+    ) -> None:
         """Raises ValueError if the query or a statistic is invalid."""
         term = parse_query(query)
         extractions = extractions_in(query)
         counted = [*counting.fields, *plan_for(*counting.statistics).fields]
         names = [field_for(name, extractions).name for name in counted]
-        needs = dict.fromkeys([*map(need_to_match, extractions), *needs_of(term, names)])
+        shown = [field_for(name, extractions).name for name in hit_fields if name != "*"]
+        matches = map(need_to_match, extractions)
+        needs = dict.fromkeys([*matches, *needs_of(term, names), *needs_of(None, shown)])
         usable = filter(_is_worth_probing, needs)
         self._probes = {need: need.probe for need in islice(usable, _NEEDS_MAX)}
         self._interprets_lines = term is not None or bool(counting.fields)
@@ -139,6 +143,16 @@ class FieldDiagnosis:
         if not isinstance(field, ExtractedField):
             return False
         return self._matched.isdisjoint(need_to_match(each).probe for each in field.extractions)
+
+    def supplied_fields(self, parser_fields: Collection[str]) -> set[str]:
+        """Return the needed fields that parsers with these fields supply."""
+        return {need.shown_name for need in self._probes if need.is_supplied_by(parser_fields)}
+
+    @property
+    def unseen_fields(self) -> set[str]:
+        """The needed fields that no line has had so far."""
+        probes = self._probes.items()
+        return {need.shown_name for need, probe in probes if probe not in self._matched}
 
     @property
     def explained_fields(self) -> set[str]:

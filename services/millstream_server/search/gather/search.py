@@ -98,7 +98,7 @@ class Search:
             or bool(request.count.statistics)
             or has_exact_terms(request.query)
         )
-        self._diagnosis = FieldDiagnosis(request.query, request.count)
+        self._diagnosis = FieldDiagnosis(request.query, request.count, request.fields)
         # The part of a search before its cursor may have had hits.
         self._no_hits = NoHitsDiagnosis("" if request.cursor else request.query)
         self._hints = hints

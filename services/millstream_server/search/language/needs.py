@@ -1,8 +1,9 @@
 """The fields, numbers and levels that lines must have for a query to work on them."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Literal, NamedTuple
 
+from millstream_server.logs.line.layers import MESSAGE
 from millstream_server.search.derived_fields.extractions import (
     Extraction,
     extracted_names,
@@ -10,6 +11,7 @@ from millstream_server.search.derived_fields.extractions import (
 )
 from millstream_server.search.derived_fields.fields import (
     ExtractedField,
+    RouteField,
     derived_field,
     field_named,
     shown_name_of,
@@ -32,6 +34,14 @@ class Need(NamedTuple):
     def shown_name(self) -> str:
         """The name of the field in a query."""
         return shown_name_of(self.name)
+
+    def is_supplied_by(self, parser_fields: Collection[str]) -> bool:
+        """True if a parser with these fields may give a line the field."""
+        field = field_named(self.name)
+        if isinstance(field, ExtractedField):
+            return False
+        sources = field.sources if isinstance(field, RouteField) else field.names
+        return any(name in parser_fields for name in sources if name != MESSAGE)
 
     @property
     def probe(self) -> str:

@@ -115,3 +115,9 @@ def test_the_shell_completes_commands_but_not_aliases(typed, offered, capsys, mo
     with pytest.raises(SystemExit):
         main([])
     assert capsys.readouterr().out.split() == offered
+
+
+def test_no_option_repeats_the_generated_note_that_it_can_be_repeated():
+    for path, command in COMMANDS.items():
+        for parameter in command.params:
+            assert "Can be repeated" not in (getattr(parameter, "help", "") or ""), path

@@ -112,7 +112,7 @@ def search(
             "--fields",
             metavar="FIELDS",
             help="Add these fields of each hit to `jsonl`, `csv` or `parquet`, separated by "
-            "commas. `'*'` adds all.",
+            "commas. `'*'` adds all. Parquet gets them as one JSON column, `fields`.",
         ),
     ] = None,
     format_: Annotated[

@@ -85,13 +85,18 @@ def alter(
 
         millstream parser alter billing --level E=error,W=warn --timezone ''
     """
+    from millstream_server.cli.commands.parsers.affected_rules import fields_of, warn_about_rules
+
     formats = options.format_of(pattern, regex, nginx, python, logback)
     settings = options.settings_of(where, topics, time_layout, time_zone, levels)
     if not formats and not settings:
         raise UsageError("nothing to change: pass an option such as --pattern or --where")
     with invocation.admin() as admin:
-        parser = replace(admin.describe_parser(name).parser, **formats, **settings)
+        stored = admin.describe_parser(name)
+        parser = replace(stored.parser, **formats, **settings)
         action = admin.apply_parsers([parser], validate_only=invocation.dry_run)[name]
+        if formats:
+            warn_about_rules(invocation.output, admin, stored, fields_of(parser))
     _show_change(invocation, parser, action)
 
 
@@ -190,8 +195,10 @@ def delete(invocation: Invocation, name: options.Name) -> None:
 
     Its lines remain, but searches and alert rules no longer find its fields.
     """
+    from millstream_server.cli.commands.parsers.affected_rules import warn_about_rules
+
     with invocation.admin() as admin:
-        admin.describe_parser(name)
+        warn_about_rules(invocation.output, admin, admin.describe_parser(name))
         if invocation.dry_run:
             invocation.output.note(f"would delete parser {name}")
             return

@@ -87,6 +87,12 @@ class QueryReader:
             )
         return warnings
 
+    def parser_fields(self) -> set[str]:
+        """Return the query's fields that the parsers of its partitions supply."""
+        parser_sets = {partition.parsers for partition in self.coverage.partitions}
+        names = {name for parsers in parser_sets for name in parsers.field_names}
+        return self.diagnosis.supplied_fields(names) if names else set()
+
     def is_about_lines(self, warning: str) -> bool:
         """True for a warning of the scans, which shows no mistake in the query."""
         return warning in self._warnings

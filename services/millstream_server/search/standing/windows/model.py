@@ -19,6 +19,7 @@ GapKind = Literal[
     "cut",
     "denied",
     "no_topic",
+    "no_field",
     "invalid",
 ]
 

@@ -9,7 +9,15 @@ from itertools import count
 
 import pytest
 
-from millstream import Admin, AlertDestination, AlertRule, InvalidRequestError, NewTopic, Producer
+from millstream import (
+    Admin,
+    AlertDestination,
+    AlertRule,
+    InvalidRequestError,
+    NewTopic,
+    Parser,
+    Producer,
+)
 from millstream.testing import Cluster
 from millstream_server.alerts.decisions import machine, silence
 from millstream_server.alerts.evaluator import term
@@ -114,6 +122,26 @@ def test_importing_an_old_file_pages_nobody(site, tmp_path, monkeypatch):
     [event] = wait_until(lambda: site.admin.list_alert_history("novel"))
     assert (event.id, [sample.offset for sample in event.samples]) == (novel["id"], [2])
     assert "Checkout" not in repr(event)
+
+
+def test_a_rule_that_loses_its_parser_is_unknown_and_resolves_nothing(site):
+    parser = Parser("own", topics=[site.topic], pattern="<ms>|<path>|<service>")
+    site.admin.create_parser(parser)
+    site.log(service="shop")
+    site.producer.send_and_wait(site.topic, b"900|/orders/7|shop")
+    site.create("slow", statistic="p95(ms)", group_by=["@route"], above=500)
+    site.create("busy", "service=shop", above=500)
+    site.received(rule="slow")
+
+    site.admin.delete_parser("own")
+    wait_until(lambda: "no parser supplies @route, ms" in site.evaluated("slow").error)
+    assert site.evaluated("slow", 1000).state == "unknown"
+    wait_until(lambda: "(slow)" in site.finding("ALERT_RULES_DOUBTFUL"))
+    wait_until(lambda: site.evaluated("busy").state == "ok")
+
+    site.admin.create_parser(parser)
+    wait_until(lambda: site.evaluated("slow").state == "firing")
+    assert len(site.webhook.requests) == 1
 
 
 def test_a_misspelt_field_is_not_ok(site):

@@ -104,3 +104,15 @@ def test_a_newer_format_is_an_error_and_an_unknown_key_is_skipped():
     restore([(b"other/1", b"\x09")])
     with pytest.raises(ServiceError, match="newer format"):
         restore([(b"rule/1", b"\x02\x80")])
+
+
+def test_a_field_that_disappears_with_its_parser_during_a_failover_resolves_nothing():
+    world = World()
+    world.parser_fields = {"ms"}
+    world.log(1)
+    assert [sent[0] for sent in world.run(10)] == ["firing"]
+    world.fail_over()
+    world.parser_fields = set()
+    world.unseen_fields = {"ms"}
+    assert "resolved" not in [sent[0] for sent in world.run(600)]
+    assert world.state() == "UNKNOWN"

@@ -53,6 +53,13 @@ def test_the_path_of_a_parser_gives_the_route(run):
     assert json.loads(run("search own -n 1 --fields ms"))["fields"] == {"ms": "299"}
 
 
+@pytest.mark.parametrize("fields", ["staus", "status,message,level,@topic,*"])
+def test_only_a_misspelt_field_of_hits_gets_a_hint(fields, address, capfd):
+    assert main(["search", "access", "--fields", fields, "-b", address]) == 0
+    notes = capfd.readouterr().err
+    assert ("has the field" in notes) == ("Did you mean status?" in notes) == (fields == "staus")
+
+
 def test_a_list_of_fields_has_the_extracted_ones(run, address):
     out = run(r"fields web --extract-regex 'took (?P<ms>\d+)'")
     types = {field["field"]: field["types"] for field in map(json.loads, out.splitlines())}

@@ -5,7 +5,7 @@ import shlex
 
 import pytest
 
-from millstream import Admin, InvalidRequestError, Parser, Producer, UnsupportedError
+from millstream import Admin, AlertRule, InvalidRequestError, Parser, Producer, UnsupportedError
 from millstream.testing import Cluster
 from millstream_server.catalog.limits import PARSERS_MAX
 from millstream_server.cli.main import main
@@ -64,6 +64,23 @@ def test_create_and_test_show_fields_and_the_share_of_the_selected_lines(run):
     assert "No lines were found" in run("test billing --until 1h", succeeds=False)
     assert "already exists" in run(CREATE, succeeds=False)
     assert "billing unchanged" in run(f"{CREATE} --replace")
+
+
+def test_alter_and_delete_name_the_alert_rules_that_lose_a_field(run, admin):
+    run(f"{CREATE} --topics 'logs.*'")
+    rules = [
+        AlertRule("orders", ["@logs"], statistic="distinct(order)", above=9),
+        AlertRule("errors", ["logs.shop"], "level>=error", above=9),
+        AlertRule("elsewhere", ["audit"], "order=7", above=9),
+    ]
+    admin.apply_alerts(rules)
+    altered = run("alter billing --pattern '<time>|<level>|<id>|<message>'")
+    deleted = run("delete billing --yes")
+    for rule in rules:
+        admin.delete_alert(rule.name)
+    assert "alert rule orders uses order," in altered
+    assert "alert rule errors uses level," in deleted
+    assert (altered + deleted).count("alert rule") == 2
 
 
 def test_alter_changes_only_the_given_options(run, admin):
