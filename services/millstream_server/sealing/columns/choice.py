@@ -58,7 +58,7 @@ def choose_columns(lines: RawLines, reserved: Collection[str]) -> list[FieldColu
         is_frequent = values[field].total() >= _SHARE_OF_LINES_MIN * table.row_count
         if is_frequent and (kind := _kind(field, values[field])):
             kinds[field] = kind
-    return columns_for(kinds, reserved)
+    return columns_for(kinds, reserved, lines.parsers)
 
 
 def _sample(lines: RawLines, size: int) -> RawLines:
@@ -84,7 +84,9 @@ def _frequent_names(lines: RawLines) -> list[str]:
         if counts[name] < min(2 * count, _SHARE_OF_LONG_SENTENCES_MIN * len(lines)):
             del counts[name]
     usable = [name for name in counts if 0 < len(name) <= _NAME_LENGTH_MAX and name.isprintable()]
-    return sorted(usable, key=lambda name: (-counts[name], name))[:_CANDIDATES_MAX]
+    return sorted(usable, key=lambda name: (-counts[name], name))[
+        : _CANDIDATES_MAX + len(lines.parsers.field_names)
+    ]
 
 
 def _names_only_in_long_sentence(line: ParsedLine) -> set[str]:

@@ -3,15 +3,19 @@
 import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
-from itertools import islice
 from typing import Literal
 from zlib import crc32
 
 import msgspec
 
+from millstream_server.logs.line.fields import LineField
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
+
 Kind = Literal["text", "integer", "float"]
 
 COLUMNS_MAX = 24
+# The fields that only users' parsers know get further columns, so that they displace no others.
+_PARSED_COLUMNS_MAX = 6
 #: The labels of a line that was not pushed come from these fields.
 STANDARD_FIELDS = ("level", "service", "host")
 #: Every file has these columns, with these types. A line with several values has its main value.
@@ -30,14 +34,23 @@ class FieldColumn(msgspec.Struct, frozen=True):
     kind: Kind
 
 
-def columns_for(kinds: Mapping[str, Kind], reserved: Collection[str]) -> list[FieldColumn]:
+def columns_for(
+    kinds: Mapping[str, Kind], reserved: Collection[str], parsers: ParserSet = NO_PARSERS
+) -> list[FieldColumn]:
     """Return columns for the fixed fields, and for the first of these fields that fit.
 
     SQL engines ignore the case of names, and read a dot as a path. A name therefore has only
     lower-case letters, digits and underscores, and differs from the ``reserved`` names.
     """
-    others = (field for field in kinds if field not in FIXED_KINDS)
-    chosen = islice(others, COLUMNS_MAX - len(FIXED_KINDS))
+    others = [field for field in kinds if field not in FIXED_KINDS]
+    parsed = [
+        field
+        for field in others
+        if field in parsers.field_names and not LineField(field).is_in_formats
+    ]
+    usual = [field for field in others if field not in parsed]
+    competing = usual + parsed[_PARSED_COLUMNS_MAX:]
+    chosen = parsed[:_PARSED_COLUMNS_MAX] + competing[: COLUMNS_MAX - len(FIXED_KINDS)]
     reserved = {NOTES, *map(str.lower, reserved)}
     columns: dict[str, FieldColumn] = {}
     # A field whose name is already safe keeps it.
@@ -52,7 +65,9 @@ def columns_for(kinds: Mapping[str, Kind], reserved: Collection[str]) -> list[Fi
 
 
 def merged_columns(
-    files: Sequence[tuple[Sequence[FieldColumn], int]], reserved: Collection[str]
+    files: Sequence[tuple[Sequence[FieldColumn], int]],
+    reserved: Collection[str],
+    parsers: ParserSet = NO_PARSERS,
 ) -> list[FieldColumn]:
     """Return the columns for a merge of files, given the columns and the row count of each.
 
@@ -68,7 +83,7 @@ def merged_columns(
     total = sum(row_count for _, row_count in files)
     kept = [field for field, row_count in rows.most_common() if 4 * row_count >= total]
     width = ("integer", "float", "text").index
-    return columns_for({field: max(kinds[field], key=width) for field in kept}, reserved)
+    return columns_for({field: max(kinds[field], key=width) for field in kept}, reserved, parsers)
 
 
 def _safe(field: str) -> str:

@@ -41,7 +41,7 @@ def columns_for_job(job: RewriteJob, files: Files, parsers: ParserSet) -> list[F
     known = _source_columns(job, files)
     established: list[FieldColumn] = []
     if known:
-        established = merged_columns(known, STORED.names)
+        established = merged_columns(known, STORED.names, parsers)
         agreeing_rows = sum(row_count for columns, row_count in known if columns == established)
         offset_count = job.sources[-1].end_offset - job.sources[0].base_offset
         if agreeing_rows >= _AGREEING_SHARE_MIN * offset_count and _has_same_parsers(
@@ -81,7 +81,7 @@ def revised_columns(established: Sequence[FieldColumn], sample: RawLines) -> lis
     kept.sort(key=counts.__getitem__, reverse=True)
     shared = [field for field in new if field in old]
     kinds = {field: _kind(old, new, field) for field in (*displacing, *shared, *kept, *added)}
-    return columns_for(kinds, STORED.names)
+    return columns_for(kinds, STORED.names, sample.parsers)
 
 
 def _source_columns(job: RewriteJob, files: Files) -> list[tuple[list[FieldColumn], int]] | None:

@@ -10,10 +10,12 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.sealing.columns import arrow
 from millstream_server.sealing.columns.choice import choose_columns
 from millstream_server.sealing.columns.schema import COLUMNS_MAX, NOTES, columns_for, merged_columns
 from tests.fakes.odd_lines import FIELDS, Records, extract, odd_lines
+from tests.fakes.parsed_lines import rule
 from tests.log_formats import WRAPPERS
 
 pytestmark = pytest.mark.slow
@@ -145,3 +147,9 @@ def test_a_merge_keeps_the_columns_of_many_rows_and_widens_their_types():
     files = [({"n": "integer"}, 60), ({"n": "float", "path": "text"}, 30), ({"rare": "text"}, 10)]
     merged = merged_columns([(columns_for(kinds, ()), rows) for kinds, rows in files], ())
     assert kinds_of(merged) == STANDARD | {"n": "float", "path": "text"}
+
+
+def test_the_fields_of_a_users_parser_displace_no_other_column():
+    usual = {f"f{number}": "text" for number in range(COLUMNS_MAX)}
+    columns = columns_for({"invoice": "text"} | usual, (), ParserSet([rule()]))
+    assert kinds_of(columns) == kinds_of(columns_for(usual, ())) | {"invoice": "text"}
