@@ -6,13 +6,16 @@ them. A record that has the literals need not match, so a term can always requir
 """
 
 from collections.abc import Iterator, Sequence
+from functools import lru_cache
 from typing import NamedTuple
 
-from millstream_server.logs.line.parsers.compiled_rule import STATUS_RANKS
+from millstream_server.logs.line.parsers.compiled_rule import STATUS_RANKS, CompiledRule
 from millstream_server.logs.line.parsers.conditions import required_texts
+from millstream_server.logs.line.parsers.expression_parts import with_separators
 from millstream_server.logs.line.parsers.parser_set import ParserSet
+from millstream_server.logs.line.parsers.rule import ParserRule
 
-# A shorter name of a level, such as E, occurs in most lines.
+# A shorter text, such as the level E, occurs in most lines.
 _USEFUL_LENGTH = 3
 
 
@@ -59,18 +62,35 @@ def with_parsers(
     for literals in required:
         stored = [each for each in literals if not isinstance(each, ParsedValue)]
         parsed = [each for each in literals if isinstance(each, ParsedValue)]
-        added = sorted({text for each in parsed for text in _texts_for(each, parsers)})
+        added = [literal for each in parsed for literal in _replacements(each, parsers)]
         if all(added) and not (added and in_values):
             yield [*stored, *added]
 
 
-def _texts_for(wanted: ParsedValue, parsers: ParserSet) -> Iterator[str]:
+@lru_cache(maxsize=1024)
+def _replacements(wanted: ParsedValue, parsers: ParserSet) -> Sequence[StoredLiteral]:
+    literals: list[StoredLiteral] = []
     for compiled in parsers.compiled:
-        rule = compiled.rule
-        level_names = [name for name, rank in compiled.ranks.items() if rank in wanted.ranks]
-        has_status = rule.has_status_level and not wanted.ranks.isdisjoint(STATUS_RANKS.values())
-        has_field = not compiled.field_names.isdisjoint(wanted.field_names)
-        if has_field or has_status or any(len(name) < _USEFUL_LENGTH for name in level_names):
-            yield from required_texts(rule)
-        else:
-            yield from level_names
+        if not compiled.field_names.isdisjoint(wanted.field_names):
+            literals += required_texts(compiled.rule)
+        literals += _level_literals(compiled, wanted.ranks)
+        literals += _status_literals(compiled.rule, wanted.ranks)
+    return list(dict.fromkeys(literals))
+
+
+def _level_literals(compiled: CompiledRule, ranks: frozenset[int]) -> list[str]:
+    names = [name for name, rank in compiled.ranks.items() if rank in ranks]
+    texts = [text for name in names for text in with_separators(compiled.rule, "level", name)]
+    is_useful = all(len(text) >= _USEFUL_LENGTH for text in texts)
+    return texts if is_useful else required_texts(compiled.rule)
+
+
+def _status_literals(rule: ParserRule, ranks: frozenset[int]) -> Sequence[StoredLiteral]:
+    """In most formats of nginx, the status follows the quoted request."""
+    digits = sorted({status[0] for status, rank in STATUS_RANKS.items() if rank in ranks})
+    if not (rule.has_status_level and digits):
+        return []
+    groups = [group for group, name in rule.groups if name == "status"]
+    if all(f'" (?P<{group}>' in rule.expression for group in groups):
+        return [FormatLiteral(b" 000", rf'" [{"".join(digits)}]\d\d'.encode())]
+    return required_texts(rule)

@@ -5,13 +5,15 @@ from random import Random
 
 import pytest
 
-from millstream.v1.parser_service_pb2 import PARSER_SYNTAX_NGINX
+from millstream.v1.parser_service_pb2 import PARSER_SYNTAX_NGINX, PARSER_SYNTAX_REGEX
 from millstream_server.logs.line.core_fields import interpret
-from millstream_server.logs.line.fields import LineField
+from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.search.language.groups import labels_of
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.language.values import digest
+from millstream_server.search.scan.prefilter.literals import Prefilter
+from tests.fakes.escaped_lines import MUTATIONS
 from tests.fakes.odd_lines import Records
 from tests.fakes.parsed_lines import (
     PARSED_FIELDS,
@@ -23,6 +25,7 @@ from tests.fakes.parsed_lines import (
     rule,
 )
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
+from tests.log_formats import WRAPPERS
 
 pytestmark = pytest.mark.slow
 
@@ -72,3 +75,32 @@ async def test_each_attempt_of_nginx_is_a_value(copies, tmp_path):
         assert len((await log.search("upstream_status=502")).hits) == 2 * copies
         for query in ("", "upstream_status=*", "upstream_response_time>1.5"):
             await check_query(log, lines, query, "upstream_status")
+
+
+@pytest.mark.parametrize(
+    ("definition", "error", "other"),
+    [
+        ({"format": "<n>|<level>|<message>"}, "1| E|lost", "1|I|see"),
+        ({"format": "[<level>] <message>"}, "[e] lost", "[i] see"),
+        ({"format": r":?(?P<level>\w):", "syntax": PARSER_SYNTAX_REGEX}, "E:", None),
+        ({"format": r":(?P<level>\w)+:", "syntax": PARSER_SYNTAX_REGEX}, ":xE:", None),
+        (
+            {"format": '"$uri" $status', "syntax": PARSER_SYNTAX_NGINX, "levels": {}},
+            '"/" 502',
+            '"/" 200',
+        ),
+        ({"format": "$uri|$status", "syntax": PARSER_SYNTAX_NGINX, "levels": {}}, "/|502", None),
+    ],
+)
+def test_the_prefilter_finds_a_level_that_only_a_parser_knows(definition, error, other):
+    random = Random(error)
+    parsers = ParserSet([rule(**{"levels": {"E": "error"}} | definition)])
+    term = parse_query("level=error")
+    prefilter = Prefilter(term.required(), parsers)
+    assert term.matches(ParsedLine("", None, error.encode(), (), parsers))
+    assert other is None or prefilter.positions_in(other.encode()) == []
+    for wrap in (str, *WRAPPERS.values()):
+        mutated = [mutate(random, wrap(error)) for mutate in MUTATIONS.values()]
+        for value in map(str.encode, [wrap(error), *mutated]):
+            if term.matches(ParsedLine("", None, value, (), parsers)):
+                assert prefilter.positions_in(value) != [], value

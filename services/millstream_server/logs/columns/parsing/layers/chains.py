@@ -153,7 +153,7 @@ class LayerChains:
             if lines.parsers:
                 indexes = _possible_carriers(texts)
                 self._deferred_rows = np.delete(rows, indexes)
-                rows = rows[indexes]
+                rows = rows.take(indexes)
                 texts = texts.take(indexes)
             groups += self._recognized(rows, texts)
         return groups

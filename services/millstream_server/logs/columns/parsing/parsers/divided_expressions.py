@@ -6,21 +6,16 @@ after the status, and captures the rest of the line. If the *tail* matches that 
 expression has the same groups, because it prefers the same match of its head.
 """
 
-import re
 from functools import lru_cache
 from typing import NamedTuple
 
+from millstream_server.logs.line.parsers.expression_parts import parts_of
 from millstream_server.logs.line.parsers.rule import ParserRule
 
 #: The last group of a head.
 REST_GROUP = "rest_of_the_line"
 _HEAD_FIELDS = ("message", "level", "status")
 _TAIL_GROUPS_MIN = 3
-_TOKEN = re.compile(r"\\.|\[\^?\]?(?:\\.|[^\]\\])*+\]|\(\?P<(?P<group>\w+)>|.", re.DOTALL)
-# Flags that apply to the rest of the expression, and syntax that the tokens do not follow.
-_INDIVISIBLE = re.compile(r"\(\?[-a-zA-Z]*\)|\(\?<|\\[QC]|\[:\^?[a-z]+:\]")
-_LOOKING_BACK = frozenset((r"\A", r"\b", r"\B", "^"))
-_REPETITIONS = ("*", "+", "?", "{")
 
 
 class DividedExpression(NamedTuple):
@@ -33,26 +28,14 @@ class DividedExpression(NamedTuple):
 @lru_cache(maxsize=1024)
 def divided(rule: ParserRule) -> DividedExpression | None:
     """Return the parts of a rule's expression, if it can be divided and that saves time."""
-    expression = rule.expression
-    if _INDIVISIBLE.search(expression) or REST_GROUP in expression:
-        return None
+    parts = () if REST_GROUP in rule.expression else parts_of(rule.expression)
     needed = {group for group, name in rule.groups if name in _HEAD_FIELDS}
-    depth = 0
-    border = None
-    tail_groups = 0
-    for token in _TOKEN.finditer(expression):
-        depth += token[0].startswith("(") - (token[0] == ")")
-        needed.discard(token["group"])
-        if (token[0] == "|" and not depth) or (border and token[0] in _LOOKING_BACK):
-            return None
-        is_repeated = expression.startswith(_REPETITIONS, token.end())
-        if border:
-            tail_groups += bool(token["group"])
-        elif token[0] == ")" and not (depth or needed or is_repeated):
-            border = token.end()
-    if tail_groups < _TAIL_GROUPS_MIN:
+    ends = [end for end, part in enumerate(parts, 1) if needed.intersection(part.groups)]
+    border = max(ends, default=len(parts))
+    tail_group_count = sum(len(part.groups) for part in parts[border:])
+    if tail_group_count < _TAIL_GROUPS_MIN or any(part.looks_back for part in parts[border:]):
         return None
+    head = "".join(part.text for part in parts[:border])
+    tail = rule.expression.removeprefix(head)
     # Unlike `.*`, RE2 skips `\C*` without reading it.
-    return DividedExpression(
-        rf"{expression[:border]}(?P<{REST_GROUP}>\C*)", rf"\A{expression[border:]}"
-    )
+    return DividedExpression(rf"{head}(?P<{REST_GROUP}>\C*)", rf"\A{tail}")
