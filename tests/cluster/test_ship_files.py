@@ -189,3 +189,16 @@ def test_a_parser_dates_and_joins_the_lines_of_files_pipes_and_uploads(user):
         urlopen(f"http://{address}/v1/lines?topic={user.topic}&service=app", entry.encode()).close()
         admin.delete_parser(parser.name)
     assert user.find("--since", "2026-01-31T11:00Z", "--until", "2026-01-31T11:01Z") == [entry] * 3
+
+
+def test_searches_and_erasures_follow_a_parser_that_changes_after_the_lines_arrived(user):
+    user.write("app.log", "".join(f"paid|{number % 100}|7\n" for number in range(300)))
+    user.ship("app.log")
+    with Admin(bootstrap_servers=user.node.address) as admin:
+        for pattern, count in (("<_>|<_>|<invoice>", 300), ("<_>|<invoice>|<_>", 3)):
+            admin.apply_parsers([Parser(user.topic, pattern=pattern, topics=[user.topic])])
+            assert len(user.find("invoice=7")) == count
+        user.run("erase", user.topic, "invoice=7", "--yes")
+        admin.delete_parser(user.topic)
+    assert user.find("invoice=*") == []
+    assert len(user.find("paid")) == 297
