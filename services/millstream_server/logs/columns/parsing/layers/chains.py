@@ -151,10 +151,10 @@ class LayerChains:
             texts, _ = visible(decoded)
             self.texts[rows] = texts.objects
             if lines.parsers:
-                indexes = _possible_carriers(texts)
-                self._deferred_rows = np.delete(rows, indexes)
-                rows = rows.take(indexes)
-                texts = texts.take(indexes)
+                carriers = _possible_carriers(texts)
+                self._deferred_rows = np.delete(rows, carriers)
+                rows = rows[carriers]
+                texts = texts.take(carriers)
             groups += self._recognized(rows, texts)
         return groups
 
