@@ -116,3 +116,12 @@ def test_a_field_that_disappears_with_its_parser_during_a_failover_resolves_noth
     world.unseen_fields = {"ms"}
     assert "resolved" not in [sent[0] for sent in world.run(600)]
     assert world.state() == "UNKNOWN"
+
+
+def test_a_stored_state_remembers_the_fields_of_parsers():
+    world = World()
+    world.stored = msgspec.msgpack.decode((GOLDEN / "state-1-parser_fields.bin").read_bytes())
+    world.unseen_fields = {"ms"}
+    world.fail_over()
+    assert "resolved" not in [sent[0] for sent in world.run(600)]
+    assert world.state() == "UNKNOWN"
