@@ -190,9 +190,9 @@ const (
 	// The coordinator has aborted the transaction, after its timeout or for an operator; definite. The producer can continue after it
 	// has aborted too.
 	ErrorReason_ERROR_REASON_TRANSACTION_ABORTED ErrorReason = 73
-	// The alert rule, destination or saved search does not exist, or the caller may not see it; definite.
+	// The alert rule, destination, parser or saved search does not exist, or the caller may not see it; definite.
 	ErrorReason_ERROR_REASON_UNKNOWN_RESOURCE ErrorReason = 74
-	// An alert rule, destination or saved search with this name already exists; definite.
+	// An alert rule, destination, parser or saved search with this name already exists; definite.
 	ErrorReason_ERROR_REASON_RESOURCE_ALREADY_EXISTS ErrorReason = 75
 )
 

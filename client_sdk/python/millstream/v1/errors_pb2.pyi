@@ -179,9 +179,9 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     has aborted too.
     """
     ERROR_REASON_UNKNOWN_RESOURCE: _ErrorReason.ValueType  # 74
-    """The alert rule, destination or saved search does not exist, or the caller may not see it; definite."""
+    """The alert rule, destination, parser or saved search does not exist, or the caller may not see it; definite."""
     ERROR_REASON_RESOURCE_ALREADY_EXISTS: _ErrorReason.ValueType  # 75
-    """An alert rule, destination or saved search with this name already exists; definite."""
+    """An alert rule, destination, parser or saved search with this name already exists; definite."""
 
 class ErrorReason(_ErrorReason, metaclass=_ErrorReasonEnumTypeWrapper):
     """All error reasons. A failed call has the name without its prefix in `google.rpc.ErrorInfo.reason` (domain `millstream.dev`). A
@@ -355,9 +355,9 @@ ERROR_REASON_TRANSACTION_ABORTED: ErrorReason.ValueType  # 73
 has aborted too.
 """
 ERROR_REASON_UNKNOWN_RESOURCE: ErrorReason.ValueType  # 74
-"""The alert rule, destination or saved search does not exist, or the caller may not see it; definite."""
+"""The alert rule, destination, parser or saved search does not exist, or the caller may not see it; definite."""
 ERROR_REASON_RESOURCE_ALREADY_EXISTS: ErrorReason.ValueType  # 75
-"""An alert rule, destination or saved search with this name already exists; definite."""
+"""An alert rule, destination, parser or saved search with this name already exists; definite."""
 Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015
 
 class _RetryAdvice:

@@ -553,7 +553,7 @@ class ExecuteRequest(_message.Message):
 
     @_builtins.property
     def alter_catalog(self) -> Global___AlterCatalog:
-        """Changes alert rules, destinations and saved searches. The response has only a version."""
+        """Changes alert rules, destinations, parsers and saved searches. The response has only a version."""
 
     @_builtins.property
     def bind_archive(self) -> _metadata_command_pb2.BindArchive:

@@ -553,14 +553,14 @@ export enum ErrorReason {
   TRANSACTION_ABORTED = 73,
 
   /**
-   * The alert rule, destination or saved search does not exist, or the caller may not see it; definite.
+   * The alert rule, destination, parser or saved search does not exist, or the caller may not see it; definite.
    *
    * @generated from enum value: ERROR_REASON_UNKNOWN_RESOURCE = 74;
    */
   UNKNOWN_RESOURCE = 74,
 
   /**
-   * An alert rule, destination or saved search with this name already exists; definite.
+   * An alert rule, destination, parser or saved search with this name already exists; definite.
    *
    * @generated from enum value: ERROR_REASON_RESOURCE_ALREADY_EXISTS = 75;
    */
