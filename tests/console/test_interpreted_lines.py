@@ -101,7 +101,7 @@ def test_every_example_of_the_syntax_dialog_finds_a_line(page, cluster, send):
     line = {
         "service": "shop",
         "level": "error",
-        "message": "order 7: timeout, connection reset",
+        "message": "order 7: timeout, connection reset, took 900 ms",
         "path": "/orders/7",
         "status": 502,
         "exception": "OSError",
