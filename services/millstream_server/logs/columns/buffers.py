@@ -4,7 +4,6 @@
 """
 
 from collections.abc import Sequence
-from importlib import import_module
 from io import BytesIO
 from itertools import repeat
 from operator import is_
@@ -39,7 +38,10 @@ class Headers(NamedTuple):
 
 def kernels() -> ModuleType:
     """Return ``pyarrow.compute``. Loading it would delay the scans that find only a few lines."""
-    return import_module("pyarrow.compute")
+    import pyarrow.compute
+
+    module: ModuleType = pyarrow.compute
+    return module
 
 
 def numbers_of(array: pa.Array) -> Numbers:
