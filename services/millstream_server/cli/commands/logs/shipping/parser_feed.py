@@ -20,6 +20,7 @@ from millstream_server.cli.commands.logs.shipping.options import ShipOptions
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.line.parsers.rule import ParserRule
+from millstream_server.runtime.system.platform import sync_data
 
 _VERSION = 1
 _REFRESH_S = 10.0
@@ -137,7 +138,7 @@ class ParserFeed:
             with temporary.open("wb") as file:
                 file.write(msgspec.json.encode(_StoredParsers(_VERSION, self._parsers.rules)))
                 file.flush()
-                os.fsync(file.fileno())
+                sync_data(file.fileno())
             temporary.replace(self._path)
             self._stored = self._parsers
         except OSError as error:
