@@ -289,6 +289,10 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
             endpoint.sendall(b"999999 <14>an oversized message")
         seen |= prometheus.wait_firing("SyslogDropped")
 
+        # A follower with a full disk could not store this record, which would then cause no lag.
+        watched.write_unread()
+        prometheus.wait_firing("ConsumerLag")
+
         # Exhaust resources while all nodes are running.
         watched.flood(disk)
         seen |= prometheus.wait_firing("DiskFillingUp", "DiskRejectsTopics", "DiskLimitExceeded")
@@ -298,7 +302,6 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
         opened = open_descriptors(pid)
         # A scrape needs two or three file descriptors.
         resource.prlimit(pid, resource.RLIMIT_NOFILE, (opened + 3, limits[1]))
-        watched.write_unread()
         fill_up(disk / "filler")
         with Admin.from_config(watched.client) as admin:
             admin.alter_configs({FLOODED_TOPIC: {"seal.enable": "true"}})
