@@ -105,7 +105,7 @@ class _EntryDraft:
     last_envelope: LineEnvelope | None = None
     # The last lines, if they belong to the entry only in case that a frame follows.
     tentative: tuple["_EntryDraft", ...] = ()
-    # What a user's parser has found in the first line.
+    # The result of a user's parser in the first line.
     start: EntryStart | None = None
     loose_count = 0
     # The first loose line, and all lines after it.

@@ -92,7 +92,7 @@ class RunFinder:
         size = len(self.texts)
         suspects = where(may_be_wrapped, dict(enumerate(self.texts)))
         inner_texts, wrappers = container_lines(suspects)
-        # An unusual line may belong to any stream, so all streams begin anew there. Like a blank
+        # An unusual line may belong to any stream, so all streams restart there. Like a blank
         # line, it is in no run.
         unusual = dict.fromkeys(without(suspects, inner_texts), "")
         is_unusual = list(map(unusual.__contains__, range(size)))

@@ -30,7 +30,7 @@ _START_FIELDS = ("time", "level", "status", "message")
 
 
 class ParserSource(NamedTuple):
-    """What a reader needs to select the parsers of its lines."""
+    """The facts by which a reader selects the parsers of its lines."""
 
     #: Returns the topic's parsers, which may change while the source is read.
     current: Callable[[], ParserSet]

@@ -1,7 +1,7 @@
 """Translates a pattern of Logback or Log4j, such as ``%d %-5level [%thread] %msg%n``.
 
 Patterns nest: ``%clr(${LEVEL:-%5p}){faint}`` is a colour around a variable, whose default is a
-conversion. Each function takes positions in the whole pattern, so that an error can name its place.
+conversion. Each function takes positions in the whole pattern, so that an error can point to one.
 """
 
 import re
