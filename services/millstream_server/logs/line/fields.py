@@ -13,7 +13,7 @@ aliases: ``LineField("level")`` finds ``severity`` in a line without ``level``.
 """
 
 from collections.abc import Iterator, Sequence
-from itertools import repeat
+from itertools import pairwise, repeat
 from typing import Any, Protocol
 
 from millstream_server.logs.line.formats.json_object import RepeatedValues, parse_object
@@ -33,6 +33,7 @@ from millstream_server.logs.line.layers import (
     MESSAGE,
     Layer,
     by_precedence,
+    is_object,
     layers_from,
     object_layer,
     recognize,
@@ -196,6 +197,15 @@ class ParsedLine:
         texts = [] if self.json else [self.text]
         texts += [visible_text(layer.inner) for layer in self.layers if layer.inner is not None]
         return texts[::-1]
+
+    def wrapped_objects(self) -> list[str]:
+        """Return the inner texts that are JSON objects with a message of their own, as the body of
+        an OpenTelemetry record often is."""
+        return [
+            outer.inner
+            for outer, layer in pairwise(self.layers)
+            if outer.inner and is_object(layer.format) and layer.inner is not None
+        ]
 
     def message_and_trace(self) -> tuple[str, ...]:
         """Return the two parts of a text's message if a stack trace follows it, or else ``()``."""
@@ -419,12 +429,14 @@ class LineField:
     def texts(self, line: ParsedLine) -> list[str]:
         """Return every text that a query compares, the line's own values before the headers."""
         found = self._locate(line, every_reading=True)
-        texts = [as_text(value) for value, _ in found if type(value) is not dict]
-        if "\\" in line.text:  # Readers do not see a line break at the end of a value.
-            texts += [text.rstrip("\r\n") for text in texts if text.endswith("\n")]
-        if self.name == MESSAGE:
-            return [*line.message_and_trace()[:1], *line.messages(), *texts]
-        return texts
+        if self.name != MESSAGE:
+            return _texts_of(found, line)
+        # A JSON line has the same message with a wrapper as without one.
+        objects = line.wrapped_objects()
+        visible_objects = list(map(visible_text, objects))
+        messages = [text for text in line.messages() if text not in visible_objects]
+        found = [(value, path) for value, path in found if path == () or value not in objects]
+        return [*line.message_and_trace()[:1], *messages, *_texts_of(found, line)]
 
     def enclosing_text(self, line: ParsedLine) -> str | None:
         """Return a text that contains each of ``texts``, without parsing the line's inner layers.
@@ -465,6 +477,13 @@ def as_text(value: str | int | None) -> str:
 def without_surrogates(text: str) -> str:
     """Replace the lone surrogates that JSON allows but UTF-8 does not."""
     return text if text.isascii() else text.encode("utf-8", "replace").decode()
+
+
+def _texts_of(found: list[Located], line: ParsedLine) -> list[str]:
+    texts = [as_text(value) for value, _ in found if type(value) is not dict]
+    if "\\" in line.text:  # Readers do not see a line break at the end of a value.
+        texts += [text.rstrip("\r\n") for text in texts if text.endswith("\n")]
+    return texts
 
 
 def _first_keys(name: str) -> list[str]:

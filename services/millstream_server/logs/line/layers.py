@@ -121,6 +121,11 @@ def layers_from(outermost: Layer | None) -> list[Layer]:
     return layers
 
 
+def is_object(row: Format) -> bool:
+    """True if the layers of a format are JSON objects."""
+    return row is JSON or isinstance(row, JsonFormat)
+
+
 def by_precedence(layers: list[Layer]) -> list[Layer]:
     """Return a program's own layers from the outside, and then its wrappers from the inside."""
     if len(layers) < 2:

@@ -55,8 +55,8 @@ def text_questions(facts: FleetFacts, sender: Sender, turn: int) -> dict[str, Qu
             rf'message~"\b{WHOLE_WORD}\b"',
             WHOLE_WORD,
             TotalCount(),
-            # Within OTLP, a whole line of JSON is a message.
-            facts.whole_word_lines if sender is Sender.OTLP else facts.whole_word_messages,
+            facts.whole_word_messages,
+            logsql_answer=facts.whole_word_lines if sender is Sender.OTLP else None,
         ),
         "a rare phrase": Question(phrase, phrase, Hits(), facts.phrase_lines),
         "a regular expression with a literal": _regex(LITERAL_REGEX, facts.literal_regex_messages),

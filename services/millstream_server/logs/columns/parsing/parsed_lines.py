@@ -44,8 +44,7 @@ from millstream_server.logs.columns.parsing.parsers.parser_layers import parser_
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.line.fields import FIELD_SIGNS, HOST, LineField, ParsedLine
-from millstream_server.logs.line.formats.rows import JsonFormat
-from millstream_server.logs.line.layers import JSON
+from millstream_server.logs.line.layers import JSON, is_object
 from millstream_server.logs.line.levels import CODED_LEVELS, DEFAULT_LEVEL_KEYS, LEVEL
 from millstream_server.logs.line.parsers.parser_set import NO_PARSERS
 
@@ -294,7 +293,7 @@ def has_cells(name: str) -> bool:
 
 def is_json(group: LayerGroup) -> bool:
     """True if the layers are JSON objects."""
-    return group.format is JSON or isinstance(group.format, JsonFormat)
+    return is_object(group.format)
 
 
 def layer_places(group: LayerGroup, field: LineField) -> Iterator[Place]:

@@ -35,6 +35,7 @@ from millstream_server.logs.line.formats.stack_traces import STACK_KEY, stack_tr
 from millstream_server.logs.line.layers import JSON, MESSAGE
 
 _EXCEPTION = "exception"
+_MESSAGE_FIELD = LineField(MESSAGE)
 _SCALARS = frozenset((str, int, JsonNumber))
 # The inputs that stand for JSON's constants.
 _CONSTANTS: dict[object, str] = {None: "null", (True,): "true", (False,): "false"}
@@ -76,6 +77,16 @@ class LineMessages:
             inner = RowTexts(rows, np.concatenate([group.inner for group in groups]))
             inner = inner.only(~identical_to(inner.texts, None))
             self.places.append(RowTexts(inner.rows, visible_texts(inner.texts)[0]))
+
+    @cached_property
+    def wraps_object(self) -> list[Mask]:
+        """For each depth, the lines whose inner text is one of ``wrapped_objects``."""
+        depths = self._lines.layers.depths
+        masks = [np.zeros(len(self._lines), bool) for _ in depths]
+        for mask, groups in zip(masks, depths[1:], strict=False):
+            for group in filter(is_json, groups):
+                mask[group.rows] = ~identical_to(group.inner, None)
+        return masks
 
     @cached_property
     def innermost(self) -> RowTexts:
@@ -165,9 +176,8 @@ def _verdict_on_place(texts: Objects, test: TextTest) -> MatchVerdict:
 def _choices(lines: ParsedLines, field: LineField, has_value: Mask) -> Iterator[_Choice]:
     """Yield the cheapest choices first. Together, they have every text of the field."""
     if field.name == MESSAGE:
-        messages = LineMessages(lines)
-        for place in (*reversed(messages.places), messages.before_traces):
-            yield _Choice([place], is_read=True)
+        yield from _message_choices(lines)
+        return
     places = []
     for groups in lines.layers.depths:
         for group in groups:
@@ -182,6 +192,25 @@ def _choices(lines: ParsedLines, field: LineField, has_value: Mask) -> Iterator[
         yield _Choice([LineMessages(lines).traces], has_no_member)
     pairs = _present(map(_texts_at, lines.pairs.places(field.names)))
     yield _Choice([*places, *pairs] if has_value.any() else pairs, has_value)
+
+
+def _message_choices(lines: ParsedLines) -> Iterator[_Choice]:
+    messages = LineMessages(lines)
+    whole, *inner_places = messages.places
+    for inner, wraps_object in zip(inner_places[::-1], messages.wraps_object[::-1], strict=True):
+        yield _Choice([inner.only(~wraps_object[inner.rows])], is_read=True)
+    yield _Choice([whole], is_read=True)
+    yield _Choice([messages.before_traces], is_read=True)
+    for groups, wraps_object in zip(lines.layers.depths, messages.wraps_object, strict=True):
+        for group in groups:
+            objects = np.full(len(lines), MISSING, object)
+            wrapping = group.only(wraps_object[group.rows])
+            objects[wrapping.rows] = wrapping.inner
+            members = _layer_texts(group, _MESSAGE_FIELD)
+            others = [place.only(place.texts != objects[place.rows]) for place in members]
+            # The member that the parser reads may be the omitted object.
+            yield _Choice(others, is_read=~wraps_object & group.spells_names)
+    yield _Choice(_present(map(_texts_at, lines.pairs.places(_MESSAGE_FIELD.names))), is_read=False)
 
 
 def _layer_texts(group: LayerGroup, field: LineField) -> Iterator[RowTexts]:

@@ -111,3 +111,22 @@ def test_a_stack_trace_in_a_message_is_the_exception(before, trace):
     for wrap in (str, *WRAPPERS.values()):
         assert LineField("exception").texts(line_of(wrap(before + trace))) == [trace]
         assert prefilter.positions_in(wrap(before + trace).encode()) != []
+
+
+@pytest.mark.parametrize("wrapper", ["message", "docker", "journald", "journald-bytes"])
+def test_a_json_line_has_the_same_message_within_a_json_wrapper(wrapper):
+    text = json.dumps({"msg": "no stock", "took": 502})
+    for line in (line_of(text), line_of(WRAPPERS[wrapper](text))):
+        assert set(LineField("message").texts(line)) == {"no stock"}
+        assert not parse_query(r'message~"\b502\b"').matches(line)
+        assert parse_query("502 took=502").matches(line)
+
+
+def test_wrapped_json_without_a_message_is_the_message():
+    line = line_of({"message": json.dumps({"took": 502})})
+    assert parse_query(r'message~"\b502\b"').matches(line)
+
+
+def test_a_pasted_member_finds_the_whole_text_of_a_wrapped_json_line():
+    wrapped = json.dumps({"message": json.dumps({"msg": "no stock"})})
+    assert parse_query(wrapped).matches(line_of(wrapped))
