@@ -45,6 +45,7 @@ class World:
         self.lines, self.gaps, self.rejection = [], (), ""
         self.parser_fields = set()
         self.unseen_fields = set()
+        self.parsers_checksum = 0
         self.stored, self.sent, self.history = [], [], []
         self.ledger = AlertLedger(STEP_MS)
         #: Called before each step that has an effect. It may raise ``Crash``.
@@ -106,7 +107,7 @@ class World:
             machine.resume(self.now_ms, self.up_since_ms)
             machine.check_topics(self.readable, self.existing)
             machine.note_rejection(self.rejection, self.now_ms)
-            machine.check_fields(self.parser_fields, self.unseen_fields)
+            machine.check_fields(self.parser_fields, self.unseen_fields, self.parsers_checksum)
             for _ in machine.advance(self, self.now_ms):
                 if machine.events:
                     self._store()

@@ -133,14 +133,24 @@ class RuleMachine:
         self.has_changed |= topics != self.state.topics
         self.state.topics = topics
 
-    def check_fields(self, supplied: Set[str], unseen: Set[str]) -> None:
+    def check_fields(self, supplied: Set[str], unseen: Set[str], parsers_checksum: int) -> None:
         """Take note of the rule's fields that parsers supply, and of those that no line has. If a
-        field has disappeared with its parser, the lack of values must not resolve an alert."""
+        field has disappeared with its parser, the lack of values must not resolve an alert.
+
+        A changed parser may also keep a field, but stop matching the lines. Only an open alert
+        shows that this has happened, because the lines of a quiet rule need not have the field."""
         state = self.state
-        lost = [name for name in state.parser_fields if name in unseen and name not in supplied]
+        may_not_match = bool(state.alerts) and parsers_checksum != state.parsers_checksum
+        lost = [
+            name
+            for name in state.parser_fields
+            if name in unseen and (may_not_match or name not in supplied)
+        ]
         fields = tuple(sorted({*supplied, *lost}))
-        self.has_changed |= fields != state.parser_fields
+        checksum = state.parsers_checksum if lost else parsers_checksum
+        self.has_changed |= (fields, checksum) != (state.parser_fields, state.parsers_checksum)
         state.parser_fields = fields
+        state.parsers_checksum = checksum
         message = (
             f"no parser supplies {', '.join(lost)} any longer; restore the parser, or change "
             "the rule"

@@ -74,6 +74,8 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
     has_matched: bool = False
     #: The rule's fields that a parser supplies, or supplied until they disappeared from the lines.
     parser_fields: tuple[str, ...] = ()
+    #: Identifies the parsers with which none of those fields was lost.
+    parsers_checksum: int = 0
 
 
 class TransitionEvent(Struct, kw_only=True, omit_defaults=True):

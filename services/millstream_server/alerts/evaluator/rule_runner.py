@@ -124,7 +124,8 @@ class RuleRunner:
         rule = self.machine.state.rule
         machine.note_rejection(series.rejection, now_ms)
         if (reader := series.reader) is not None:
-            machine.check_fields(reader.parser_fields(), reader.diagnosis.unseen_fields)
+            unseen = reader.diagnosis.unseen_fields
+            machine.check_fields(reader.parser_fields(), unseen, reader.parsers_checksum())
         try:
             for _ in machine.advance(series, now_ms):
                 await asyncio.sleep(0)

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from functools import lru_cache
+from zlib import crc32
 
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import standing_scan_pb2 as pb
@@ -92,6 +93,11 @@ class QueryReader:
         parser_sets = {partition.parsers for partition in self.coverage.partitions}
         names = {name for parsers in parser_sets for name in parsers.field_names}
         return self.diagnosis.supplied_fields(names) if names else set()
+
+    def parsers_checksum(self) -> int:
+        """Return a number that changes with the parsers of the query's partitions."""
+        encoded = {partition.parsers.encoded for partition in self.coverage.partitions}
+        return crc32(b"".join(sorted(encoded)))
 
     def is_about_lines(self, warning: str) -> bool:
         """True for a warning of the scans, which shows no mistake in the query."""

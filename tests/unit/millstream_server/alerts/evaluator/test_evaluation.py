@@ -144,6 +144,25 @@ def test_a_rule_that_loses_its_parser_is_unknown_and_resolves_nothing(site):
     assert len(site.webhook.requests) == 1
 
 
+def test_a_rule_whose_parser_stops_matching_is_unknown_and_resolves_nothing(site):
+    def parser(pattern):
+        return Parser("edited", topics=[site.topic], pattern=pattern)
+
+    site.admin.create_parser(parser("<ms>|<path>"))
+    site.producer.send_and_wait(site.topic, b"900|/orders/7")
+    site.create("slow", statistic="p95(ms)", above=500)
+    site.received(rule="slow")
+
+    site.admin.apply_parsers([parser("<ms>;<path>")])
+    wait_until(lambda: "no parser supplies ms" in site.evaluated("slow").error)
+    assert site.evaluated("slow", 1000).state == "unknown"
+
+    site.admin.apply_parsers([parser("<ms>|<route>")])
+    wait_until(lambda: site.evaluated("slow").state == "firing")
+    assert len(site.webhook.requests) == 1
+    site.admin.delete_parser("edited")
+
+
 def test_a_misspelt_field_is_not_ok(site):
     for _ in range(20):
         site.log(service="shop")

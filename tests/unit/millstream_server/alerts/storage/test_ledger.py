@@ -125,3 +125,25 @@ def test_a_stored_state_remembers_the_fields_of_parsers():
     world.fail_over()
     assert "resolved" not in [sent[0] for sent in world.run(600)]
     assert world.state() == "UNKNOWN"
+
+
+@pytest.mark.parametrize(("checksum", "state"), [(7, "OK"), (8, "UNKNOWN")])
+def test_a_stored_state_shows_whether_the_parsers_have_changed(checksum, state):
+    world = World()
+    world.stored = msgspec.msgpack.decode((GOLDEN / "state-1-parsers_checksum.bin").read_bytes())
+    world.parser_fields = {"ms"}
+    world.unseen_fields = {"ms"}
+    world.parsers_checksum = checksum
+    world.fail_over()
+    assert ("resolved" in [sent[0] for sent in world.run(600)]) == (state == "OK")
+    assert world.state() == state
+
+
+def test_a_change_of_the_parsers_does_not_affect_a_quiet_rule():
+    world = World()
+    world.parser_fields = {"ms"}
+    world.unseen_fields = {"ms"}
+    world.run(10)
+    world.parsers_checksum = 8
+    assert world.run(600) == []
+    assert world.state() == "OK"
