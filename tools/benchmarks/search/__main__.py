@@ -21,6 +21,9 @@ These variables apply to those two parts:
 - BASELINE: a git revision, from version 0.4.0 on, which gets a column of its own.
 - VICTORIALOGS: the path of the binary of VictoriaLogs, which gets a column in ``store``.
 
+The part ``parsers`` compares users' parsers with the built-in formats on the fleet's lines, for
+counts and for sealing. Of the variables, only REPEAT applies to it.
+
 The other parts always use uniform JSON lines:
 
 - ``explore``: the first screen of Grafana's Explore, for produced and for pushed lines.
@@ -49,6 +52,7 @@ from tools.benchmarks.report import Report
 from tools.benchmarks.search.comparison import Comparison
 from tools.benchmarks.search.explore import measure_explore
 from tools.benchmarks.search.growth import measure_growth
+from tools.benchmarks.search.parser_cost import measure_parsers
 from tools.benchmarks.search.scaling import measure_scaling
 from tools.benchmarks.search.sealing import measure_sealing, measure_trickle
 from tools.benchmarks.search.speed import measure_speed
@@ -67,6 +71,7 @@ def _measure(megabytes: int, repeat: int, seconds: int, folder: Path) -> None:
     parts = {
         "store": partial(comparison.measure_store, repeat, report),
         "rate": partial(comparison.measure_rate, report),
+        "parsers": partial(measure_parsers, repeat, report),
         "explore": partial(measure_explore, megabytes, repeat, report),
         "sealing": partial(measure_sealing, megabytes, repeat, seconds, report),
         "trickle": partial(measure_trickle, megabytes, report),
