@@ -29,10 +29,8 @@ def condition_texts(plain: ParsedLine, names: Iterable[str]) -> ConditionTexts:
 def source_texts(field: LineField, plain: ParsedLine) -> list[str]:
     """Return a field's values in the ``source_layers``, and in the headers of its name."""
     found = field.locate_in_envelope(plain, has_own_value=True)
-    outermost = plain.outermost
-    if outermost is not None:
-        for layer in source_layers(plain.layers if outermost.format.is_wrapper else [outermost]):
-            found += field.locate_in(layer.fields)
+    for layer in source_layers(plain):
+        found += field.locate_in(layer.fields)
     return [as_text(value) for value, _ in found if isinstance(value, str | int)]
 
 

@@ -7,9 +7,10 @@ a parser that does not match the text within such a wrapper is also tried on the
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.formats.rows import Format, TextFormat
 from millstream_server.logs.line.formats.text import visible_text
-from millstream_server.logs.line.layers import JSON, LAYERS_MAX, Layer
+from millstream_server.logs.line.layers import JSON, LAYERS_MAX, Layer, unwrap
 
 #: A wrapper with this field, or with a priority, is not a guess.
 STREAM_FIELD = "stream"
@@ -28,6 +29,12 @@ def is_carrier(row: Format) -> bool:
     return row.is_wrapper or row is JSON
 
 
+def carried_layers(plain: ParsedLine) -> Sequence[Layer]:
+    """Return the layers of a line without parsers, or none if the first cannot be a carrier. Few
+    formats are wrappers, so this usually saves trying all the others."""
+    return plain.layers if plain.json or unwrap(plain.text) else ()
+
+
 def own_texts(text: str, layers: Sequence[Layer]) -> list[OwnText]:
     """Return the texts of a line with these built-in layers, the innermost first."""
     found = [OwnText(0, text)]
@@ -40,8 +47,11 @@ def own_texts(text: str, layers: Sequence[Layer]) -> list[OwnText]:
     return [own for own in reversed(found) if own.text]
 
 
-def source_layers(layers: Sequence[Layer]) -> Sequence[Layer]:
+def source_layers(plain: ParsedLine) -> Sequence[Layer]:
     """Return the layers that name a line's source: its wrappers, and an object within them."""
+    if plain.json and not plain.json.format.is_wrapper:  # This saves parsing the message.
+        return [plain.json]
+    layers = carried_layers(plain)
     for depth, layer in enumerate(layers):
         if not layer.format.is_wrapper:
             return layers[: depth + 1] if layer.format is JSON else layers[:depth]

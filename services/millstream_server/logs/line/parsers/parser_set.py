@@ -21,7 +21,7 @@ from millstream_server.logs.line.parsers.conditions import (
     condition_texts,
     is_selected,
 )
-from millstream_server.logs.line.parsers.own_texts import own_texts
+from millstream_server.logs.line.parsers.own_texts import carried_layers, own_texts
 from millstream_server.logs.line.parsers.rule import ParserRule
 
 
@@ -74,14 +74,14 @@ class ParserSet:
 
     def layers_of(self, plain: ParsedLine) -> list[Layer]:
         """Return the layers of a line, given the same line without any parser."""
-        built_in = plain.layers
         for number in self.selecting(condition_texts(plain, self.tested_fields)):
+            built_in = carried_layers(plain)
             for own in own_texts(plain.text, built_in):
                 layer = self.compiled[number].layer_of(own.text)
                 if layer is not None:
                     inner = [layer] if layer.inner == own.text else layers_from(layer)
                     return [*built_in[: own.depth], *inner][:LAYERS_MAX]
-        return built_in
+        return plain.layers
 
 
 NO_PARSERS = ParserSet()
