@@ -17,6 +17,7 @@ from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.line.layers import ABSENT_VALUES, MESSAGE
 from millstream_server.logs.line.parsers.compiled_rule import CompiledRule, list_values
+from millstream_server.logs.line.parsers.expression_parts import required_characters
 
 # Arrow compiles the expression for each call, which takes longer than matching fewer texts.
 _KERNEL_TEXTS_MIN = 24
@@ -25,6 +26,13 @@ _AS_MISSING = dict.fromkeys(ABSENT_VALUES, MISSING)
 
 def rule_groups(rule: CompiledRule, rows: Integers, texts: Objects) -> Iterator[LayerGroup]:
     """Yield the layers of the texts that match. ``rows`` has the row of each text."""
+    if not len(rows):
+        return
+    # If a text lacks a separator of the format, many others probably do, and need no matching.
+    for character in required_characters(rule.rule.expression).difference(texts[0]):
+        has_character = containing(texts.tolist(), character)
+        rows = rows[has_character]
+        texts = texts[has_character]
     is_left = np.ones(len(rows), bool)
     if len(rows) >= _KERNEL_TEXTS_MIN:
         is_one_line = ~containing(texts.tolist(), "\n")
