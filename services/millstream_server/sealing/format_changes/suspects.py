@@ -4,9 +4,14 @@ A row group is a *suspect* if neither the text index nor its summaries rule out 
 table and of the parsers. Searches cannot use its summaries. Its lines are *examined* when its
 columns are first needed. If no row turns out to be outdated, the row group is cleared, and its
 summaries are valid again.
+
+The examination for a *broad* change, which has no word that the text index can look up, parses
+every line and takes about three times as long as an unsealed count. It is therefore postponed, and
+all rows count as outdated until the row group has been needed often. Meanwhile, a search parses
+only the rows that its other filters leave, and a refresh derives the columns again directly.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from functools import lru_cache
@@ -31,6 +36,7 @@ from millstream_server.sealing.format_changes.parser_changes import (
 from millstream_server.sealing.format_changes.starts import StartSummaries
 from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
+from millstream_server.sealing.index.windows import WINDOW_BYTES
 from millstream_server.sealing.parquet.derived import (
     START_SUMMARIES,
     VALUE_SUMMARIES,
@@ -41,6 +47,9 @@ from millstream_server.sealing.rows import schema
 
 #: The columns that an examination reads.
 EXAMINED_COLUMNS = (schema.VALUE, schema.HEADERS)
+# A row group is used between once and twice this often before a postponed examination, so that no
+# single search pays for the whole file. One search uses a row group several times.
+_USES_BEFORE_EXAMINATION = 16
 
 
 class SuspectGroups:
@@ -52,6 +61,7 @@ class SuspectGroups:
         self._changes = dict.fromkeys(range(len(file.groups)), changes)
         # For each examined suspect, a bit for each row.
         self._outdated: dict[int, NDArray[np.uint8]] = {}
+        self._use_counts: Counter[int] = Counter()
         if index is not None:
             with suppress(UnusableIndexError):  # Then it rules out nothing.
                 self._changes = _possible_changes(changes, index, len(file.groups))
@@ -63,10 +73,21 @@ class SuspectGroups:
 
     def unexamined(self, groups: Sequence[int]) -> list[int]:
         """Return those of some row groups for which ``outdated_in`` reads the file."""
-        return [group for group in groups if group in self._changes and group not in self._outdated]
+        return [
+            group
+            for group in groups
+            if group in self._changes
+            and group not in self._outdated
+            and not self._is_postponed(group)
+        ]
 
     def outdated_in(self, file: SealedFile, group: int) -> Mask:
-        """Return the outdated rows of a row group. Raises the errors of reading the file."""
+        """Return the rows of a row group that may be outdated. Raises the errors of reading the
+        file."""
+        row_count = file.groups[group].row_count
+        if group in self._changes and self._is_postponed(group):
+            self._use_counts[group] += 1
+            return np.ones(row_count, bool)
         if self.unexamined([group]):
             changes = self._changes[group]
             lines = _lines_in(file, group).with_parsers(changes.recorded)
@@ -77,10 +98,19 @@ class SuspectGroups:
                 self._outdated[group] = np.packbits(is_outdated)
             else:
                 del self._changes[group]
-        row_count = file.groups[group].row_count
         if group not in self._outdated:
             return np.zeros(row_count, bool)
         return np.unpackbits(self._outdated[group], count=row_count).view(bool)
+
+    def _is_postponed(self, group: int) -> bool:
+        uses_max = _USES_BEFORE_EXAMINATION + group % _USES_BEFORE_EXAMINATION
+        return self._use_counts[group] < uses_max and any(
+            map(_is_broad, self._changes[group].table)
+        )
+
+
+def _is_broad(change: TableChange) -> bool:
+    return bool(change.patterns) and all(len(word.text) < WINDOW_BYTES for word in change.words)
 
 
 def _lines_in(file: SealedFile, group: int) -> RawLines:

@@ -105,7 +105,8 @@ def check_segment(disk, source, lines):
 
 
 @pytest.mark.parametrize("seed", range(5))
-async def test_searches_counts_and_statistics_follow_the_current_table(seed, tmp_path):
+async def test_searches_counts_and_statistics_follow_the_current_table(seed, tmp_path, monkeypatch):
+    monkeypatch.setattr(suspects, "_USES_BEFORE_EXAMINATION", 1 + seed)
     random, edits, lines = random_case(seed)
     batches = batches_of(lines)
     stored = (SealedLog, ArchivedLog)[seed % 2]
@@ -130,6 +131,7 @@ async def test_searches_counts_and_statistics_follow_the_current_table(seed, tmp
             assert sorted(hit.record.offset for hit in hits) == offsets, query
 
 
+@pytest.mark.usefixtures("prompt_examinations")
 @pytest.mark.parametrize("seed", range(5))
 def test_columns_and_streams_are_current_before_and_after_a_merge_of_two_tables(seed):
     _, edits, lines = random_case(seed)
@@ -145,6 +147,7 @@ def test_columns_and_streams_are_current_before_and_after_a_merge_of_two_tables(
 
 
 @pytest.mark.full
+@pytest.mark.usefixtures("prompt_examinations")
 @pytest.mark.parametrize("name", ["other-table", "format-attributes"])
 def test_a_stored_file_with_a_recorded_table_gives_current_results(name):
     values = pq.read_table(GOLDEN / name / "golden.parquet", columns=["value"])["value"]
@@ -176,7 +179,8 @@ def test_files_that_record_no_table_keep_their_columns_after_a_change(name):
     [later] = modules_with(table, "search.scan.sealed.segment")
     disk = Disk()
     segment = opened(disk, golden(disk, name, 1200), later.SearchedSegment)
-    cells = segment.fields(range(len(segment.groups)), ["status"]).cells("status")
+    for _ in range(2 * suspects._USES_BEFORE_EXAMINATION):
+        cells = segment.fields(range(len(segment.groups)), ["status"]).cells("status")
     assert cells.at(np.arange(1200)) == ["200", "201", "202"] * 400
     assert not segment.count_summaries().table.cells("level").irregular().any()
 
@@ -243,11 +247,27 @@ async def test_the_starts_rule_out_a_format_without_a_literal(tmp_path, monkeypa
     assert log.needs_refresh
 
 
-async def test_a_cleared_suspect_is_not_read_again(tmp_path, monkeypatch):
+@pytest.mark.parametrize("stored", [SealedLog, ArchivedLog])
+async def test_a_broad_change_parses_only_the_rows_that_the_prefilter_leaves(
+    stored, tmp_path, monkeypatch
+):
+    failed = b"2026-01-31 12:00:00,123 7 ERROR no stock"
+    batches = with_billed_lines(3, [1], failed)
+    log = with_table(["alter a pattern"], lambda: stored(tmp_path, batches, group_bytes=4000))
+    log.may_need_refresh = True
+    work = Work(monkeypatch)
+    counts = (await log.search("level>=error", count=BY_LEVEL)).counts
+    assert [(each.values[0], each.count) for each in counts] == [("ERROR", 1)]
+    assert set(map(bytes.strip, work.parsed_lines)) == {failed}
+
+
+async def test_a_suspect_that_is_often_used_is_cleared_and_not_read_again(tmp_path, monkeypatch):
+    monkeypatch.setattr(suspects, "_USES_BEFORE_EXAMINATION", 2)
     batches = with_billed_lines(3, [])
     log = with_table(["alter a pattern"], lambda: SealedLog(tmp_path, batches, group_bytes=4000))
     work = Work(monkeypatch)
-    assert await levels_in(log) == {"INFO": 150}
+    for _ in range(4):
+        assert await levels_in(log) == {"INFO": 150}
     assert work.read_groups == {0, 1, 2}
     work.read_groups.clear()
     assert await levels_in(log) == {"INFO": 150}
