@@ -20,11 +20,14 @@ from millstream_server.logs.columns.parsing.layers.chains import LayerChains
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, FieldTable
+from millstream_server.logs.line.parsers.compiled_rule import STATUS_FORMAT
 from millstream_server.logs.line.parsers.conditions import has_value
 from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.line.parsers.rule import FieldTest, ParserRule
 from millstream_server.sealing.format.manifest import ParserRecord
 from millstream_server.sealing.format_changes.changes import TableChange, changes_since
+from millstream_server.sealing.format_changes.definition import TableDefinition, current_table
+from millstream_server.sealing.format_changes.recording import recorded_table
 
 # No column can have these names.
 _PARSED_MARK = "\0parsed"
@@ -53,18 +56,26 @@ def file_changes(record: ParserRecord, parsers: ParserSet) -> FileChanges | None
     """Return the changes since a file was sealed, or None if it is current."""
     try:
         recorded = ParserSet.decode(record.rules)
-    except ValidationError:  # A later release has recorded the rules.
+        old_statuses = _status_levels(recorded_table(record.table))
+    except ValidationError:  # A later release has recorded the rules or the table.
         return FileChanges([TableChange()])
     table = changes_since(record.table)
+    has_other_statuses = old_statuses != _status_levels(current_table())
     rules = [
         RuleChange(rule, is_recorded=False) for rule in parsers.rules if rule not in recorded.rules
     ]
     rules += [
         RuleChange(rule, is_recorded=True)
         for rule in recorded.rules
-        if rule not in parsers.rules or _has_changed_name(rule, table)
+        if rule not in parsers.rules
+        or _has_changed_name(rule, table)
+        or (rule.has_status_level and has_other_statuses)
     ]
     return FileChanges(table, rules, recorded) if table or rules else None
+
+
+def _status_levels(table: TableDefinition) -> Sequence[tuple[str, str]]:
+    return next((row.code_levels for row in table.text_formats if row.name == STATUS_FORMAT), ())
 
 
 def _has_changed_name(rule: ParserRule, changes: Sequence[TableChange]) -> bool:

@@ -4,6 +4,7 @@ The expression is tried on the first line of the text, so that no field swallows
 further lines then continue the message. A format of several lines matches the whole text instead.
 """
 
+import re
 from functools import cached_property, lru_cache
 from typing import Any
 
@@ -12,18 +13,19 @@ from msgspec.structs import replace
 from millstream_server.logs.line.folding import fold
 from millstream_server.logs.line.formats.level_names import RANKS, rank_of
 from millstream_server.logs.line.formats.rows import ParserFormat
+from millstream_server.logs.line.formats.table import TEXT_FORMATS
 from millstream_server.logs.line.layers import ABSENT_VALUES, MESSAGE, Layer
 from millstream_server.logs.line.parsers.rule import ParserRule
 
+#: The format in the table whose codes give a parser's HTTP statuses their levels.
+STATUS_FORMAT = "access"
 #: The rank for each HTTP status.
 STATUS_RANKS = {
-    f"{status:03}": RANKS[level]
-    for level, statuses in (
-        ("info", range(400)),
-        ("warning", range(400, 500)),
-        ("error", range(500, 600)),
-    )
-    for status in statuses
+    status: RANKS[level]
+    for row in TEXT_FORMATS
+    if row.name == STATUS_FORMAT and row.codes
+    for level, codes in reversed([*row.codes.levels.items()])  # The first level that fits applies.
+    for status in filter(re.compile(codes).fullmatch, map("{:03}".format, range(1000)))
 }
 _REQUEST_FIELDS = ("path", "request", "uri", "url")
 

@@ -8,6 +8,7 @@ import pytest
 from msgspec import msgpack
 from msgspec.structs import astuple
 
+from millstream.v1.parser_service_pb2 import PARSER_SYNTAX_NGINX
 from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
 from millstream_server.logs.columns.cells import IRREGULAR, cell_of
 from millstream_server.logs.line.fields import LineField
@@ -15,11 +16,12 @@ from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.sealing.format.jobs import SealedPaths, SealedSource
 from millstream_server.sealing.format.manifest import ParserRecord
 from millstream_server.sealing.format_changes.changes import TableChange
-from millstream_server.sealing.format_changes.parser_changes import file_changes
+from millstream_server.sealing.format_changes.parser_changes import RuleChange, file_changes
 from millstream_server.sealing.parquet.derived import field_columns
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.search.scan.sealed.segment import SearchedSegment, SegmentCache
 from tests.fakes.odd_lines import Records
+from tests.fakes.other_tables import edited_table, modules_with
 from tests.fakes.parsed_lines import (
     ParsedRecords,
     batches_of,
@@ -131,6 +133,19 @@ def test_a_stored_file_keeps_its_columns_while_its_recorded_parsers_apply():
     for rules, last in (([pay, tax], invoices), ([pay], [IRREGULAR] * 200)):
         cells = stored_cells(disk, source, ParserSet(rules), "invoice")
         assert cells == invoices + [None] * 200 + last
+
+
+def test_other_levels_of_statuses_in_the_table_change_the_parsers_of_access_lines():
+    edge = rule("edge", syntax=PARSER_SYNTAX_NGINX, format="$host|$status")
+    parsers = ParserSet([edge, PAY])
+    recording, compiled = modules_with(
+        edited_table("alter codes"),
+        "sealing.format_changes.recording",
+        "logs.line.parsers.compiled_rule",
+    )
+    assert compiled.compiled_rule(edge).layer_of("web|502").rank == compiled.RANKS["debug"]
+    record = ParserRecord(1, recording.current_recording(), parsers.encoded)
+    assert file_changes(record, parsers).rules == [RuleChange(edge, is_recorded=True)]
 
 
 def test_rules_of_a_later_release_make_all_rows_outdated():
