@@ -8,6 +8,7 @@ from structlog.testing import CapturingLogger
 from millstream import Admin, Parser, PermissionDeniedError, UnknownResourceError
 from millstream.v1.broker_service_pb2 import PublishRequest
 from millstream_server.cli.main import main
+from millstream_server.cluster.topic_parsers import decode_rule
 from millstream_server.runtime.rpc import audit
 from tests.security.secured import acl, secured_cluster
 
@@ -91,6 +92,8 @@ def test_a_shipper_lists_the_parsers_of_its_future_topic(user, root):
     shipper = user("shipper", ("WRITE", "topic:logs.future"))
     [info] = shipper.list_parsers(topic="logs.future")
     assert info.parser == parser("all", "@logs")
+    assert decode_rule(info.rule.encode()).name == "all"
+    assert "payroll" not in info.rule
     with pytest.raises(PermissionDeniedError):
         shipper.list_parsers(topic="logs.secret")
 

@@ -107,6 +107,7 @@ class ParserServicer:
                     updated_ms=record.updated_ms,
                     editable=permissions.may_change(record.parser),
                     fields=list(dict.fromkeys(fields)),
+                    rule=record.rule.decode(),
                 )
                 stored.parser.topics[:] = entries
             await asyncio.sleep(0)  # each pattern may be matched with all topics

@@ -210,7 +210,9 @@ type StoredParser struct {
 	// True if the caller may change and delete the parser.
 	Editable bool `protobuf:"varint,4,opt,name=editable,proto3" json:"editable,omitempty"`
 	// The names of the fields that the parser gives a line.
-	Fields        []string `protobuf:"bytes,5,rep,name=fields,proto3" json:"fields,omitempty"`
+	Fields []string `protobuf:"bytes,5,rep,name=fields,proto3" json:"fields,omitempty"`
+	// The compiled definition, with which brokers and `millstream ship` read lines. Its format is internal, and may change in any release.
+	Rule          string `protobuf:"bytes,6,opt,name=rule,proto3" json:"rule,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -278,6 +280,13 @@ func (x *StoredParser) GetFields() []string {
 		return x.Fields
 	}
 	return nil
+}
+
+func (x *StoredParser) GetRule() string {
+	if x != nil {
+		return x.Rule
+	}
+	return ""
 }
 
 // Parsers to create or replace.
@@ -883,7 +892,7 @@ const file_millstream_v1_parser_service_proto_rawDesc = "" +
 	"\x06levels\x18\b \x03(\v2!.millstream.v1.Parser.LevelsEntryR\x06levels\x1a9\n" +
 	"\vLevelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xaf\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc3\x01\n" +
 	"\fStoredParser\x12-\n" +
 	"\x06parser\x18\x01 \x01(\v2\x15.millstream.v1.ParserR\x06parser\x12\x1d\n" +
 	"\n" +
@@ -891,7 +900,8 @@ const file_millstream_v1_parser_service_proto_rawDesc = "" +
 	"\n" +
 	"updated_ms\x18\x03 \x01(\x03R\tupdatedMs\x12\x1a\n" +
 	"\beditable\x18\x04 \x01(\bR\beditable\x12\x16\n" +
-	"\x06fields\x18\x05 \x03(\tR\x06fields\"\x8c\x01\n" +
+	"\x06fields\x18\x05 \x03(\tR\x06fields\x12\x12\n" +
+	"\x04rule\x18\x06 \x01(\tR\x04rule\"\x8c\x01\n" +
 	"\x13ApplyParsersRequest\x12/\n" +
 	"\aparsers\x18\x01 \x03(\v2\x15.millstream.v1.ParserR\aparsers\x12\x1f\n" +
 	"\vcreate_only\x18\x02 \x01(\bR\n" +

@@ -143,12 +143,15 @@ class StoredParser(_message.Message):
     UPDATED_MS_FIELD_NUMBER: _builtins.int
     EDITABLE_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
+    RULE_FIELD_NUMBER: _builtins.int
     updated_by: _builtins.str
     """The principal that last changed it, such as `User:alice`."""
     updated_ms: _builtins.int
     """When the definition last changed, milliseconds since 1970 UTC."""
     editable: _builtins.bool
     """True if the caller may change and delete the parser."""
+    rule: _builtins.str
+    """The compiled definition, with which brokers and `millstream ship` read lines. Its format is internal, and may change in any release."""
     @_builtins.property
     def parser(self) -> Global___Parser:
         """The definition, with its defaults filled in."""
@@ -165,10 +168,11 @@ class StoredParser(_message.Message):
         updated_ms: _builtins.int = ...,
         editable: _builtins.bool = ...,
         fields: _abc.Iterable[_builtins.str] | None = ...,
+        rule: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["parser", b"parser"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["editable", b"editable", "fields", b"fields", "parser", b"parser", "updated_by", b"updated_by", "updated_ms", b"updated_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["editable", b"editable", "fields", b"fields", "parser", b"parser", "rule", b"rule", "updated_by", b"updated_by", "updated_ms", b"updated_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

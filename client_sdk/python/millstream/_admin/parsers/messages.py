@@ -52,6 +52,7 @@ def info_of(stored: pb.StoredParser) -> ParserInfo:
         updated_by=stored.updated_by,
         updated_ms=stored.updated_ms,
         editable=stored.editable,
+        rule=stored.rule,
     )
 
 

@@ -58,6 +58,9 @@ class ParserInfo:
     updated_ms: int
     # True if you may change and delete it.
     editable: bool
+    # The compiled definition, with which brokers and `millstream ship` read lines. Its format is
+    # internal, and may change in any release.
+    rule: str = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,9 +15,9 @@ from pathlib import Path
 import msgspec
 
 from millstream import Admin, MillstreamError, UnsupportedError
-from millstream._admin.parsers.messages import parser_message
 from millstream_server.cli.commands.logs.shipping.options import ShipOptions
 from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.logs.line.parsers.compiled_rule import compiled_rule
 from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.line.parsers.rule import ParserRule
 from millstream_server.runtime.system.platform import sync_data
@@ -104,19 +104,17 @@ class ParserFeed:
             listed = admin.list_parsers(topic=self._topic)
         except UnsupportedError:  # An older cluster has no parsers.
             return NO_PARSERS
-        if not listed:
-            return NO_PARSERS
-        # Most topics have no parsers, and the notations would slow the start.
-        from millstream_server.logs.parsers.definition import rule_of
-
         rules = []
         for info in listed:
             try:
-                rules.append(rule_of(parser_message(info.parser)))
-            except (ValueError, MillstreamError) as error:
+                rule = msgspec.json.decode(info.rule, type=ParserRule)
+                compiled_rule(rule)
+            except (msgspec.DecodeError, KeyError) as error:  # a new attribute, or a new level
                 self._warn_once(
                     f"ship ignores the parser {info.name}, and may need an upgrade: {error}"
                 )
+            else:
+                rules.append(rule)
         return ParserSet(rules)
 
     def _load(self) -> ParserSet | None:

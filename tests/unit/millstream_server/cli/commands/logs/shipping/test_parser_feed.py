@@ -1,5 +1,6 @@
 """``ship`` follows the parsers of its topic, and keeps a copy."""
 
+import json
 import shutil
 from contextlib import closing, nullcontext
 from datetime import UTC
@@ -9,13 +10,17 @@ from types import SimpleNamespace
 import pytest
 
 from millstream import Parser, UnavailableError, UnsupportedError
+from millstream._admin.parsers.messages import parser_message
 from millstream_server.cli.commands.logs.shipping import parser_feed
 from millstream_server.cli.commands.logs.shipping.options import ShipOptions
+from millstream_server.cluster.topic_parsers import encode_rule
+from millstream_server.logs.parsers.definition import rule_of
 from tests.waiting import LIMIT_S, wait_until
 
-BILLING = Parser(
+_BILLING = Parser(
     "billing", pattern="<level>|<message>", where="service=billing", levels={"E": "error"}
 )
+BILLING = encode_rule(rule_of(parser_message(_BILLING))).decode()
 OUTAGE = UnavailableError("down")
 
 
@@ -34,7 +39,7 @@ class Shipper:
     def list_parsers(self, topic):
         if isinstance(response := self.response, Exception):
             raise response
-        return [SimpleNamespace(name=parser.name, parser=parser) for parser in response]
+        return [SimpleNamespace(name=json.loads(rule)["name"], rule=rule) for rule in response]
 
     def start(self, response, topic="logs"):
         self.response = response
@@ -73,8 +78,17 @@ def test_created_and_deleted_parsers_arrive_after_an_outage(shipper, monkeypatch
     assert "may have other times" in warning
 
 
-def test_a_parser_of_a_later_release_is_reported_and_skipped(shipper):
-    assert shipper.names([Parser("later"), BILLING]) == ["billing"]
+def test_the_rule_of_the_cluster_is_used_and_stored_as_it_is(shipper):
+    rule = {"name": "own", "expression": "(?P<other>.)", "groups": [["other", "level"]]}
+    for response in ([json.dumps(rule)], OUTAGE):
+        with shipper.start(response) as feed:
+            assert json.loads(encode_rule(*feed.current().rules)) == rule
+
+
+@pytest.mark.parametrize("change", [{"new_attribute": 1}, {"levels": [["e", "new level"]]}])
+def test_a_parser_of_a_later_release_is_reported_and_skipped(shipper, change):
+    later = json.dumps(json.loads(BILLING) | change | {"name": "later"})
+    assert shipper.names([later, BILLING]) == ["billing"]
     assert "ignores the parser later" in shipper.warnings[0]
 
 
