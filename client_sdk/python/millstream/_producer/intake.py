@@ -595,9 +595,9 @@ def _record_sizes(
     start: int,
 ) -> list[int]:
     """Return the bytes that each record from ``start`` on takes in a batch."""
-    sizes = [(len(value) if value else 0) + RECORD_OVERHEAD_BYTES for value in values[start:]]
+    # Unlike len, length_hint returns zero for None.
+    sizes = list(map(add, map(length_hint, values[start:]), repeat(RECORD_OVERHEAD_BYTES)))
     if keys is not None:
-        # Unlike len, length_hint returns zero for None.
         sizes = list(map(add, sizes, map(length_hint, keys[start:])))
     if details is not None:
         sizes = list(map(add, sizes, details.header_sizes[start:]))

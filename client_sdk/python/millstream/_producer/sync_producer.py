@@ -224,9 +224,23 @@ class Producer(UnsupportedProducerNames):
         Raises the same errors as ``send``. The first records may already be buffered by then, and
         ``flush`` waits for them.
         """
+        receipts = Receipts()
+        self._send_many(receipts, topic, values, keys, partition, headers, timestamps_ms)
+        return receipts
+
+    def _send_many(
+        self,
+        receipts: Receipts,
+        topic: str,
+        values: Sequence[Any],
+        keys: Sequence[Any] | None,
+        partition: int | None,
+        headers: Sequence[HeadersInput] | None,
+        timestamps_ms: Sequence[int] | None,
+    ) -> None:
+        """Fill ``receipts``. After an error, its runs show which records were buffered."""
         values, keys = check_many(*self._core.serialize_many(values, keys))
         details = check_details(len(values), headers, timestamps_ms)
-        receipts = Receipts()
         done = 0
         deadline_ms = self._now_ms() + self._config.max_block_ms
         while done < len(values):
@@ -248,7 +262,6 @@ class Producer(UnsupportedProducerNames):
             if done < len(values):
                 self._thread.run(self._dispatcher.make_ready(topic, deadline_ms, returned))
         receipts.count = done
-        return receipts
 
     def partitions_for(self, topic: str) -> list[int]:
         """Return a topic's partition numbers. Raises UnknownTopicError or TimedOutError."""

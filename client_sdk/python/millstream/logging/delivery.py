@@ -5,7 +5,9 @@ import threading
 from collections import deque
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any
+from itertools import groupby
+from operator import attrgetter
+from typing import Any, NamedTuple
 
 from millstream._client.clock import Real
 from millstream._client.loop_thread import LoopThread
@@ -20,7 +22,7 @@ from millstream._errors import (
     TimedOutError,
 )
 from millstream._producer.at_exit import forget_exit
-from millstream._producer.receipt import Receipt
+from millstream._producer.receipt import Receipt, Receipts
 from millstream._producer.sync_producer import Producer, connection_error, exceeded_quota
 from millstream.logging.line import Line
 from millstream.logging.problem_reporter import ProblemReporter
@@ -45,6 +47,17 @@ def import_codecs(compression_type: str) -> None:
         require_codec(CODEC_NUMBERS[compression_type])
 
 
+class _Run(NamedTuple):
+    """Consecutive lines with the same key."""
+
+    # The index of the first line in the list that is being delivered.
+    start: int
+    lines: list[Line]
+
+    def part(self, start: int, stop: int | None = None) -> "_Run":
+        return _Run(self.start + start, self.lines[start:stop])
+
+
 class Delivery:
     """Delivers one list of lines at a time. Used by one thread."""
 
@@ -63,10 +76,11 @@ class Delivery:
         self._problems = problems
         self._loop = _new_loop()
         self._producer: Producer | None = None
-        # Each line is in one of these queues, with its index in the list.
-        self._unsent: deque[tuple[int, Line]] = deque()
-        self._sent: deque[tuple[int, Line, Receipt]] = deque()
-        self._retries: deque[tuple[int, Line]] = deque()
+        # Each line is in one of these queues. A sent run is within one batch, and has the receipt
+        # of its first line.
+        self._unsent: deque[_Run] = deque()
+        self._sent: deque[tuple[_Run, Receipt]] = deque()
+        self._retries: deque[_Run] = deque()
         self._count = 0
         self._settled = 0
         # Why the last call of ``advance`` left lines undelivered.
@@ -106,8 +120,12 @@ class Delivery:
 
     def begin(self, lines: list[Line]) -> None:
         """Begin the next list."""
-        self._unsent.extend(enumerate(lines))
-        self._count, self._settled = len(lines), 0
+        self._count = 0
+        self._settled = 0
+        for _, group in groupby(lines, attrgetter("key")):
+            run = _Run(self._count, list(group))
+            self._unsent.append(run)
+            self._count += len(run.lines)
 
     def advance(self) -> int:
         """Send and wait briefly. Returns how many more lines at the list's start are settled."""
@@ -125,9 +143,12 @@ class Delivery:
             ):
                 self.close()  # the producer may have failed fatally, so replace it
                 self._loop = _new_loop()
-        queues = (self._retries, self._sent, self._unsent)
+        starts = [queue[0].start for queue in (self._retries, self._unsent) if queue]
+        if self._sent:
+            oldest, _ = self._sent[0]
+            starts.append(oldest.start)
         before = self._settled
-        self._settled = min((queue[0][0] for queue in queues if queue), default=self._count)
+        self._settled = min(starts, default=self._count)
         return self._settled - before
 
     def close(self) -> None:
@@ -146,39 +167,63 @@ class Delivery:
                 forget_exit(self._producer)
             # An error that concerns the topic is raised here, and is not blamed on a line.
             self._producer.partitions_for(self._topic)
-            send = self._producer.send
             while self._unsent:
-                index, line = self._unsent[0]
-                value, key, timestamp_ms, headers = line
                 try:
-                    receipt = send(self._topic, value, key or None, headers, None, timestamp_ms)
+                    self._send_first_run(self._producer)
                 except (RecordTooLargeError, InvalidRequestError) as error:
-                    self._unsent.popleft()
-                    if (retry := self._line_to_retry(line, error)) is not None:
-                        self._unsent.appendleft((index, retry))
-                else:
-                    self._unsent.popleft()
-                    self._sent.append((index, line, receipt))
+                    self._narrow_first_run(error)
         except BufferFullError:
             pass
         except MillstreamError as error:
             self.error = error
 
+    def _send_first_run(self, producer: Producer) -> None:
+        """Pass the first unsent run to the producer. After an error, its rest remains first."""
+        run = self._unsent[0]
+        values, keys, timestamps_ms, headers = zip(*run.lines, strict=True)
+        given_keys = keys if keys[0] else None
+        receipts = Receipts()
+        try:
+            producer._send_many(
+                receipts, self._topic, values, given_keys, None, headers, timestamps_ms
+            )
+        finally:
+            self._unsent.popleft()
+            buffered = 0
+            for batch, place, positions in receipts.runs:
+                part = run.part(buffered, buffered + len(positions))
+                self._sent.append((part, Receipt((batch, place))))
+                buffered += len(positions)
+            if buffered < len(run.lines):
+                self._unsent.appendleft(run.part(buffered))
+
+    def _narrow_first_run(self, error: MillstreamError) -> None:
+        """Halve a run that the producer rejects, until the line that causes the error is alone."""
+        run = self._unsent.popleft()
+        if half := len(run.lines) // 2:
+            self._unsent.appendleft(run.part(half))
+            self._unsent.appendleft(run.part(0, half))
+        elif (retry := self._line_to_retry(run.lines[0], error)) is not None:
+            self._unsent.appendleft(_Run(run.start, [retry]))
+
     def _collect(self) -> None:
         deadline_s = Real.monotonic() + _RECEIPT_WAIT_S
         while self._sent:
-            index, line, receipt = self._sent[0]
-            batch, place = receipt
-            if not batch.done:
-                try:
-                    receipt.exception(max(0.0, deadline_s - Real.monotonic()))
-                except TimedOutError as late:
-                    self.error = late
-                    return
-            error = batch.error_of(place)
+            run, receipt = self._sent[0]
+            try:
+                first_error = receipt.exception(max(0.0, deadline_s - Real.monotonic()))
+            except TimedOutError as late:
+                self.error = late
+                return
             self._sent.popleft()
-            if error is not None and (retry := self._line_to_retry(line, error)) is not None:
-                self._retries.append((index, retry))
+            batch, place = receipt
+            # The records of a batch share their result, unless the producer has split it.
+            if first_error is None and not batch.parts:
+                continue
+            for number, line in enumerate(run.lines):
+                error = batch.error_of(place + number)
+                if error is not None and (retry := self._line_to_retry(line, error)) is not None:
+                    self._retries.append(_Run(run.start + number, [retry]))
 
     def _line_to_retry(self, line: Line, error: MillstreamError) -> Line | None:
         """Return what to send instead of a line that has failed, or None to drop it."""

@@ -15,14 +15,20 @@ by a line of JSON: ``[key, [[name, value], ...]]``, with bytes decoded as Latin-
 import json
 import struct
 import zlib
-from collections.abc import Iterator
-from functools import lru_cache
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from functools import lru_cache, partial
+from io import BytesIO
+from itertools import accumulate, compress, count, groupby, repeat, takewhile, tee
+from operator import add, itemgetter, ne, not_
 from typing import NamedTuple
 
 _HEADER = struct.Struct("<IIqH")
 _HAS_HEADERS = 0xFFFF
 
 Headers = tuple[tuple[str, bytes], ...]
+# The four integers with which an entry begins.
+_Fields = tuple[int, int, int, int]
 
 
 class Line(NamedTuple):
@@ -37,44 +43,97 @@ class Line(NamedTuple):
 def encode_entry(line: Line) -> bytes:
     """Encode a line for a spool file."""
     value, key, timestamp_ms, headers = line
-    if headers:
-        body, key_size = _encode_source(key, headers) + value, _HAS_HEADERS
-    else:
-        body, key_size = key + value, len(key)
+    prefix, key_size = _prefix_and_key_size(key, headers)
+    body = prefix + value
     return _HEADER.pack(len(body), zlib.crc32(body), timestamp_ms, key_size) + body
 
 
-def decode_entries(data: bytes) -> Iterator[tuple[Line | None, int]]:
-    """Yield the line of each complete entry, or None if it is corrupt, and the entry's end."""
-    end = 0
-    while end + _HEADER.size <= len(data):
-        size, checksum, timestamp_ms, key_size = _HEADER.unpack_from(data, end)
-        start = end + _HEADER.size
-        end = start + size
-        # A power failure can leave zeros at the end of a file, and their checksum is correct.
-        if end > len(data) or not (size or timestamp_ms):
-            return
-        body = data[start:end]
-        if zlib.crc32(body) != checksum:
-            yield None, end
-        elif key_size == _HAS_HEADERS:
-            encoded, _, value = body.partition(b"\n")
-            source = _decode_source(encoded)
-            yield source and Line(value, source[0], timestamp_ms, source[1]), end
-        else:
-            yield Line(body[key_size:], body[:key_size], timestamp_ms), end
+def encode_entries(lines: Sequence[Line]) -> list[bytes]:
+    """Like ``encode_entry`` for each line, with loops that run in C."""
+    if not lines:
+        return []
+    values, keys, timestamps_ms, headers = zip(*lines, strict=True)
+    prefixes, key_sizes = zip(*map(_prefix_and_key_size, keys, headers), strict=True)
+    bodies = list(map(add, prefixes, values))
+    starts = map(_HEADER.pack, map(len, bodies), map(zlib.crc32, bodies), timestamps_ms, key_sizes)
+    return list(map(add, starts, bodies))
+
+
+def decode_entries(data: bytes) -> tuple[list[Line | None], list[int]]:
+    """Return the line of each complete entry, or None if it is corrupt, and the end of each entry.
+    The loops over the entries run in C."""
+    entries = _complete_entries(data)
+    if not entries:
+        return [], []
+    fields, bodies = zip(*entries, strict=True)
+    sizes, checksums, timestamps_ms, key_sizes = zip(*fields, strict=True)
+    lines: list[Line | None] = []
+    for key_size, group in groupby(key_sizes):
+        same = slice(len(lines), len(lines) + len(list(group)))
+        lines += _decode_bodies(bodies[same], timestamps_ms[same], key_size)
+    for index in compress(count(), map(ne, map(zlib.crc32, bodies), checksums)):
+        lines[index] = None
+    return lines, list(accumulate(map(add, sizes, repeat(_HEADER.size))))
+
+
+def lines_of(
+    values: Iterable[bytes],
+    keys: Iterable[bytes],
+    timestamps_ms: Iterable[int],
+    headers: Iterable[Headers],
+) -> Iterator[Line]:
+    """Return the lines for some columns, up to the end of the shortest."""
+    # The constructor of a named tuple is written in Python.
+    return map(tuple.__new__, repeat(Line), zip(values, keys, timestamps_ms, headers, strict=False))
+
+
+def _complete_entries(data: bytes) -> list[tuple[_Fields, bytes]]:
+    """Return the fixed fields of each complete entry, and its body."""
+    # The iterators are lazy, so they take turns: one reads the fields, and the other their body.
+    read = BytesIO(data).read
+    fields, same_fields = tee(map(_HEADER.unpack, iter(partial(read, _HEADER.size), b"")))
+    bodies = map(read, map(itemgetter(0), same_fields))
+    entries: list[tuple[_Fields, bytes]] = []
+    with suppress(struct.error):  # The data ends within the fields.
+        entries.extend(zip(fields, bodies, strict=False))
+    if entries:
+        (last_size, *_), last_body = entries[-1]
+        if len(last_body) < last_size:
+            entries.pop()
+    # A power failure can leave zeros at the end of a file, and their checksum is correct.
+    sizes_and_times = map(itemgetter(0, 2), map(itemgetter(0), entries))
+    return entries[: len(list(takewhile(any, sizes_and_times)))]
+
+
+def _decode_bodies(
+    bodies: Sequence[bytes], timestamps_ms: Sequence[int], key_size: int
+) -> Iterable[Line | None]:
+    if key_size != _HAS_HEADERS:
+        values = map(itemgetter(slice(key_size, None)), bodies)
+        return lines_of(values, map(itemgetter(slice(key_size)), bodies), timestamps_ms, repeat(()))
+    encoded, _, rests = zip(*map(bytes.partition, bodies, repeat(b"\n")), strict=True)
+    keys, headers = zip(*map(_decode_source, encoded), strict=True)
+    lines: list[Line | None] = list(lines_of(rests, keys, timestamps_ms, headers))
+    for index in compress(count(), map(not_, headers)):
+        lines[index] = None
+    return lines
 
 
 @lru_cache
-def _encode_source(key: bytes, headers: Headers) -> bytes:
+def _prefix_and_key_size(key: bytes, headers: Headers) -> tuple[bytes, int]:
+    """Return the bytes before an entry's value, and its field for the size of the key."""
+    if not headers:
+        return key, len(key)
     pairs = [(name, value.decode("latin-1")) for name, value in headers]
-    return json.dumps([key.decode("latin-1"), pairs], separators=(",", ":")).encode() + b"\n"
+    source = json.dumps([key.decode("latin-1"), pairs], separators=(",", ":"))
+    return source.encode() + b"\n", _HAS_HEADERS
 
 
 @lru_cache
-def _decode_source(encoded: bytes) -> tuple[bytes, Headers] | None:
+def _decode_source(encoded: bytes) -> tuple[bytes, Headers]:
+    """Return the key and the headers. There are no headers if the entry is corrupt."""
     try:
         key, pairs = json.loads(encoded)
         return key.encode("latin-1"), tuple((name, text.encode("latin-1")) for name, text in pairs)
     except (ValueError, TypeError, AttributeError):  # The checksum does not cover the key's size.
-        return None
+        return b"", ()

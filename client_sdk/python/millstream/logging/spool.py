@@ -6,14 +6,17 @@ folders that exited processes left for the same topic and cluster, and sends tho
 
 import os
 import time
+from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import accumulate
+from operator import attrgetter
 from pathlib import Path
 
 from millstream._client.clock import Real
 from millstream.logging.destination import Destination
-from millstream.logging.line import Line, encode_entry
+from millstream.logging.line import Line, encode_entries, encode_entry
 from millstream.logging.problem_reporter import ProblemReporter
 from millstream.logging.spool_folder import (
     FOLDER_NAME,
@@ -72,16 +75,13 @@ class Spool:
     def append_many(self, lines: Sequence[Line]) -> int:
         """Write the first lines with one system call, and return their number. It is zero if the
         spool is full or the disk fails."""
-        free_bytes = self._free_bytes()
-        entries, size = [], 0
-        for entry in map(encode_entry, lines):
-            if size >= self._file_bytes or size + len(entry) > free_bytes:
-                break
-            entries.append(entry)
-            size += len(entry)
-        has_headers = any(line.headers for line in lines)
-        written = entries and self._write(b"".join(entries), has_headers=has_headers)
-        return len(entries) if written else 0
+        entries = encode_entries(lines)
+        ends = list(accumulate(map(len, entries)))
+        # The last entry may exceed the size of a file, but not the free space.
+        count = min(bisect_left(ends, self._file_bytes) + 1, bisect_right(ends, self._free_bytes()))
+        has_headers = any(map(attrgetter("headers"), lines))
+        written = count and self._write(b"".join(entries[:count]), has_headers=has_headers)
+        return count if written else 0
 
     def _free_bytes(self) -> int:
         own_bytes = sum(folder.size for folder in tuple(self._own))

@@ -19,8 +19,10 @@ import sys
 from collections import deque
 from contextlib import suppress
 from io import FileIO
+from itertools import repeat, takewhile
+from operator import add, not_
 from pathlib import Path
-from typing import Self
+from typing import Self, cast
 from uuid import uuid4
 
 from millstream._client.fork import watch_forks
@@ -56,7 +58,8 @@ def is_from_version_0_2(path: Path) -> bool:
         return False
     for number in file_sizes(path):
         with _open(_file_path(path, number), "r") as file:
-            if any(line for line, _ in decode_entries(file.readall())):
+            lines, _ = decode_entries(file.readall())
+            if any(lines):
                 return True
     return False
 
@@ -103,7 +106,7 @@ class SpoolFolder:
         # The offset of the first undelivered line in the first file.
         self._offset = 0
         # The end offsets of the lines that were read and are not confirmed yet.
-        self._ends: deque[int] = deque()
+        self._ends: list[int] = []
         self._lock = _open(path / _LOCK, "a")
         watch_forks(self)
 
@@ -193,17 +196,13 @@ class SpoolFolder:
                 data = b""
                 self.unreadable += 1
             start = self._offset
-            lines: list[Line] = []
-            self._ends.clear()
-            for line, end in decode_entries(data):
-                if line is not None:
-                    lines.append(line)
-                    self._ends.append(start + end)
-                elif lines:
-                    break
-                else:
-                    self._offset = start + end
-                    self.unreadable += 1
+            decoded, ends = decode_entries(data)
+            corrupt = len(list(takewhile(not_, decoded)))
+            if corrupt:
+                self._offset = start + ends[corrupt - 1]
+                self.unreadable += corrupt
+            lines = cast("list[Line]", list(takewhile(bool, decoded[corrupt:])))
+            self._ends = list(map(add, ends[corrupt : corrupt + len(lines)], repeat(start)))
             if lines or not complete:
                 return lines
             self.unreadable += self._offset < start + len(data)
@@ -212,8 +211,9 @@ class SpoolFolder:
 
     def confirm(self, count: int) -> None:
         """Record that the first ``count`` lines that were read need not be sent again."""
-        for _ in range(count):
-            self._offset = self._ends.popleft()
+        if count:
+            self._offset = self._ends[count - 1]
+            del self._ends[:count]
         if self._delivered is None:
             self._delivered = _open(self.path / _DELIVERED, "w")
         self._delivered.seek(0)

@@ -1,12 +1,14 @@
 """The spool and the queue without a broker: ownership of files, order, limits and corruption."""
 
+import itertools
 import os
+import random
 import shutil
 
 import pytest
 
 from millstream.logging.destination import Destination
-from millstream.logging.line import Line
+from millstream.logging.line import Line, decode_entries, encode_entries, encode_entry
 from millstream.logging.line_queue import LineQueue
 from millstream.logging.problem_reporter import ProblemReporter
 from millstream.logging.spool import Spool
@@ -234,3 +236,16 @@ def test_offered_lines_wait_for_space_and_keep_their_order(tmp_path):
             assert sum(path.stat().st_size for path in tmp_path.glob("*/*.spool")) <= 2_000
         found += _take_all(queue)
     assert (found, queue.dropped, spool.close()) == (lines, 0, False)
+
+
+def test_lines_that_are_encoded_together_have_the_entries_of_single_lines():
+    chance = random.Random(1)
+    lines = chance.choices([FIRST, WITH_HEADERS, Line(b"", b"", 1), *_lines(1, 2)], k=30)
+    entries = encode_entries(lines)
+    assert entries == list(map(encode_entry, lines))
+    data = b"".join(entries)
+    ends = list(itertools.accumulate(map(len, entries)))
+    for size in range(len(data) + 1):
+        complete = [end for end in ends if end <= size]
+        assert decode_entries(data[:size]) == (lines[: len(complete)], complete)
+    assert decode_entries(data + bytes(100)) == (lines, ends)

@@ -1,6 +1,7 @@
 """Explains why a search might not find the lines that were sent."""
 
 from collections.abc import Sequence
+from operator import attrgetter
 
 from millstream_server.logs.entries.reader import TextEntry
 from millstream_server.runtime.text.log_topics import LogTopics
@@ -11,7 +12,7 @@ _AHEAD_MS_MAX = 20 * 60_000
 
 def time_advice(name: str, entries: Sequence[TextEntry], now_ms: float) -> str | None:
     """Return a warning if any entry of an input is in the future."""
-    if entries and max([entry.timestamp_ms for entry in entries]) > now_ms + _AHEAD_MS_MAX:
+    if max(map(attrgetter("timestamp_ms"), entries), default=0) > now_ms + _AHEAD_MS_MAX:
         return f"{name}: some lines have times in the future; check --timezone"
     return None
 

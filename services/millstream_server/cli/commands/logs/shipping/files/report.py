@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
+from operator import attrgetter
 
 from millstream_server.cli.invocation.output import Output
 from millstream_server.logs.entries.reader import TextEntry
@@ -53,7 +54,7 @@ class ShipReport:
 
     def add_times(self, entries: Sequence[TextEntry]) -> None:
         """Widen the time range of the summary."""
-        times = [*self._span_ms, *[entry.timestamp_ms for entry in entries]]
+        times = [*self._span_ms, *map(attrgetter("timestamp_ms"), entries)]
         self._span_ms = min(times), max(times)
 
     def summarize(self, topic: str, *, dry_run: bool) -> None:

@@ -5,13 +5,14 @@ import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import fields
+from itertools import repeat
 from time import monotonic, sleep
 
 from millstream import ProducerConfig
 from millstream._client.retry import is_denial
 from millstream.logging import JsonFormatter
 from millstream.logging.destination import Destination
-from millstream.logging.line import Headers, Line
+from millstream.logging.line import Headers, lines_of
 from millstream.logging.problem_reporter import ProblemReporter
 from millstream.logging.shipper import Shipper, ShipperConfig
 from millstream_metadata.topics.topic_name import check_topic_name
@@ -82,14 +83,14 @@ class SpoolSender:
     def send(self, entries: Sequence[TextEntry], headers: Headers = ()) -> None:
         """Write entries to the spool. This blocks while the spool is full."""
         self._count += len(entries)
-        if self._invocation.dry_run:
+        if self._invocation.dry_run or not entries:
             return
+        values, timestamps_ms, own_headers = zip(*entries, strict=True)
         merged = {
-            own: tuple((self.headers | dict(headers + own)).items())
-            for own in {entry.headers for entry in entries}
+            own: tuple((self.headers | dict(headers + own)).items()) for own in set(own_headers)
         }
-        key = self._config.key
-        lines = [Line(value, key, time_ms, merged[own]) for value, time_ms, own in entries]
+        keys = repeat(self._config.key)
+        lines = list(lines_of(values, keys, timestamps_ms, map(merged.__getitem__, own_headers)))
         while lines and not self._lost:
             self._use_reserve_if_stopping()
             if count := self._shipper.offer(lines):

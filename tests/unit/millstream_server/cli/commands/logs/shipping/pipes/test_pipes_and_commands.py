@@ -27,6 +27,21 @@ run._GRACE_S, spool_sender._NOTICE_S, spool_sender._STOP_S = float(sys.argv.pop(
 signal.signal(signal.SIGINT, signal.default_int_handler)  # A background test run ignores it.
 sys.exit(main())
 """
+# Prints the number of calls within the busiest function of Millstream, in any thread, and its name.
+COUNTS_CALLS = """
+import collections, sys, threading
+from millstream_server.cli.commands.logs.shipping.pipes import run
+from millstream_server.cli.main import main
+calls = collections.Counter()
+def count(frame, event, argument):
+    if event.endswith("call") and frame.f_globals.get("__name__", "").startswith("millstream"):
+        calls[frame.f_code.co_qualname] += 1
+threading.setprofile(count)
+sys.setprofile(count)
+main(sys.argv[1:])
+sys.setprofile(None)
+print(*reversed(calls.copy().most_common(1)[0]))
+"""
 PRINTS_SIGNALS = """
 import signal
 numbers = {signal.SIGINT, signal.SIGUSR1, signal.SIGTERM}
@@ -181,6 +196,15 @@ def test_ctrl_c_on_a_pipeline_keeps_the_last_lines_of_the_program(ship, cluster)
     run.process.send_signal(signal.SIGINT)
     assert run.finish(b"shutting down\nbye") == -signal.SIGINT
     assert cluster.values("logs") == [b"working", b"shutting down", b"bye"]
+
+
+def test_no_python_function_runs_once_per_line_of_a_pipe(cluster, tmp_path):
+    command = [sys.executable, "-c", COUNTS_CALLS, "ship", "-b", cluster.bootstrap]
+    command += ["--state-dir", str(tmp_path), "--service", "shop"]
+    lines = b"2026-01-05 08:00:00 INFO paid\n" * 20_000
+    calls, function = subprocess.check_output(command, input=lines, timeout=LIMIT_S).split()
+    assert int(calls) < 10_000, function
+    assert len(cluster.values("logs")) == 20_000
 
 
 def test_later_runs_deliver_once_what_runs_in_an_outage_left(ship, cluster, tmp_path):
