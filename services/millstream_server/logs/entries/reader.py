@@ -25,7 +25,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from datetime import UTC, tzinfo
 from functools import partial
 from itertools import islice, repeat
-from operator import add, attrgetter, itemgetter
+from operator import add, and_, attrgetter, itemgetter, le, not_
 from typing import NamedTuple
 
 from millstream_server.logs.entries.containers import (
@@ -50,17 +50,18 @@ from millstream_server.logs.entries.joining import (
     surely_starts_entry,
 )
 from millstream_server.logs.entries.lines import LineSplitter, NumberedLine
+from millstream_server.logs.entries.parsed_starts import ParsedStarts
 from millstream_server.logs.entries.runs import RunFinder
 from millstream_server.logs.entries.source_parsers import (
     WITHOUT_PARSERS,
     EntryStart,
     ParserSource,
     SourceParsers,
-    keeps_usual_times,
 )
 from millstream_server.logs.entries.split_ids import SplitIds
 from millstream_server.logs.entries.time_conventions import TimeConventions
 from millstream_server.logs.entries.timeline import SourceTimeline
+from millstream_server.logs.entries.unwrapped_lines import UnwrappedLines
 from millstream_server.logs.line.split_lines import SPLIT_HEADER, pieces_of
 
 #: Leaves space for a key and headers within the default max.message.bytes.
@@ -277,45 +278,64 @@ class EntryReader:
         trace_signs = [False] * len(texts)
         if may_have_trace(portion):
             trace_signs = list(each_may_have_trace(texts))
-        if len(texts) < _BULK_LINES_MIN or self._splitter.split_ids:
-            for (offset, text), has_trace_sign in zip(lines, trace_signs, strict=True):
-                time_ms = self._timeline.read(text, now_ms)
-                self._add_line(_EntryDraft(offset, text, time_ms, now_ms), has_trace_sign)
-        else:
-            self._add_in_bulk(list(map(itemgetter(0), lines)), texts, now_ms, trace_signs)
+        self._add_portion(list(map(itemgetter(0), lines)), texts, trace_signs, now_ms)
         self._splitter.invalid_lines.clear()
 
-    def _add_in_bulk(
-        self, offsets: list[int], texts: list[str], now_ms: int, trace_signs: list[bool]
+    def _add_portion(
+        self, offsets: list[int], texts: list[str], trace_signs: list[bool], now_ms: int
     ) -> None:
-        times = self._timeline.read_all(texts, now_ms)
+        if len(texts) < _BULK_LINES_MIN or self._splitter.split_ids:
+            for line in zip(offsets, texts, trace_signs, strict=True):
+                self._read_line(*line, now_ms)
+            return
+        lines = UnwrappedLines(texts)
+        usual = self._timeline.usual_times(texts, now_ms)
+        parsed = None
+        if self._parsers.select_any(lines.wrappers):
+            parsed = ParsedStarts(self._parsers, lines, usual, now_ms)
+        if parsed and parsed.may_add_times and not self._timeline.is_settled:
+            # The first times of a parser affect how the times of other lines are read.
+            done = 0
+            while done < len(texts) and not self._timeline.is_settled:
+                self._read_line(offsets[done], texts[done], trace_signs[done], now_ms)
+                done += 1
+            self._add_portion(offsets[done:], texts[done:], trace_signs[done:], now_ms)
+            return
+        # A line in an envelope keeps its own time.
+        may_skip = self._timeline.is_settled and not (self._traces or any(trace_signs))
+        unneeded = parsed.replaced_times if parsed and may_skip else ()
+        times = self._timeline.read_all(texts, usual, now_ms, unneeded)
+        # A character takes up to four bytes, and an entry of half the limit may need pieces.
+        is_short = map(le, map(len, texts), repeat(self._bytes_max // 8))
         finder = RunFinder(
-            texts,
+            lines,
             times,
             partial(self._timeline.each_states_time, now_ms=now_ms),
-            # A character takes up to four bytes, and an entry of half the limit may need pieces.
-            chars_max=self._bytes_max // 8,
-            trace_signs=trace_signs,
+            is_eligible=map(and_, is_short, map(not_, trace_signs)),
+            parsed=parsed,
         )
-        rules = self._parsers.rules_for_any(finder.wrappers)
-        needs_each_line = not all(map(keeps_usual_times, rules))
-        if rules and not needs_each_line:
-            finder.keep_dated_lines(times)
         index = 0
         while index < len(texts):
             draft = _EntryDraft(offsets[index], texts[index], times[index], now_ms)
             self._add_line(draft, trace_signs[index])
-            if needs_each_line:
-                index += 1
-                continue
-            run = finder.run_after(index, self._is_single_line(draft))
-            if wrappers := finder.wrappers[run]:
-                for stream in set(map(attrgetter("stream"), wrappers)):
-                    self._open.pop(stream, None)
-                self._drafts.append(
-                    _EntryRun(offsets[run], finder.texts[run], wrappers, times[run], now_ms)
+            # A parser may match the message in an envelope, although it does not match the line.
+            is_misjudged = draft.start and (parsed is None or index in parsed.unparsed)
+            run = finder.run_after(index, self._is_single_line(draft) and not is_misjudged)
+            if wrappers := lines.wrappers[run]:
+                run_times = parsed.take_times(run, times[run]) if parsed else times[run]
+                self._add_run(
+                    _EntryRun(offsets[run], lines.texts[run], wrappers, run_times, now_ms)
                 )
             index = run.stop
+
+    def _read_line(self, offset: int, text: str, has_trace_sign: bool, now_ms: int) -> None:
+        time_ms = self._timeline.read(text, now_ms)
+        self._add_line(_EntryDraft(offset, text, time_ms, now_ms), has_trace_sign)
+
+    def _add_run(self, run: _EntryRun) -> None:
+        for stream in set(map(attrgetter("stream"), run.wrappers)):
+            self._open.pop(stream, None)
+        self._drafts.append(run)
 
     def _is_single_line(self, draft: _EntryDraft) -> bool:
         """Return True if a line that was just added is a whole entry so far."""
@@ -369,6 +389,8 @@ class EntryReader:
             if envelope and envelope.sender == sender:
                 is_plain = draft.stream is None or draft.envelope
                 if is_plain and len(draft.lines) == 1 and _are_close(draft, line):
+                    if self._parsers.is_active and not draft.envelope:
+                        draft.start = self._start_in(draft)  # A run does not keep it.
                     draft.open_envelope(envelope)
                     self._open[sender] = draft
                 return
@@ -414,11 +436,16 @@ class EntryReader:
 
     def _parse(self, line: _EntryDraft) -> None:
         """Apply the users' parsers. The time of a container runtime or an envelope remains."""
+        line.start = self._start_in(line)
+        if line.start and line.start.time_ms and (line.stream is None or line.prefix):
+            if line.time_ms is None:
+                self._timeline.note_parsed_time()
+            line.time_ms = line.start.time_ms
+
+    def _start_in(self, line: _EntryDraft) -> EntryStart | None:
         rules = self._parsers.rules_for(line.prefix, line.headers)
         usual_ms = line.time_ms if line.stream is None else None
-        line.start = self._parsers.start_in(line.lines[0], rules, usual_ms, line.arrived_ms)
-        if line.start and (line.stream is None or line.prefix):
-            line.time_ms = line.start.time_ms or line.time_ms
+        return self._parsers.start_in(line.lines[0], rules, usual_ms, line.arrived_ms)
 
     def _release_loose_lines(self, draft: _EntryDraft) -> None:
         lines = draft.since_loose

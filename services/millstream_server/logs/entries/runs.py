@@ -13,18 +13,17 @@ The rules apply only after an entry of one line, because almost any line may con
 So the reader examines the lines of a stream one by one, until it finds such an entry.
 """
 
-from collections.abc import Callable, Hashable, Iterable, Sequence
-from itertools import accumulate, compress, count, pairwise, repeat, takewhile
-from operator import and_, attrgetter, eq, le, not_, or_
+from collections.abc import Callable, Iterable, Sequence
+from itertools import compress, count, pairwise, takewhile
+from operator import and_, eq, not_, or_
 
-from millstream_server.logs.entries.containers import UnwrappedLine, container_lines, may_be_wrapped
 from millstream_server.logs.entries.joining import each_is_unrelated, surely_starts_entry
-from millstream_server.logs.entries.sparse_columns import filled, values_at, where, without
+from millstream_server.logs.entries.parsed_starts import ParsedStarts
+from millstream_server.logs.entries.sparse_columns import filled, values_at, where
+from millstream_server.logs.entries.unwrapped_lines import UnwrappedLines
 
 #: Returns True for each text that surely has a time.
 TimeTest = Callable[[Sequence[str]], Iterable[bool]]
-
-_NO_WRAPPER = UnwrappedLine(None, "")
 
 
 class RunFinder:
@@ -32,47 +31,29 @@ class RunFinder:
 
     def __init__(
         self,
-        texts: list[str],
+        lines: UnwrappedLines,
         times_ms: list[int | None],
         each_states_time: TimeTest,
         *,
-        chars_max: int,
-        trace_signs: list[bool],
+        is_eligible: Iterable[bool],
+        parsed: ParsedStarts | None,
     ) -> None:
-        """A run has no line of more than ``chars_max`` characters. ``trace_signs`` is True for
-        each line that may begin a stack trace in an envelope."""
-        size = len(texts)
-        #: The lines without their wrappers.
-        self.texts = texts
-        #: For each line, a line with the same stream, prefix and headers.
-        self.wrappers = [_NO_WRAPPER] * size
-        # A stream is identified by the index of its first line.
-        self._streams = [0] * size
+        """A run has no blank line, and no line for which ``is_eligible`` is False. ``parsed`` is
+        None if no parser selects any line."""
+        self._texts = lines.texts
+        self._streams = lines.streams
         # The streams whose last line is an entry of one line.
         self._settled: set[int] = set()
-        if any(map(may_be_wrapped, texts)):
-            self._unwrap()
+        followers: Sequence[int] = range(1, len(lines.texts) + 1)
+        if lines.has_wrappers:
             starts, followers = self._starts_by_stream(each_states_time)
         else:
-            starts = _each_starts_entry(texts, times_ms)
-            followers = list(range(1, size + 1))
-        conditions: list[Iterable[object]] = [
-            starts,
-            map(str.strip, self.texts),
-            map(le, map(len, texts), repeat(chars_max)),
-            map(not_, trace_signs),
-        ]
-        begins = [*map(all, zip(*conditions, strict=True)), False]
+            starts = _each_starts_entry(lines.texts, times_ms)
+        if parsed is not None:
+            starts = parsed.each_starts_entry(starts, followers)
+        conditions = zip(starts, map(str.strip, lines.texts), is_eligible, strict=True)
+        begins = [*map(all, conditions), False]
         self._is_whole = [*map(and_, begins, values_at(begins, followers)), False]
-
-    def keep_dated_lines(self, times_ms: list[int | None]) -> None:
-        """Limit the runs to lines that no parser could join: they and their followers have no
-        wrapper, and start an entry with a time."""
-        is_plain = map(eq, self.wrappers, repeat(_NO_WRAPPER))
-        signs = zip(times_ms, map(surely_starts_entry, self.texts), is_plain, strict=True)
-        is_dated = [*map(all, signs), False]
-        is_next_dated = [*is_dated[1:], False]
-        self._is_whole = list(map(all, zip(self._is_whole, is_dated, is_next_dated, strict=True)))
 
     def run_after(self, index: int, is_single_line: bool) -> slice:
         """Return the run, possibly empty, after a line that the reader has examined.
@@ -88,27 +69,12 @@ class RunFinder:
         settled = takewhile(self._settled.__contains__, map(self._streams.__getitem__, whole))
         return slice(start, start + len(list(settled)))
 
-    def _unwrap(self) -> None:
-        size = len(self.texts)
-        suspects = where(may_be_wrapped, dict(enumerate(self.texts)))
-        inner_texts, wrappers = container_lines(suspects)
-        # An unusual line may belong to any stream, so all streams restart there. Like a blank
-        # line, it is in no run.
-        unusual = dict.fromkeys(without(suspects, inner_texts), "")
-        is_unusual = list(map(unusual.__contains__, range(size)))
-        sections = accumulate(map(or_, is_unusual, [False, *is_unusual]))
-        self.texts = list(map((inner_texts | unusual).get, count(), self.texts))
-        self.wrappers = filled(wrappers, size, _NO_WRAPPER)
-        streams = zip(sections, map(attrgetter("stream"), self.wrappers), strict=True)
-        first_lines: dict[Hashable, int] = {}
-        self._streams = list(map(first_lines.setdefault, streams, count()))
-
     def _starts_by_stream(self, each_states_time: TimeTest) -> tuple[list[bool], list[int]]:
         """Return whether each line begins an entry after an entry of one line, and the index of
         the next line of its stream. For a stream's last line, that is the number of lines."""
-        size = len(self.texts)
+        size = len(self._texts)
         order = sorted(range(size), key=self._streams.__getitem__)
-        texts = values_at(self.texts, order)
+        texts = values_at(self._texts, order)
         starts = dict(zip(order, each_is_unrelated(texts), strict=True))
         doubtful = compress(zip(order, texts, strict=True), map(not_, starts.values()))
         events = where(surely_starts_entry, dict(doubtful))

@@ -5,7 +5,7 @@ match starts an entry only if it has a valid time or level. Conditions are teste
 headers and on a container's wrapper, so a source that no parser selects is read at full speed.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from datetime import tzinfo
 from functools import lru_cache
 from typing import NamedTuple
@@ -13,7 +13,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from millstream_server.logs.entries.containers import Headers, UnwrappedLine
-from millstream_server.logs.entries.time_conventions import TimeConventions
+from millstream_server.logs.entries.time_columns import field_times_ms
+from millstream_server.logs.entries.time_conventions import TimeConventions, has_ambiguous_time
 from millstream_server.logs.entries.timeline import SourceTimeline
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.formats.level_names import LEVELS, rank_of
@@ -23,9 +24,15 @@ from millstream_server.logs.line.parsers.compiled_rule import CompiledRule, comp
 from millstream_server.logs.line.parsers.conditions import condition_texts
 from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.line.parsers.rule import ParserRule
-from millstream_server.logs.line.parsers.times import rule_time_ns
+from millstream_server.logs.line.parsers.times import (
+    MILLISECONDS_FIELD,
+    counts_milliseconds,
+    milliseconds_in,
+    rule_time_ns,
+)
 from millstream_server.logs.line.time_zones import zone_named
 
+_NS_PER_MS = 1_000_000
 _START_FIELDS = ("time", "level", "status", "message")
 
 
@@ -68,7 +75,7 @@ class SourceParsers:
         self._zone = zone
         self._conventions = conventions
         self._parsers = NO_PARSERS
-        self._timelines: dict[CompiledRule, SourceTimeline] = {}
+        self._timelines: dict[CompiledRule, FieldTimeline] = {}
 
     def refresh(self) -> None:
         """Use the topic's current parsers for the next lines."""
@@ -82,11 +89,11 @@ class SourceParsers:
         """Return the rules that select the lines with a container's prefix and headers."""
         return _selected(self._parsers, prefix, self._source.headers + headers)
 
-    def rules_for_any(self, lines: Iterable[UnwrappedLine]) -> set[CompiledRule]:
-        """Return the rules that select at least one of some lines."""
+    def select_any(self, lines: Iterable[UnwrappedLine]) -> bool:
+        """Return True if a rule selects at least one of some lines."""
         if not self.is_active:
-            return set()
-        return {rule for line in set(lines) for rule in self.rules_for(line.prefix, line.headers)}
+            return False
+        return any(self.rules_for(line.prefix, line.headers) for line in set(lines))
 
     def start_in(
         self, text: str, rules: tuple[CompiledRule, ...], usual_ms: int | None, now_ms: int
@@ -106,34 +113,37 @@ class SourceParsers:
                 time_ms = usual_ms
             else:
                 time_ms = self._time_ms(compiled, time, usual_ms, now_ms)
-        level = fields.get("level", "")
-        rank = compiled.implied_rank(level, fields.get("status", ""))
-        if rank is None:
-            rank = rank_of(level)
+        if time_ms and MILLISECONDS_FIELD in fields:
+            time_ms += milliseconds_in(fields[MILLISECONDS_FIELD]) - time_ms % 1000
+        rank = stated_rank(compiled, fields.get("level", ""), fields.get("status", ""))
         if time_ms is None and rank is None:
             return None
         return EntryStart(time_ms, rank, None if rule.has_status_level else fields.get("message"))
 
+    def timeline_of(self, compiled: CompiledRule) -> "FieldTimeline":
+        """Return the reader of a rule's times."""
+        if compiled not in self._timelines:
+            self._timelines[compiled] = FieldTimeline(compiled.rule, self._zone, self._conventions)
+        return self._timelines[compiled]
+
     def _time_ms(
         self, compiled: CompiledRule, time: str, usual_ms: int | None, now_ms: int
     ) -> int | None:
-        if compiled not in self._timelines:
-            self._timelines[compiled] = _FieldTimeline(compiled.rule, self._zone, self._conventions)
-        timeline = self._timelines[compiled]
+        timeline = self.timeline_of(compiled)
         # The reader has learned the conventions of usual times from many lines at once.
         if not (compiled.rule.time_layout or usual_ms):
             timeline.preview(time, now_ms)
         return timeline.read(time, now_ms)
 
 
-def keeps_usual_times(compiled: CompiledRule) -> bool:
-    """True if ``start_in`` never replaces the time that a line has without any parser."""
-    rule = compiled.rule
-    starts = [rf"\A(?P<{group}>" for group, name in rule.groups if name == "time"]
-    return not (rule.time_layout or rule.time_zone) and all(map(rule.expression.startswith, starts))
+@lru_cache(maxsize=4096)
+def stated_rank(compiled: CompiledRule, level: str, status: str) -> int | None:
+    """Return the rank of a line with these two fields. A missing field is empty."""
+    rank = compiled.implied_rank(level, status)
+    return rank_of(level) if rank is None else rank
 
 
-class _FieldTimeline(SourceTimeline):
+class FieldTimeline(SourceTimeline):
     """Reads the values of a rule's field ``time``, instead of whole lines."""
 
     def __init__(self, rule: ParserRule, zone: tzinfo, conventions: TimeConventions | None) -> None:
@@ -142,6 +152,15 @@ class _FieldTimeline(SourceTimeline):
         super().__init__(zone_named(rule.time_zone) if rule.time_zone else zone, conventions)
         # The timeline chooses the offset in the hour that the end of DST repeats.
         self._rule = replace(rule, time_zone="")
+
+    def peek_all(self, texts: Mapping[int, str], now_ms: int) -> dict[int, int]:
+        """Return the result of ``read`` for each text that has a valid time, and whose meaning does
+        not depend on the others. This does not affect the times of later lines."""
+        if not self._rule.time_layout and has_ambiguous_time("\n".join(texts.values())):
+            return {}
+        now_ns = now_ms * _NS_PER_MS
+        layouts = self._conventions.layouts
+        return self._independent(field_times_ms(self._rule, texts, self._zone, now_ns, layouts))
 
     def _time_ns(self, text: str, zone: tzinfo, now_ns: int) -> int | None:
         if self._rule.time_layout:
@@ -159,5 +178,6 @@ def _selected(parsers: ParserSet, prefix: str, headers: Headers) -> tuple[Compil
 
 def _for_starts(rule: ParserRule) -> CompiledRule:
     """Return a rule that decodes only the fields that ``start_in`` needs."""
-    groups = tuple((group, name) for group, name in rule.groups if name in _START_FIELDS)
+    needed = (*_START_FIELDS, MILLISECONDS_FIELD) if counts_milliseconds(rule) else _START_FIELDS
+    groups = tuple((group, name) for group, name in rule.groups if name in needed)
     return compiled_rule(replace(rule, groups=groups))

@@ -5,7 +5,7 @@ A *sparse column* is a dictionary from the index of a line to a value. For examp
 avoids Python for each line. Arrow is not an option, because ``millstream ship`` runs without it.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from itertools import compress, repeat
 from operator import not_
 from typing import TypeVar, cast
@@ -35,8 +35,8 @@ def where(test: Callable[[_Value], object], column: Mapping[int, _Value]) -> dic
     return dict(compress(column.items(), map(test, column.values())))
 
 
-def without(column: Mapping[int, _Value], other: Mapping[int, object]) -> dict[int, _Value]:
-    """Return the values of the lines that another column lacks."""
+def without(column: Mapping[int, _Value], other: Container[int]) -> dict[int, _Value]:
+    """Return the values of the lines that another column, or a set of indexes, lacks."""
     return dict(compress(column.items(), map(not_, map(other.__contains__, column))))
 
 

@@ -6,11 +6,11 @@ converts one example of each minute, and only the seconds are added here. For ex
 """
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from datetime import tzinfo
 from functools import cache, partial
 from itertools import compress, count, repeat
-from operator import add, itemgetter, mul
+from operator import add, itemgetter, lt, mul
 
 import msgspec
 
@@ -18,6 +18,7 @@ from millstream_server.logs.entries.sparse_columns import (
     decoded_by,
     filled,
     found_by,
+    mapped,
     where,
     without,
 )
@@ -30,13 +31,16 @@ from millstream_server.logs.line.line_time import (
     TIME_KEYS,
     decode_json_times,
 )
+from millstream_server.logs.line.parsers.rule import ParserRule
+from millstream_server.logs.line.parsers.times import layout_pattern, rule_time_ns
 
-#: Converts a match of ``TIME`` to nanoseconds, or returns None if it is no valid time.
+#: Converts the match of a time to nanoseconds, or returns None if it is no valid time.
 TimeConverter = Callable[[re.Match[str]], int | None]
 
 _NS_PER_MS = 1_000_000
 # Stays negative when the seconds are added.
 _INVALID_MINUTE_MS = -(10**6)
+_LEAP_MINUTE_MS = 61_000
 _first_three_digits = itemgetter(slice(1, 4))
 # The milliseconds since 1970 have this many digits.
 _EPOCH_MS_DIGITS = 13
@@ -80,22 +84,79 @@ def matched_times_ms(matches: Sequence[re.Match[str] | None], convert: TimeConve
         return [0] * len(matches)
     groups = map(re.Match.groups, found, repeat(""))
     minutes, seconds, fractions, *others = zip(*groups, strict=True)
-    milliseconds = map(str.ljust, map(_first_three_digits, fractions), repeat(3), repeat("0"))
-    offsets_ms = list(map(int, map(add, seconds, milliseconds)))
     # The digits after a colon are no decimal fraction, so each such text needs its own example.
     counts = map(mul, fractions, map(str.startswith, fractions, repeat(":")))
     keys = list(zip(minutes, counts, *others, strict=True))
-    starts_ms = {}
-    for key, example in dict(zip(keys, count())).items():
-        time_ns = convert(found[example])
-        if time_ns is None:
-            starts_ms[key] = _INVALID_MINUTE_MS
-        else:
-            starts_ms[key] = time_ns // _NS_PER_MS - offsets_ms[example]
-    times_ms = map(add, map(starts_ms.__getitem__, keys), offsets_ms)
+    offsets_ms = _offsets_ms(seconds, map(_first_three_digits, fractions))
+    times_ms = _times_by_example(found, keys, offsets_ms, convert)
     if len(found) == len(matches):
         return list(times_ms)
     return filled(dict(zip(compress(count(), matches), times_ms, strict=True)), len(matches), 0)
+
+
+def field_times_ms(
+    rule: ParserRule, values: Mapping[int, str], zone: tzinfo, now_ns: int, layouts: tuple[str, ...]
+) -> dict[int, int]:
+    """Return the time in each usual value of a rule's field ``time``. It is negative if invalid.
+    ``layouts`` apply to a rule without a layout of its own."""
+    if rule.time_layout:
+        return _layout_times_ms(rule, values, zone, now_ns)
+    convert = partial(matched_time_ns, zone=zone, reference_ns=now_ns, layouts=layouts)
+    stripped = mapped(str.strip, values)
+    matches = found_by(TIME.fullmatch, stripped)
+    times_ms = zip(matches, matched_times_ms(list(matches.values()), convert), strict=True)
+    return dict(times_ms) | _epochs_ms(without(stripped, matches))
+
+
+def _layout_times_ms(
+    rule: ParserRule, values: Mapping[int, str], zone: tzinfo, now_ns: int
+) -> dict[int, int]:
+    try:
+        pattern = layout_pattern(rule.time_layout)
+    except ValueError:  # The layout has a code of a later release.
+        return {}
+    matches = found_by(pattern.fullmatch, values)
+    if not matches:
+        return {}
+    columns = zip(*map(re.Match.groups, matches.values()), strict=True)
+    parts = dict(zip(pattern.groupindex, columns, strict=True))
+    zeros = ("0",) * len(matches)
+    seconds = parts.pop("second", zeros)
+    fractions = parts.pop("fraction", zeros)
+    if "epoch" in parts:
+        numbers = map(".".join, zip(parts["epoch"], fractions, strict=True))
+        return _epochs_ms(dict(zip(matches, numbers, strict=True)))
+    offsets_ms = _offsets_ms(seconds, map(itemgetter(slice(3)), fractions))
+    times_ms = _times_by_example(
+        list(matches.values()),
+        list(zip(*parts.values(), strict=True)),
+        offsets_ms,
+        lambda found: rule_time_ns(rule, found.string, zone, now_ns),
+    )
+    has_valid_second = map(lt, offsets_ms, repeat(_LEAP_MINUTE_MS))
+    return dict(compress(zip(matches, times_ms, strict=True), has_valid_second))
+
+
+def _offsets_ms(seconds: Iterable[str], decimals: Iterable[str]) -> list[int]:
+    """Return each time within its minute, given the seconds and up to three of their decimals."""
+    return list(map(int, map(add, seconds, map(str.ljust, decimals, repeat(3), repeat("0")))))
+
+
+def _times_by_example(
+    matches: Sequence[re.Match[str]],
+    minutes: Sequence[Hashable],
+    offsets_ms: Sequence[int],
+    convert: TimeConverter,
+) -> Iterator[int]:
+    """Convert one match of each minute, and add the offsets of the others to its start."""
+    starts_ms = {}
+    for minute, example in dict(zip(minutes, count())).items():
+        time_ns = convert(matches[example])
+        if time_ns is None:
+            starts_ms[minute] = _INVALID_MINUTE_MS
+        else:
+            starts_ms[minute] = time_ns // _NS_PER_MS - offsets_ms[example]
+    return map(add, map(starts_ms.__getitem__, minutes), offsets_ms)
 
 
 @cache  # Compiling on first use keeps the start of a command fast.

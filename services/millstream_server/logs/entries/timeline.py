@@ -5,12 +5,13 @@ both arrived together. When daylight saving time ends, the local time 02:10 occu
 with that time belongs to the second pass if it follows a line of 02:55.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from datetime import datetime, timezone, tzinfo
-from itertools import compress, count, groupby, repeat
-from operator import floordiv, is_, not_, or_
+from itertools import compress, count, filterfalse, groupby, repeat
+from operator import eq, floordiv, is_
 from typing import cast
 
+from millstream_server.logs.entries.sparse_columns import where
 from millstream_server.logs.entries.time_columns import usual_times_ms
 from millstream_server.logs.entries.time_conventions import TimeConventions
 from millstream_server.logs.entries.unformatted_times import unformatted_time_ns
@@ -79,26 +80,53 @@ class SourceTimeline:
             self._unformatted_count += time_ns is not None
         return time_ns
 
-    def read_all(self, texts: Sequence[str], now_ms: int) -> list[int | None]:
-        """Like ``read`` for each line. Only the lines without a usual time are read one by one."""
+    def usual_times(self, texts: Sequence[str], now_ms: int) -> list[int | None]:
+        """Return the result of ``usual_times_ms``, without affecting the times of later lines.
+        An unusual time is 0."""
         texts = self._conventions.with_offsets(texts)
         times = usual_times_ms(texts, self._zone, now_ms * _NS_PER_MS, self._conventions.layouts)
-        usual_ms = _zero_for_none(times)
-        is_usual = list(map(_TIMES_MS.__contains__, usual_ms))
-        if not isinstance(self._zone, timezone):
-            minutes = set(map(floordiv, compress(usual_ms, is_usual), repeat(_MINUTE_MS)))
-            if any(map(self._second_pass_zone, minutes)):
-                return list(map(self.read, texts, repeat(now_ms)))
-        is_decided = list(map(or_, is_usual, map(is_, times, repeat(None))))
-        start = 0
-        for index in compress(count(), map(not_, is_decided)):
-            self._note_usual(usual_ms[start:index])
-            times[index] = self.read(texts[index], now_ms)
-            start = index + 1
-        self._note_usual(usual_ms[start:])
-        return times
+        return _zero_for_invalid(times)
 
-    def _note_usual(self, times_ms: list[int]) -> None:
+    def read_all(
+        self, texts: Sequence[str], usual: list[int | None], now_ms: int, unneeded: Container[int]
+    ) -> list[int | None]:
+        """Like ``read`` for each line, given their ``usual_times``. Only the lines with an unusual
+        time are read one by one. ``unneeded`` has the indexes of lines for which None will do, and
+        must be empty until the timeline ``is_settled``."""
+        if self._may_be_repeated(filter(None, usual)):
+            return list(map(self.read, texts, repeat(now_ms)))
+        unusual = list(compress(count(), map(eq, usual, repeat(0))))
+        unusual_ms: dict[int, int | None] = dict.fromkeys(unusual)
+        start = 0
+        for index in filterfalse(unneeded.__contains__, unusual):
+            self.note_read(usual[start:index])
+            unusual_ms[index] = self.read(texts[index], now_ms)
+            start = index + 1
+        self.note_read(usual[start:])
+        return list(map(unusual_ms.get, count(), usual))
+
+    @property
+    def is_settled(self) -> bool:
+        """True once no line can change whether unformatted times are read."""
+        return self._has_format or self._unformatted_count >= _UNFORMATTED_MIN
+
+    def note_parsed_time(self) -> None:
+        """Count a time that only a user's parser could read as unformatted."""
+        self._unformatted_count += not self._has_format
+
+    def _independent(self, times_ms: dict[int, int]) -> dict[int, int]:
+        """Return the valid times, unless the lines before them could change their meaning."""
+        valid = where(_TIMES_MS.__contains__, times_ms)
+        return {} if self._may_be_repeated(valid.values()) else valid
+
+    def _may_be_repeated(self, times_ms: Iterable[int]) -> bool:
+        """Return True if the clock passes through any of some times twice."""
+        if isinstance(self._zone, timezone):
+            return False
+        return any(map(self._second_pass_zone, set(map(floordiv, times_ms, repeat(_MINUTE_MS)))))
+
+    def note_read(self, times_ms: list[int | None]) -> None:
+        """Continue after some lines whose times were read in bulk."""
         if last_ms := next(filter(None, reversed(times_ms)), None):
             self._has_format = True
             self._read_ms = last_ms
@@ -118,7 +146,7 @@ class SourceTimeline:
     def each_states_time(self, texts: Sequence[str], now_ms: int) -> Iterable[bool]:
         """Like ``states_time`` for each text, but returns False for an unusual time."""
         times = usual_times_ms(texts, self._zone, now_ms * _NS_PER_MS, self._conventions.layouts)
-        return map(_TIMES_MS.__contains__, _zero_for_none(times))
+        return map(bool, _zero_for_invalid(times))
 
     def complete(
         self, times: list[int | None], arrivals: list[int], following_ms: int | None
@@ -150,9 +178,12 @@ class SourceTimeline:
         return completed
 
 
-def _zero_for_none(times: list[int | None]) -> list[int]:
-    zeros: dict[int | None, int] = {None: 0}
-    return cast("list[int]", list(map(zeros.get, times, times)))
+def _zero_for_invalid(times: list[int | None]) -> list[int | None]:
+    stated = list(filter(None, times))
+    if not stated or (min(stated) in _TIMES_MS and max(stated) in _TIMES_MS):
+        return times
+    zeros: dict[int | None, int] = dict.fromkeys(filterfalse(_TIMES_MS.__contains__, stated), 0)
+    return list(map(zeros.get, times, times))
 
 
 def _limit_last(times: list[int], last_count: int, limit_ms: int) -> None:

@@ -8,10 +8,16 @@ from typing import NamedTuple
 
 from millstream.v1 import parser_service_pb2 as pb
 from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.line.formats.times import SECOND_NS
 from millstream_server.logs.line.levels import LEVELS
 from millstream_server.logs.line.parsers import matching
 from millstream_server.logs.line.parsers.rule import ParserRule
-from millstream_server.logs.line.parsers.times import rule_time_ns
+from millstream_server.logs.line.parsers.times import (
+    MILLISECONDS_FIELD,
+    counts_milliseconds,
+    milliseconds_in,
+    rule_time_ns,
+)
 from millstream_server.parsers.trial.task import LINES_MAX, TrialTask
 from millstream_server.runtime.text.quantities import counted
 
@@ -67,7 +73,12 @@ def _time_ms(
 ) -> int | None:
     text = match.fields.get("time")
     time_ns = rule_time_ns(rule, text, zone, timestamp_ms * _NS_PER_MS) if text else None
-    return None if time_ns is None else time_ns // _NS_PER_MS
+    if time_ns is None:
+        return None
+    if counts_milliseconds(rule):
+        count = milliseconds_in(match.fields.get(MILLISECONDS_FIELD, ""))
+        return time_ns // SECOND_NS * 1000 + count
+    return time_ns // _NS_PER_MS
 
 
 def _sample(matched: _MatchedLine) -> pb.ParserSample:

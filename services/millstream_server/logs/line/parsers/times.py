@@ -10,11 +10,16 @@ from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from functools import lru_cache
+from itertools import pairwise
 
 from millstream_server.logs.line.formats.times import SECOND_NS, parse_time_ns
 from millstream_server.logs.line.parsers.rule import ParserRule
 from millstream_server.logs.line.time_zones import zone_named
 
+MILLISECONDS_FIELD = "msecs"
+_MILLISECONDS = re.compile(r"(\d{1,3})(?:\.\d+)?", re.ASCII)
+# In a rule's expression: the end of a group, a separator, and perhaps padding.
+_BEFORE_MILLISECONDS = r"\)\\?[.,:](?: \*)?"
 _MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _NUMBER = r" ?\d\d?"
 _NAME = r"[A-Za-z]{3,9}"
@@ -62,10 +67,27 @@ def rule_time_ns(rule: ParserRule, text: str, zone: tzinfo, reference_ns: int | 
             zone = zone_named(rule.time_zone)
         if not rule.time_layout:
             return parse_time_ns(text.strip(), zone, reference_ns)
-        found = _compiled(rule.time_layout).fullmatch(text)
+        found = layout_pattern(rule.time_layout).fullmatch(text)
         return _time_ns(found.groupdict(), zone, reference_ns) if found else None
     except (ValueError, OverflowError):
         return None
+
+
+def counts_milliseconds(rule: ParserRule) -> bool:
+    """True if the field ``msecs`` completes the time, as in Python's ``%(asctime)s.%(msecs)d``.
+    It is a count and no decimal fraction, so ``12:00:01.5`` is 5 ms after the second."""
+    return any(
+        (first, second) == ("time", MILLISECONDS_FIELD)
+        and re.search(rf"{_BEFORE_MILLISECONDS}\(\?P<{group}>", rule.expression)
+        for (_, first), (group, second) in pairwise(rule.groups)
+    )
+
+
+@lru_cache(maxsize=4096)
+def milliseconds_in(text: str) -> int:
+    """Return the count in a value of the field ``msecs``, or 0 if it has none."""
+    found = _MILLISECONDS.fullmatch(text)
+    return int(found[1]) if found else 0
 
 
 def layout_expression(layout: str) -> str:
@@ -104,7 +126,8 @@ def _checked_parts(layout: str) -> list[tuple[str, str]]:
 
 
 @lru_cache(maxsize=256)
-def _compiled(layout: str) -> re.Pattern[str]:
+def layout_pattern(layout: str) -> re.Pattern[str]:
+    """Return a pattern with a named group for each part of a layout. Raises ValueError."""
     groups = [f"(?P<{name}>{text})" if name else text for name, text in _checked_parts(layout)]
     return re.compile("".join(groups), re.ASCII)
 

@@ -8,10 +8,14 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from millstream.v1 import parser_service_pb2 as pb
 from millstream_server.logs.entries import reader
 from millstream_server.logs.entries.reader import EntryReader
+from millstream_server.logs.entries.source_parsers import WITHOUT_PARSERS, ParserSource
 from millstream_server.logs.ingestion.text import slices
 from millstream_server.logs.line.formats.table import FORMATS
+from millstream_server.logs.line.parsers.parser_set import ParserSet
+from millstream_server.logs.parsers.definition import rule_of
 from tests.unit.millstream_server.logs.entries import test_reader as examples
 
 NOW_MS = examples.ms("2026-11-01T00:00:00Z")
@@ -82,12 +86,59 @@ ODD_LINES = [
     examples.cri("paid", "stdout"),
     examples.docker("pa", "stderr", partial=True),
 ]
+NGINX = pb.PARSER_SYNTAX_NGINX
+PYTHON = pb.PARSER_SYNTAX_PYTHON
+PATTERN = pb.PARSER_SYNTAX_PATTERN
+REGEX = pb.PARSER_SYNTAX_REGEX
+LOGBACK = pb.PARSER_SYNTAX_LOGBACK
+# The syntax and the format of a parser, and lines for it.
+FORMATS_OF_USERS = [
+    (PATTERN, "<level>~<time>~<message>", ["ERROR~{time}~café", "x~{time}~", "INFO~-~a", "x~-~a"]),
+    (PATTERN, "<time> <level> <message>", ["{time} INFO paid", "\x1b[31m{time} ERROR no stock"]),
+    (PATTERN, "<level> <message>", ["ERROR at {time}", "paid by Ann"]),
+    (PATTERN, "<time> web <message>", ["{time} web cart[7]: ERROR no stock"]),
+    (NGINX, '$remote_addr|$msec|"$request" $status', ['::1|1792900000.123|"GET / HTTP/1.1" 502']),
+    (REGEX, r"^\S+ \[(?P<time>[^]]+)\](?: (?P<status>\d+))?", ["::1 [{time}] 200", "a [{time}]"]),
+    (LOGBACK, "[%d] %p %m (%c)%n", ["[{time}] INFO paid (shop.Cart)", "[{time}] WARN no"]),
+    (PYTHON, "%(asctime)s.%(msecs)d %(message)s", ["{time}.5 paid", "{time}.250 paid"]),
+]
+# The layout of a parser's times, and such a time.
+LAYOUTS = [
+    ("%d.%m.%y %Hh%M", "25.10.26 0{hour}h{minute}"),
+    ("%d.%m.%y %H:%M:%S", "2{hour}.1{hour}.26 0{hour}:{minute}:{second}"),
+    ("%m-%d %k:%M:%S.%f", "10-25 {hour}:{minute}:{second}.{fraction}"),
+    ("%H%M/%S%z", "0{hour}{minute}/6{second[1]}+0200"),
+    ("%s+%f", "17929{minute}{second}{hour}+{fraction}"),
+]
 
 
-def random_source(chance):
+def parsers_of(*definitions):
+    rules = ParserSet(map(rule_of, definitions))
+    return ParserSource(lambda: rules, ())
+
+
+def random_parsed_source(chance):
+    """Return some lines, and parsers that match many of them."""
+    layouts = chance.sample(chance.choice([LAYOUTS, [("", time) for time in TIMES]]), 2)
+    definitions = []
+    lines = chance.sample(LINES, chance.choice([0, 0, 1]))
+    for syntax, text, own_lines in chance.sample(FORMATS_OF_USERS, chance.choice([1, 2])):
+        parser = pb.Parser(name=f"p{len(definitions)}", syntax=syntax, format=text)
+        parser.where = chance.choice(["", "", "", "stream=stdout", "service=stderr"])
+        if "time" in text:
+            parser.time_layout, _ = layouts[0]
+            parser.time_zone = chance.choice(["", "", "Europe/Paris", "+05:00"])
+        definitions.append(parser)
+        lines += own_lines[: chance.choice([1, 4])]
+    times = [time for _, time in layouts[: chance.choice([1, 1, 2])]]
+    data = random_source(chance, lines, times)
+    return in_containers(data, chance) if chance.random() < 0.4 else data, parsers_of(*definitions)
+
+
+def random_source(chance, lines=None, times=None):
     oddness = chance.choice([0, 0.02, 0.1, 0.5])
-    lines = chance.sample(LINES, chance.choice([1, 1, 3]))
-    times = chance.sample(TIMES, chance.choice([1, 1, 3]))
+    lines = lines or chance.sample(LINES, chance.choice([1, 1, 3]))
+    times = times or chance.sample(TIMES, chance.choice([1, 1, 3]))
     hours = chance.choice(["1", "12", "34"])
 
     def line():
@@ -105,12 +156,16 @@ def random_source(chance):
 
 
 def random_container_source(chance):
+    return in_containers(random_source(chance), chance)
+
+
+def in_containers(data, chance):
     usual = chance.choice(WRAPPERS)
     oddness = chance.choice([0, 0.03, 0.3])
     switches = chance.choice([0, 0.05, 0.5])
     streams = ["stdout", "stderr"]
     lines = []
-    for text in random_source(chance).decode(errors="surrogateescape").split("\n"):
+    for text in data.decode(errors="surrogateescape").split("\n"):
         if chance.random() < switches:
             streams.reverse()
         wrap = chance.choice(ODD_WRAPPERS) if chance.random() < oddness else usual
@@ -118,11 +173,13 @@ def random_container_source(chance):
     return "".join(lines).encode(errors="surrogateescape")
 
 
-def steps_of(data, seed):
+def steps_of(data, seed, parsers=WITHOUT_PARSERS):
     """Return the entries and the reader's state after each portion."""
     chance = Random(seed)
     zone = chance.choice([UTC, ZoneInfo("Europe/Berlin")])
-    source = EntryReader(zone, chance.choice([400, 10**5, 10**5]), split_seed="seed")
+    source = EntryReader(
+        zone, chance.choice([400, 10**5, 10**5]), split_seed="seed", parsers=parsers
+    )
     size = chance.choice([1_500, 4_000, 10**6])
     steps = []
     now_ms = NOW_MS
@@ -140,6 +197,14 @@ def test_runs_of_lines_have_the_entries_of_single_lines(source_of, monkeypatch):
     monkeypatch.setattr(reader, "_BULK_LINES_MIN", sys.maxsize)
     for seed, data in sources.items():
         assert in_bulk[seed] == steps_of(data, seed), seed
+
+
+def test_runs_of_parsed_lines_have_the_entries_of_single_lines(monkeypatch):
+    sources = {seed: random_parsed_source(Random(seed)) for seed in range(150)}
+    in_bulk = {seed: steps_of(data, seed, parsers) for seed, (data, parsers) in sources.items()}
+    monkeypatch.setattr(reader, "_BULK_LINES_MIN", sys.maxsize)
+    for seed, (data, parsers) in sources.items():
+        assert in_bulk[seed] == steps_of(data, seed, parsers), seed
 
 
 @pytest.mark.parametrize(
@@ -189,13 +254,36 @@ def test_merging_the_slices_of_an_upload_changes_no_entry(monkeypatch):
     ],
 )
 def test_no_python_function_runs_once_per_line_of_a_usual_source(lines):
+    assert_no_calls_per_line(lines, WITHOUT_PARSERS)
+
+
+@pytest.mark.parametrize("wrap", [lambda text, _: f"{text}\n", *WRAPPERS])
+@pytest.mark.parametrize(
+    ("syntax", "text", "layout", "line"),
+    [
+        (NGINX, "$status|$time_local|$remote_addr", "", "200|05/Jan/2026:08:00:00 +0000|::1"),
+        (NGINX, "$remote_addr|$status", "", "::1|200"),
+        (NGINX, "$remote_addr|$time_local|$status", "", "a line of another program"),
+        (PATTERN, "<level>~<time>~<message>", "%d.%m.%y %Hh%M", "INFO~31.01.26 12h00~paid"),
+        (PYTHON, "%(asctime)s.%(msecs)d %(message)s", "%H:%M:%S", "12:00:01.5 paid"),
+        (LOGBACK, "%d %p %m%n", "", "2026-01-31 11:00:00,000 INFO paid"),
+    ],
+)
+def test_no_python_function_runs_once_per_line_with_a_parser(syntax, text, layout, line, wrap):
+    parsers = parsers_of(pb.Parser(syntax=syntax, format=text, time_layout=layout))
+    assert_no_calls_per_line(wrap(line, "stdout"), parsers)
+
+
+def assert_no_calls_per_line(lines, parsers):
     def calls_for(repetitions):
         events = []
+        source = EntryReader(parsers=parsers)
         sys.setprofile(lambda frame, event, argument: events.append(event))
         try:
-            assert len(examples.read(lines * repetitions)) == lines.count("\n") * repetitions
+            entries = source.feed(lines.encode() * repetitions, NOW_MS) + source.finish(NOW_MS)
         finally:
             sys.setprofile(None)
+        assert len(entries) == lines.count("\n") * repetitions
         return len(events)
 
     calls_for(20)  # The first use compiles patterns.

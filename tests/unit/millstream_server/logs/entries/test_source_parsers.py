@@ -74,6 +74,22 @@ def test_the_hour_that_the_end_of_dst_repeats_stays_in_order():
     assert second - first == 10 * 60_000
 
 
+@pytest.mark.parametrize("size", [7, 10**6])
+@pytest.mark.parametrize("layout", ["", "%Y-%m-%d %H:%M:%S"])
+@pytest.mark.parametrize(("field", "width"), [(".%(msecs)d", 0), (",%(msecs)3d", 3)])
+def test_unpadded_milliseconds_are_a_count(field, width, layout, size):
+    text = f"%(asctime)s{field} %(message)s"
+    parser = pb.Parser(syntax=pb.PARSER_SYNTAX_PYTHON, format=text, time_layout=layout)
+    counts = [0, 5, 50, 500] * 5
+    lines = [f"2026-01-31 11:00:00{field[0]}{count:{width}} paid" for count in counts]
+    assert read(lines, parser=parser, size=size)[1] == [NOON_MS + count for count in counts]
+
+
+def test_a_duration_named_msecs_does_not_change_the_time():
+    parser = pb.Parser(syntax=pb.PARSER_SYNTAX_PATTERN, format="<time> took <msecs>")
+    assert read(["2026-01-31 11:00:00.5 took 7"], parser=parser)[1] == [NOON_MS + 500]
+
+
 def test_any_mixture_of_matching_and_other_lines_keeps_every_line_in_order():
     chance = random.Random(1)
     parts = [INFO, ERROR, TRACEBACK, "a.BException: c", "\tat a.B(B.java:1)", "x\n" * 30 + "y"]

@@ -1,0 +1,74 @@
+"""Applies the expression of a user's parser to many lines at once, with loops that run in C.
+
+The results are those of ``CompiledRule.fields_in``, as a sparse column for each field.
+"""
+
+from collections.abc import Callable, Mapping
+from functools import lru_cache, partial
+from itertools import compress, repeat, starmap
+from operator import itemgetter, methodcaller, ne, not_
+from typing import NamedTuple
+
+from millstream_server.logs.entries.sparse_columns import mapped
+from millstream_server.logs.line.formats.text import COLOUR
+from millstream_server.logs.line.layers import ABSENT_VALUES
+from millstream_server.logs.line.parsers.rule import ParserRule
+
+_Span = tuple[int, int]
+_NO_SPAN = (-1, -1)
+_is_absent = frozenset(ABSENT_VALUES).__contains__
+
+
+class RuleMatches:
+    """The texts that a rule matches. No text may have a line break."""
+
+    def __init__(self, rule: ParserRule, texts: Mapping[int, str]) -> None:
+        self._groups = rule.groups
+        self._search = _compiled(rule.expression)
+        data = list(map(str.encode, texts.values(), repeat("utf-8"), repeat("surrogatepass")))
+        spans = list(map(self._search.spans_in, data, repeat(0), map(len, data)))
+        is_match = list(map(ne, map(itemgetter(0), spans), repeat(_NO_SPAN)))
+        #: The texts that match.
+        self.texts = dict(compress(texts.items(), is_match))
+        self._data = list(compress(data, is_match))
+        self._spans = list(compress(spans, is_match))
+
+    def field(self, name: str) -> dict[int, str]:
+        """Return the values of a field, for the texts that have one."""
+        column: dict[int, str] = {}
+        for group, field in self._groups:
+            if field == name:
+                spans = map(itemgetter(self._search.group_numbers[group.encode()]), self._spans)
+                parts = map(bytes.__getitem__, self._data, starmap(slice, spans))
+                values = list(map(bytes.decode, parts, repeat("utf-8"), repeat("replace")))
+                is_present = map(not_, map(_is_absent, values))
+                column.update(compress(zip(self.texts, values, strict=True), is_present))
+        return column
+
+
+def visible_texts(texts: dict[int, str]) -> dict[int, str]:
+    """Like ``visible_text`` for each text."""
+    joined = "".join(texts.values())
+    if not any(map(joined.__contains__, ("\x1b", "#033", "\ufeff", "\r", "\n"))):
+        return texts
+    uncoloured = mapped(partial(COLOUR.sub, ""), texts)
+    unmarked = mapped(methodcaller("removeprefix", "\ufeff"), uncoloured)
+    return mapped(methodcaller("rstrip", "\r\n"), unmarked)
+
+
+class _Search(NamedTuple):
+    #: Takes a text and the range to search. Returns the span of the match, and of each group.
+    spans_in: Callable[[bytes, int, int], list[_Span]]
+    group_numbers: dict[bytes, int]
+
+
+@lru_cache(maxsize=256)
+def _compiled(expression: str) -> _Search:
+    import re2  # type: ignore[import-untyped]  # on first use, since it slows the start
+
+    options = re2.Options()
+    options.log_errors = False
+    # The public functions of google-re2 wrap this class in Python code, which runs for each text.
+    regex = re2._re2.RE2(expression.encode(), options)
+    spans_in = partial(regex.Match, re2._re2.RE2.Anchor.UNANCHORED)
+    return _Search(spans_in, dict(regex.NamedCapturingGroups()))
