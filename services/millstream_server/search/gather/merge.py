@@ -222,13 +222,7 @@ class HitMerge:
         # While memory is short, scan only the chunks that hold back the hits.
         if planned_bytes > self._memory_bytes * _PLANNED_PART and self._is_ahead(chunk):
             return None
-        # Where hits are dense, the nearest chunk probably has all that the search still needs.
-        if few_hits and self._last_scan_was_full and self._is_ahead(chunk):
-            return None
-        # One slow scan holds back the hits of all later chunks, which may already be enough.
-        if few_hits and self._held_before(chunk) >= few_hits:
-            return None
-        if few_hits and self._scans_before(chunk) > self._scan_counts[chunk.range_index]:
+        if few_hits and self._may_be_needless(chunk, few_hits):
             return None
         if (
             chunk.is_archived
@@ -339,6 +333,17 @@ class HitMerge:
         if self._runs and self._runs[0][0] < chunk.rank:
             return True
         return any(other.time_rank < chunk.time_rank for other in self._scanning)
+
+    def _may_be_needless(self, chunk: QueuedChunk, needed_hits: int) -> bool:
+        """True if a search for few hits will probably find them all before this chunk."""
+        # Where hits are dense, the nearest chunk probably has all that the search still needs.
+        if self._last_scan_was_full and self._is_ahead(chunk):
+            return True
+        # One slow scan holds back the hits of all later chunks, which may already be enough.
+        if self._held_before(chunk) >= needed_hits:
+            return True
+        # A range gets one more concurrent scan for each one that has not sufficed.
+        return self._scans_before(chunk) > self._scan_counts[chunk.range_index]
 
     def _scans_before(self, chunk: QueuedChunk) -> int:
         """Return the number of scans in progress in a chunk's range that have an earlier bound."""
