@@ -8,6 +8,7 @@ import pytest
 
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.parsing.layers.relaxed_patterns import relaxed
+from millstream_server.logs.columns.parsing.layers.text_formats import text_groups
 from millstream_server.logs.columns.parsing.layers.text_starts import TextStarts
 from millstream_server.logs.columns.parsing.members.flat import MISSING
 from millstream_server.logs.columns.parsing.members.pairs import TextPairs
@@ -15,7 +16,7 @@ from millstream_server.logs.columns.texts import Texts, matching
 from millstream_server.logs.line.fields import LineField
 from millstream_server.logs.line.formats.pairs import parse_pairs
 from millstream_server.logs.line.formats.table import TEXT_FORMATS
-from millstream_server.logs.line.layers import compiled_formats
+from millstream_server.logs.line.layers import compiled_formats, text_layer
 from millstream_server.logs.line.streams import PushedStream
 from tests.fakes.odd_lines import SAMPLE_TEXTS, Records, check_extraction
 
@@ -104,3 +105,18 @@ def test_header_sets_give_each_row_its_exact_headers(seed):
 def test_the_lines_of_a_pushed_stream_share_one_header_set():
     stream = PushedStream({"app": "shop"})
     assert len(HeaderSets.of([stream.headers(nanos) for nanos in (0, 7, 999_999)]).distinct) == 1
+
+
+@pytest.mark.parametrize(
+    "quoted", ["", "a", '\\"', 'a\\" \\"b', "a\\\\", 'a\\\\\\"b', "a\\", "\\x22"]
+)
+def test_escapes_in_the_quoted_parts_of_an_access_line_are_read_as_by_the_parser(quoted):
+    start = "10.0.0.7 - - [31/Jan/2026:12:00:00 +0000]"
+    texts = [f'{start} "{quoted}" 400 9', f'{start} "GET / HTTP/1.1" 200 9 "{quoted}" "{quoted}" x']
+    found = {}
+    for group in text_groups(np.arange(2), Texts(texts), np.ones(2, bool)):
+        for index, row in enumerate(group.rows.tolist()):
+            values = {name: group.values(name)[index] for name in group.members.keys}
+            found[row] = {name: value for name, value in values.items() if value is not MISSING}
+    layers = [text_layer(text, only_wrappers=False) for text in texts]
+    assert found == {row: layer.fields for row, layer in enumerate(layers) if layer}

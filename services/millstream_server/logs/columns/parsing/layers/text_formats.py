@@ -7,7 +7,7 @@ become columns when they are needed.
 
 import re
 from collections.abc import Iterator, Sequence, Set
-from functools import partial
+from functools import cache, partial
 from itertools import compress, repeat
 from operator import attrgetter, getitem, itemgetter
 
@@ -22,6 +22,7 @@ from millstream_server.logs.columns.parsing.layers.text_starts import TextStarts
 from millstream_server.logs.columns.parsing.members.flat import MISSING, FlatMembers
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.texts import Texts, matching
+from millstream_server.logs.line.formats.pairs import QUOTED
 from millstream_server.logs.line.formats.rows import TextFormat
 from millstream_server.logs.line.layers import (
     ABSENT_VALUES,
@@ -38,6 +39,9 @@ _RE2_TEXTS_MIN = 12
 # Arrow compiles a pattern for each call, which only this many times more texts repay.
 _COMPILING_FACTOR = 32
 _SAMPLE_TEXTS = 16
+# Python's engine passes all but one character many times faster than all but two. The next quote
+# closes the text unless a backslash precedes it.
+_TUNED_QUOTED = rf'(?>[^"]*+(?<!\\)|{QUOTED})'
 _TEXT = attrgetter("string")
 _AS_MISSING = dict.fromkeys(ABSENT_VALUES, MISSING)
 
@@ -55,11 +59,20 @@ def text_groups(rows: Integers, texts: Texts, is_wanted: Mask) -> Iterator[Layer
         if not len(indexes):
             continue
         indexes = _without_hopeless(compiled.pattern, texts, indexes)
-        results = list(map(compiled.pattern.match, texts.take(indexes).items))
+        results = list(map(_tuned(compiled.pattern).match, texts.take(indexes).items))
         indexes = indexes[mask_of(results)]
         if len(indexes):
             is_remaining[indexes] = False
             yield from _groups(compiled, rows[indexes], list(filter(None, results)))
+
+
+@cache
+def _tuned(pattern: re.Pattern[str]) -> re.Pattern[str]:
+    """Return a faster pattern with the same matches. The table itself keeps its spelling, because
+    sealed files record it, and a change would make their lines suspects."""
+    if QUOTED not in pattern.pattern:
+        return pattern
+    return re.compile(pattern.pattern.replace(QUOTED, _TUNED_QUOTED), pattern.flags)
 
 
 def _without_hopeless(pattern: re.Pattern[str], texts: Texts, indexes: Integers) -> Integers:
