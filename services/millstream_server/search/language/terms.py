@@ -44,6 +44,7 @@ from millstream_server.search.language.requirements import (
     RequiredLiteral,
     Requirements,
 )
+from millstream_server.search.language.status_literals import STATUS, status_literals
 from millstream_server.search.language.time_values import bound_in, time_in
 from millstream_server.search.language.values import digest, normalized, pattern_of_equals
 
@@ -156,6 +157,9 @@ class FieldTerm:
     def _in_value(self) -> Requirements:
         return ()
 
+    def _in_formats(self) -> Sequence[FormatLiteral]:
+        return list(map(FormatLiteral, self.field.format_literals))
+
     def required(self) -> Requirements:
         if isinstance(self.field, DerivedField):
             return required_for(self.field, self._in_value())
@@ -166,8 +170,7 @@ class FieldTerm:
         names = self.field.stored_names
         if not names:
             return in_value
-        of_formats = map(FormatLiteral, self.field.format_literals)
-        return [*in_value, [*names, *of_formats, ParsedValue(self.field.names)]]
+        return [*in_value, [*names, *self._in_formats(), ParsedValue(self.field.names)]]
 
     def conditions(self) -> Iterator[FieldCondition]:
         yield FieldCondition(self.field, self._kind)
@@ -186,6 +189,13 @@ class ValueTerm(FieldTerm, ABC):
     def text_test(self) -> TextTest:
         """The test of one value."""
         return TextTest(self._accepts, self._kernel())
+
+    def _in_formats(self) -> Sequence[FormatLiteral]:
+        return self._status_literals or super()._in_formats()
+
+    @cached_property
+    def _status_literals(self) -> Sequence[FormatLiteral] | None:
+        return status_literals(self._accepts) if self.field.name == STATUS else None
 
     def matches(self, line: ParsedLine) -> bool:
         return any(map(self._accepts, self.field.texts(line)))

@@ -204,3 +204,25 @@ def test_one_coded_level_is_found_among_many_named_levels(text):
     assert prefilter.positions_in(usual) == prefilter.positions_in(usual) == []
     positions = prefilter.positions_in(usual + text.encode() + usual)
     assert any(0 <= at - len(usual) < len(text) for at in positions)
+
+
+@pytest.mark.parametrize("status", ["0", "-1", "007", "101", "200", "404", "502", "999"])
+@pytest.mark.parametrize(
+    "query", ["status>=500", "status>404", "status<200", "status=4xx", "status=*9", "status~7"]
+)
+def test_a_condition_on_the_status_finds_every_access_line_that_matches(query, status, monkeypatch):
+    monkeypatch.setattr(literals, "_DENSE_BYTES", 1)
+    term, prefilters = compiled(query)
+    for row in FORMATS:
+        if not (row.codes and row.codes.group == "status"):
+            continue
+        for sample, wrap in product(row.samples, WRAPPINGS):
+            value = wrap(re.sub(r" [245]0\d\b", f" {status}", sample.text)).encode()
+            if term.matches(ParsedLine("t", None, value, ())):
+                assert all(each.positions_in(value) != [] for each in prefilters), value
+
+
+@pytest.mark.parametrize("query", ["status>=500", "status=4xx"])
+def test_access_lines_with_other_statuses_are_not_parsed(query):
+    value = b'10.0.0.7 - - [31/Jan/2026:12:00:00 +0000] "GET /cart HTTP/1.1" 200 512'
+    assert Prefilter(parse_query(query).required()).positions_in(value * 500) == []
