@@ -28,3 +28,12 @@ def test_a_rare_long_member_is_decoded_with_the_other_lines():
     objects, rows = decode_objects(values)
     assert len(rows) == len(values)
     assert objects.values("exception")[3] == "KeyError"
+
+
+@pytest.mark.parametrize("odd_value", [b"true", b"1.0", b"[1]", b'{"code":2}'])
+def test_a_type_that_the_sample_lacks_is_not_taken_for_a_plain_value(odd_value):
+    values = [b'{"code":1,"message":"long enough to be sampled"}'] * 1000
+    values[3] = b'{"code":%s}' % odd_value
+    objects, rows = decode_objects(values)
+    assert rows.tolist() == [row for row in range(1000) if row != 3]
+    assert list(objects.inputs("code")) == [1] * 999

@@ -11,14 +11,14 @@ from contextlib import suppress
 from functools import lru_cache
 from itertools import chain, compress, count, repeat
 from operator import ne, not_
-from typing import Any
+from typing import Any, get_args
 
 import msgspec
 import numpy as np
 import stringzilla
 from numpy.typing import NDArray
 
-from millstream_server.logs.columns.parsing.members.json_objects import JsonObjects
+from millstream_server.logs.columns.parsing.members.json_objects import JsonObjects, PlainValue
 from millstream_server.logs.line.fields import Fields
 from millstream_server.logs.line.formats.json_object import (
     COLON_OR_ESCAPE,
@@ -35,6 +35,7 @@ _SAMPLE_STEP_MIN = 7
 _STRUCT_KEYS_MAX = 64
 # If more than one in this many lines has other keys than the sample, dicts are faster after all.
 _LINES_PER_MISFIT_MIN = 32
+_PLAIN_TYPES = frozenset(get_args(PlainValue))
 _ESCAPE_OR_COLOUR = re.compile(f"{COLON_OR_ESCAPE.pattern}|#033".encode())
 _decode_dict = msgspec.json.Decoder(dict[str, Any], float_hook=JsonNumber).decode
 
@@ -69,15 +70,19 @@ def _dict_in(value: bytes) -> Fields:
 
 def _as_structs(values: Sequence[bytes]) -> tuple[JsonObjects, set[int]] | None:
     """Decode lines into structs with the keys of a sample, which takes half as long as dicts.
-    Returns None if too many lines do not fit."""
+    The decoder also checks the types of the members that are plain in the sample, which saves a
+    later pass over them. Returns None if too many lines do not fit."""
     step = max(_SAMPLE_STEP_MIN, len(values) // _SAMPLE_LINES | 1)
     # A rare key, such as that of a stack trace, is most likely in the longest line.
-    sample = map(_dict_in, [*values[::step], max(values, key=len, default=b"")])
+    sample = list(map(_dict_in, [*values[::step], max(values, key=len, default=b"")]))
     keys = tuple(dict.fromkeys(chain.from_iterable(sample)))
     if not 0 < len(keys) <= _STRUCT_KEYS_MAX:
         return None
+    members = chain.from_iterable(map(dict.items, sample))
+    other_keys = {key for key, value in members if type(value) not in _PLAIN_TYPES}
+    plain_keys = frozenset(keys) - other_keys
     try:
-        decode, attributes = _struct_decoder(keys)
+        decode, attributes = _struct_decoder(keys, plain_keys)
     except ValueError:  # msgspec rejects names that need escapes.
         return None
     structs: list[Any] = []
@@ -91,7 +96,7 @@ def _as_structs(values: Sequence[bytes]) -> tuple[JsonObjects, set[int]] | None:
             return None
         rejected.update(map(start.__add__, _rejected(lines, decoded, failed)))
         structs += decoded
-    return JsonObjects(structs, attributes), rejected
+    return JsonObjects(structs, attributes, plain_keys), rejected
 
 
 def _decode_all(
@@ -111,10 +116,16 @@ def _decode_all(
 
 
 @lru_cache(maxsize=64)
-def _struct_decoder(keys: tuple[str, ...]) -> tuple[Callable[[bytes], Any], dict[str, str]]:
+def _struct_decoder(
+    keys: tuple[str, ...], plain_keys: frozenset[str]
+) -> tuple[Callable[[bytes], Any], dict[str, str]]:
     attributes = {key: f"member{index}" for index, key in enumerate(keys)}
     members = [
-        (attribute, Any, msgspec.field(default=msgspec.UNSET, name=key))
+        (
+            attribute,
+            PlainValue if key in plain_keys else Any,
+            msgspec.field(default=msgspec.UNSET, name=key),
+        )
         for key, attribute in attributes.items()
     ]
     struct = msgspec.defstruct("Members", members, forbid_unknown_fields=True, gc=False)

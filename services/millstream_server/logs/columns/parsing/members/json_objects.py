@@ -1,6 +1,6 @@
 """Reads the same members from many objects, without running Python code for each object."""
 
-from collections.abc import Hashable, Iterator, Mapping, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence, Set
 from functools import cached_property, reduce
 from itertools import repeat
 from operator import attrgetter, iadd
@@ -14,6 +14,8 @@ from millstream_server.logs.line.fields import NESTED, Fields
 from millstream_server.logs.line.formats.json_object import JsonNumber
 from millstream_server.logs.line.layers import MESSAGE
 
+#: A member that is its own input, and has no members.
+PlainValue = str | int | None
 _OBJECT = object()
 _EMPTY_ARRAY = object()
 _UNCHANGED = {str, int, JsonNumber, type(None), type(MISSING)}
@@ -27,9 +29,12 @@ class JsonObjects:
         self,
         objects: Sequence[Any],
         attributes: Mapping[str, str] | None = None,
+        plain_keys: Set[str] = frozenset(),
         path: tuple[str, ...] = (),
     ) -> None:
-        """The objects are dicts, or else structs with one of the ``attributes`` for each key."""
+        """The objects are dicts, or else structs with one of the ``attributes`` for each key. In
+        structs, a member with one of the ``plain_keys`` can only be a ``PlainValue``."""
+        self._plain_keys = plain_keys
         self._attributes = attributes
         self.objects = objects
         self._path = path
@@ -48,7 +53,7 @@ class JsonObjects:
         kept = list(self.objects)
         for index in sorted(indexes, reverse=True):
             del kept[index]
-        return JsonObjects(kept, self._attributes, self._path)
+        return JsonObjects(kept, self._attributes, self._plain_keys, self._path)
 
     def values(self, key: str) -> list[Any]:
         """Return one member of each object, or ``MISSING``."""
@@ -82,12 +87,10 @@ class JsonObjects:
 
     def inputs(self, key: str) -> Sequence[Hashable]:
         """Return the input for one member of each object."""
+        if self._attributes and key in self._plain_keys:
+            return _StructMembers(self.objects, self._attributes[key])
         values, types = self._member(key)
         return values if types <= _UNCHANGED else list(map(_input, values))
-
-    def types(self, key: str) -> set[type]:
-        """Return the types that one member has in the objects."""
-        return self._member(key)[1]
 
     def _places(self, names: Sequence[str]) -> Iterator[MemberInputs]:
         for name in names:
@@ -99,6 +102,8 @@ class JsonObjects:
                     yield from self._places_within(name[:dot], [name[dot + 1 :]])
 
     def _places_within(self, key: str, names: Sequence[str]) -> Iterator[MemberInputs]:
+        if key in self._plain_keys:
+            return
         values, types = self._member(key)
         path = (*self._path, key)
         if any(issubclass(each, list) for each in types):
@@ -115,6 +120,26 @@ class JsonObjects:
             values = self.values(key)
             self._members[key] = values, set(map(type, values))
         return self._members[key]
+
+
+class _StructMembers(Sequence[Any]):
+    """One member of each struct. The objects of a row group do not fit into the processor's cache,
+    so each pass over them is slow. This view saves the pass that would build a list."""
+
+    def __init__(self, structs: Sequence[Any], attribute: str) -> None:
+        self._structs = structs
+        self._member_of = attrgetter(attribute)
+
+    def __len__(self) -> int:
+        return len(self._structs)
+
+    def __iter__(self) -> Iterator[Any]:
+        return map(self._member_of, self._structs)
+
+    def __getitem__(self, index: int | slice) -> Any:
+        if isinstance(index, slice):
+            return list(map(self._member_of, self._structs[index]))
+        return self._member_of(self._structs[index])
 
 
 def _input(value: object) -> Hashable:
