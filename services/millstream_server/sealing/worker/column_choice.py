@@ -11,6 +11,7 @@ half of them does.
 
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.raw_lines import RawLines
@@ -36,19 +37,30 @@ _DISPLACING_SHARE_MIN = 0.25
 _LINES_PER_VALUE_MIN = 2
 
 
+class _SourceColumns(NamedTuple):
+    """What the sealed sources of a job record about their field columns."""
+
+    #: The columns and the row count of each source whose row groups may be copied.
+    known: list[tuple[list[FieldColumn], int]]
+    #: The encoded parsers of all sealed sources.
+    rules: set[bytes]
+
+
 def columns_for_job(job: RewriteJob, files: Files, parsers: ParserSet) -> list[FieldColumn]:
     """Return the field columns of a job's target. Raises JobError."""
-    known = _source_columns(job, files)
+    sources = _source_columns(job, files)
     established: list[FieldColumn] = []
-    if known:
-        established = merged_columns(known, STORED.names, parsers)
-        agreeing_rows = sum(row_count for columns, row_count in known if columns == established)
+    if sources is not None and sources.known:
+        established = merged_columns(sources.known, STORED.names, parsers)
+        agreeing_rows = sum(
+            row_count for columns, row_count in sources.known if columns == established
+        )
         offset_count = job.sources[-1].end_offset - job.sources[0].base_offset
-        if agreeing_rows >= _AGREEING_SHARE_MIN * offset_count and _has_same_parsers(
-            job, files, parsers
-        ):
+        # The lines of a source that was sealed with other parsers may have new fields.
+        has_same_parsers = sources.rules == {parsers.encoded}
+        if has_same_parsers and agreeing_rows >= _AGREEING_SHARE_MIN * offset_count:
             return established
-    elif known is not None and job.previous_parquet:
+    elif sources is not None and job.previous_parquet:
         with suppress(JobError), reading(files, job.previous_parquet) as file:
             established = field_columns(SealedFile(file)) or []
     sample = sample_lines(job, files).with_parsers(parsers)
@@ -84,12 +96,13 @@ def revised_columns(established: Sequence[FieldColumn], sample: RawLines) -> lis
     return columns_for(kinds, STORED.names, sample.parsers)
 
 
-def _source_columns(job: RewriteJob, files: Files) -> list[tuple[list[FieldColumn], int]] | None:
-    """Return the columns and the row count of each source whose row groups may be copied. Return
-    None for a trim or an erasure, because a column's name may come from a removed line."""
+def _source_columns(job: RewriteJob, files: Files) -> _SourceColumns | None:
+    """Return None for a trim or an erasure, because a column's name may come from a removed
+    line."""
     if job.erased:
         return None
     known = []
+    rules = set()
     for source in job.sources:
         if isinstance(source, SealedSource):
             with reading(files, source.paths.parquet) as file:
@@ -97,20 +110,11 @@ def _source_columns(job: RewriteJob, files: Files) -> list[tuple[list[FieldColum
                 columns = field_columns(sealed)
             if sealed.groups_in(0, job.start_offset):
                 return None
+            rules.add(sealed.manifest.parser.rules)
             weight_bytes = sum(group.weight_bytes for group in sealed.groups)
             if columns is not None and is_full(weight_bytes, job.group_bytes):
                 known.append((columns, sum(group.row_count for group in sealed.groups)))
-    return known
-
-
-def _has_same_parsers(job: RewriteJob, files: Files, parsers: ParserSet) -> bool:
-    """False if a source was sealed with other parsers, so that its lines may have new fields."""
-    for source in job.sources:
-        if isinstance(source, SealedSource):
-            with reading(files, source.paths.parquet) as file:
-                if SealedFile(file).manifest.parser.rules != parsers.encoded:
-                    return False
-    return True
+    return _SourceColumns(known, rules)
 
 
 def _kind(old: dict[str, Kind], new: dict[str, Kind], field: str) -> Kind:
