@@ -22,7 +22,7 @@ class Ranges:
 def encoded(groups, sections=None, identity=IDENTITY):
     """Return the index file for row groups, each of which is a list of texts."""
     bitmaps = list(map(build_bitmap, groups))
-    return encode_index(identity, bitmaps, sections or {})
+    return b"".join(encode_index(identity, bitmaps, sections or {}))
 
 
 def all_groups(index):

@@ -1,6 +1,7 @@
 """Encodes a search index file. No I/O."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain
 from unicodedata import unidata_version
 
 import google_crc32c
@@ -22,8 +23,9 @@ from millstream_server.sealing.index.layout import (
 
 def encode_index(
     identity: bytes, bitmaps: Sequence[Bitmap], sections: Mapping[str, Section]
-) -> bytes:
-    """Return the index of the Parquet file with this identity, given each row group's bitmap."""
+) -> Iterator[bytes]:
+    """Yield the index of the Parquet file with this identity, given each row group's bitmap. It
+    comes in small pieces, so that the bitmaps of a large file are in memory only once."""
     slices = [(bitmap.bits, len(bitmap.bits) // STRIPES) for bitmap in bitmaps]
     thinnings = [bitmap.thinning for bitmap in bitmaps]
     version = FORMAT_VERSION if any(thinnings) else FIRST_FORMAT_VERSION
@@ -39,10 +41,14 @@ def encode_index(
         )
     )
     crc = google_crc32c.value(directory)
-    file = bytearray(HEADER.pack(MAGIC, version, len(directory), crc) + directory)
+    yield HEADER.pack(MAGIC, version, len(directory), crc) + directory
+    position = HEADER.size + len(directory)
+    for data in chain(_stripes(slices), (section.data for section in sections.values())):
+        block = data + block_checksum(crc, position, data)
+        yield block
+        position += len(block)
+
+
+def _stripes(slices: Sequence[tuple[bytes, int]]) -> Iterator[bytes]:
     for stripe in range(STRIPES):
-        data = b"".join([bits[stripe * size : (stripe + 1) * size] for bits, size in slices])
-        file += data + block_checksum(crc, len(file), data)
-    for section in sections.values():
-        file += section.data + block_checksum(crc, len(file), section.data)
-    return bytes(file)
+        yield b"".join([bits[stripe * size : (stripe + 1) * size] for bits, size in slices])

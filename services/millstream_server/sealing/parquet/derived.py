@@ -4,7 +4,7 @@ The Parquet footer lists the field columns. The search index has a section for e
 which is a MessagePack list with an entry for each row group.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from typing import NamedTuple
 
@@ -62,8 +62,8 @@ def field_columns(sealed: SealedFile) -> list[FieldColumn] | None:
 
 def index_file(
     sealed: SealedFile, bitmaps: Sequence[Bitmap], summaries: Sequence[Summaries]
-) -> bytes:
-    """Return the search index of a Parquet file."""
+) -> Iterator[bytes]:
+    """Yield the search index of a Parquet file, in pieces."""
     parts = {
         VALUE_SUMMARIES: [summary.values for summary in summaries],
         COUNT_SUMMARIES: [summary.counts for summary in summaries],

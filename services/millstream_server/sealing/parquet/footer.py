@@ -19,7 +19,6 @@ _FILE_GROUPS = 4
 # of RowGroup,
 _GROUP_CHUNKS = 1
 _GROUP_UNCOMPRESSED_BYTES = 2
-_GROUP_ROWS = 3
 _GROUP_POSITION = 5
 _GROUP_BYTES = 6
 _GROUP_ORDINAL = 7
@@ -62,25 +61,27 @@ class EncodedGroup(NamedTuple):
         _chunk_entries(self.entry)[leaf] = _chunk_entries(other.entry)[leaf]
         self.chunks[leaf] = other.chunks[leaf]
 
-
-def with_groups(footer: bytes, entries: Sequence[Struct]) -> bytes:
-    """Return a footer with other row groups, which have its schema and whose chunks lie in the file
-    without gaps. This updates the positions and sizes in their entries."""
-    position = len(MAGIC)
-    for number, entry in enumerate(entries):
-        group = entry.values
+    def entry_at(self, number: int, position: int) -> bytes:
+        """Return the encoded entry for a file in which the group has this number, and its chunks
+        lie at this position without gaps. This updates the positions and sizes in ``entry``."""
+        group = self.entry.values
         group[_GROUP_POSITION] = position
         group[_GROUP_ORDINAL] = number
         group[_GROUP_UNCOMPRESSED_BYTES] = 0
-        for chunk in _chunk_entries(entry):
+        for chunk in _chunk_entries(self.entry):
             _move(chunk, position)
             metadata = chunk.values[_CHUNK_METADATA].values
             group[_GROUP_UNCOMPRESSED_BYTES] += metadata[_CHUNK_UNCOMPRESSED_BYTES]
             position += metadata[_CHUNK_BYTES]
         group[_GROUP_BYTES] = position - group[_GROUP_POSITION]
+        return encode_struct(self.entry)
+
+
+def with_groups(footer: bytes, entries: Sequence[bytes], row_count: int) -> bytes:
+    """Return a footer with the encoded entries of other row groups, which have its schema."""
     file, _ = decode_struct(footer)
     file.values[_FILE_GROUPS].items[:] = entries
-    file.values[_FILE_ROWS] = sum(group[_GROUP_ROWS] for _, group in entries)
+    file.values[_FILE_ROWS] = row_count
     encoded = encode_struct(file)
     return encoded + len(encoded).to_bytes(4, "little") + MAGIC
 

@@ -58,7 +58,7 @@ def decode_struct(data: bytes, at: int = 0) -> tuple[Struct, int]:
 
 
 def encode_struct(struct: Struct) -> bytes:
-    """Reverse ``decode_struct``."""
+    """Reverse ``decode_struct``. An inner struct may already be encoded."""
     data = bytearray()
     previous = 0
     for number, kind in struct.types.items():
@@ -108,7 +108,7 @@ def _encode(kind: int, value: Any) -> bytes:
     if _I16 <= kind <= _I64:
         return encode_varint(value << 1 ^ value >> 63)
     if kind == _STRUCT:
-        return encode_struct(value)
+        return value if isinstance(value, bytes) else encode_struct(value)
     if kind == _LIST:
         item_type, items = value
         head = bytes([min(len(items), _NIBBLE_MAX) << 4 | item_type])

@@ -28,7 +28,6 @@ from millstream_server.sealing.parquet.encoding import (
 from millstream_server.sealing.parquet.footer import EncodedGroup, with_groups
 from millstream_server.sealing.parquet.layout import STORED, file_schema, to_stored
 from millstream_server.sealing.parquet.reader import SealedFile
-from millstream_server.sealing.parquet.thrift import Struct
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.groups import RecordRows, is_full
 from millstream_server.sealing.rows.schema import Rows
@@ -52,7 +51,8 @@ class SealedFileWriter:
         self._schema = file_schema(fields, format_version)
         self._levels = LevelChooser()
         self._groups: list[RowGroup] = []
-        self._entries: list[Struct] = []
+        # The footer's entries are kept encoded, because a decoded one takes over 100 kB.
+        self._entries: list[bytes] = []
         # The fingerprints of the row groups that were not copied, by their numbers.
         self._fingerprints: dict[int, int] = {}
         self._position = len(MAGIC)
@@ -105,7 +105,8 @@ class SealedFileWriter:
         again, because it will be their only copy. Raises CorruptFileError if they differ."""
         version = {b"millstream.format_version": b"%d" % self._format_version}
         empty_footer = empty_file(self._schema, {**version, **metadata}).removeprefix(MAGIC)
-        footer = with_groups(empty_footer, self._entries)
+        row_count = sum(group.row_count for group in self._groups)
+        footer = with_groups(empty_footer, self._entries, row_count)
         self._check_positions(pq.read_metadata(pa.BufferReader(MAGIC + footer)))
         manifest = ParquetManifest.of(self._groups, undecodable, parser)
         self._target.write(encode_tail(manifest, footer, self._format_version))
@@ -125,7 +126,7 @@ class SealedFileWriter:
     def _append(self, group: RowGroup, encoded: EncodedGroup) -> None:
         chunks = [CHUNK.pack(len(chunk), google_crc32c.value(chunk)) for chunk in encoded.chunks]
         self._groups.append(replace(group, position=self._position, chunks=b"".join(chunks)))
-        self._entries.append(encoded.entry)
+        self._entries.append(encoded.entry_at(len(self._entries), self._position))
         data = b"".join(encoded.chunks)
         self._target.write(data)
         self._position += len(data)

@@ -96,7 +96,8 @@ class RowOutput:
         self._flush()
         parser = ParserRecord(PARSER_VERSION, current_recording(), self.parsers.encoded)
         sealed = self._writer.finish(undecodable, parser, footer_metadata(self._columns))
-        self._index.write(index_file(sealed, self._bitmaps, self._summaries))
+        for piece in index_file(sealed, self._bitmaps, self._summaries):
+            self._index.write(piece)
         self._index.finish()
         return sealed
 

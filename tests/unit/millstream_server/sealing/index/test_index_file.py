@@ -36,7 +36,7 @@ def test_row_groups_and_sections_are_read_back(count):
 
 def test_an_index_of_reused_bitmaps_equals_a_new_one():
     bitmaps = opened(encoded(GROUPS[:1])).bitmaps() + opened(encoded(GROUPS[1:])).bitmaps()
-    assert writer.encode_index(IDENTITY, bitmaps, SECTIONS) == DATA
+    assert b"".join(writer.encode_index(IDENTITY, bitmaps, SECTIONS)) == DATA
 
 
 def corruptions(random):

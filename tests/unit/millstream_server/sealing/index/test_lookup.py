@@ -181,7 +181,7 @@ def test_bitmaps_of_every_thinning_share_a_file_and_keep_trace_ids_and_addresses
         lines = ["trace={} client={} took={}ms".format(*request) for request in requests]
         built.append(build_bitmap([*map(str.encode, lines), bytes(200_000)], 0))
     assert len(built[-1].bits) < 0.6 * len(built[0].bits)
-    index = opened(encode_index(IDENTITY, built, {}))
+    index = opened(b"".join(encode_index(IDENTITY, built, {})))
     assert index.bitmaps() == built
     for group, requests in enumerate(groups):
         texts = [[text] for trace, ip, took in requests[:20] for text in (trace, ip, f"={took}ms")]
