@@ -14,7 +14,7 @@ tests. Python has no public parser for its patterns, so any unknown part relaxes
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
-from itertools import product
+from itertools import groupby, product
 from re import _compiler, _parser  # type: ignore[attr-defined]
 from typing import Any
 
@@ -38,7 +38,7 @@ _COUNT_MAX = 10
 @cache
 def relaxed(pattern: re.Pattern[str]) -> str:
     """Return a pattern that RE2 finds in every text whose start matches ``pattern``."""
-    tree = _parser.parse(pattern.pattern, pattern.flags)
+    tree = _parsed(pattern)
     tested = sorted(
         {argument[0] for name, argument in _nodes_in(tree) if name == "GROUPREF_EXISTS"}
     )
@@ -47,6 +47,22 @@ def relaxed(pattern: re.Pattern[str]) -> str:
         for are_set in product((False, True), repeat=len(tested))
     ]
     return f"^{_any_of([case.sequence(tree, is_last=True) for case in cases])}"
+
+
+@cache
+def required_literal(pattern: re.Pattern[str]) -> bytes:
+    """Return the longest literal outside all groups, which every match contains. It may be
+    empty."""
+    if pattern.flags & re.IGNORECASE:
+        return b""
+    runs = groupby(_parsed(pattern), lambda node: node[0].name == "LITERAL")
+    literals = (bytes(code for _, code in run) for is_literal, run in runs if is_literal)
+    return max(literals, key=len, default=b"")
+
+
+def _parsed(pattern: re.Pattern[str]) -> Sequence[_Node]:
+    tree: Sequence[_Node] = _parser.parse(pattern.pattern, pattern.flags)
+    return tree
 
 
 def for_whole_texts(relaxed_pattern: str) -> str:

@@ -12,12 +12,17 @@ from itertools import compress, repeat
 from operator import attrgetter, getitem, itemgetter
 
 import numpy as np
+import stringzilla
 
 from millstream_server.logs.columns.buffers import taken
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import Objects, identical_to, mask_of, objects_of
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup, groups_of
-from millstream_server.logs.columns.parsing.layers.relaxed_patterns import for_whole_texts, relaxed
+from millstream_server.logs.columns.parsing.layers.relaxed_patterns import (
+    for_whole_texts,
+    relaxed,
+    required_literal,
+)
 from millstream_server.logs.columns.parsing.layers.text_starts import TextStarts
 from millstream_server.logs.columns.parsing.members.flat import MISSING, FlatMembers
 from millstream_server.logs.columns.table import Integers
@@ -82,6 +87,9 @@ def _without_hopeless(pattern: re.Pattern[str], texts: Texts, indexes: Integers)
     sample = texts.take(indexes[:: 1 + len(indexes) // _SAMPLE_TEXTS]).items
     if 2 * mask_of(map(pattern.match, sample)).sum() > len(sample):
         return indexes
+    # RE2 must read a long first word to its end, such as an object that a Java program prints.
+    if stringzilla.find(texts.codes.data, required_literal(pattern)) < 0:
+        return indexes[:0]
     return indexes[matching(taken(texts.array, indexes), for_whole_texts(relaxed(pattern)))]
 
 
