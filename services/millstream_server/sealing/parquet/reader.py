@@ -41,6 +41,9 @@ _MIB = 1024 * 1024
 # When parsed, a manifest and a footer take about this many times the memory of their bytes.
 _MANIFEST_GROWTH = 3
 _FOOTER_GROWTH = 10
+_MANIFEST_CACHE_BYTES = 16 * _MIB
+_METADATA_CACHE_BYTES = 4 * _MIB
+_METADATA_ENTRY_BYTES = 1024
 
 
 class LruCache(Generic[T]):
@@ -97,8 +100,12 @@ class ReadCache:
     """Recently used footers and rows, for one thread. Entries are found by the digest of a file's
     content and hold no descriptor, so they are never stale and never occupy disk space."""
 
-    def __init__(self, footer_bytes: int = 64 * _MIB, row_bytes: int = 32 * _MIB) -> None:
-        self.manifests: LruCache[ParquetManifest] = LruCache(footer_bytes // 4)
+    def __init__(self, footer_bytes: int = 8 * _MIB, row_bytes: int = 32 * _MIB) -> None:
+        """A parsed footer takes about 40 kB for each row group, so the default suffices for 700 MB
+        of lines. Parsing it again is cheap compared with a scan of its file."""
+        self.manifests: LruCache[ParquetManifest] = LruCache(_MANIFEST_CACHE_BYTES)
+        #: The metadata outlasts its footer, because a search that reads no row needs nothing else.
+        self.metadata: LruCache[dict[bytes, bytes]] = LruCache(_METADATA_CACHE_BYTES)
         self.footers: LruCache[_Footer] = LruCache(footer_bytes)
         self.rows: LruCache[Rows] = LruCache(row_bytes)
 
@@ -122,12 +129,17 @@ class SealedFile:
     @property
     def metadata(self) -> dict[bytes, bytes]:
         """Parquet's key-value metadata."""
-        return self._footer().metadata
+
+        def load() -> tuple[dict[bytes, bytes], int]:
+            metadata = self._footer.metadata
+            return metadata, sum(map(len, metadata.values())) + _METADATA_ENTRY_BYTES
+
+        return self._cache.metadata.get(self._trailer, load)
 
     @cached_property
     def stored_schema(self) -> pa.Schema:
         """The columns of the file. Another release may have written other record columns."""
-        return self._footer().parquet.metadata.schema.to_arrow_schema()
+        return self._footer.parquet.metadata.schema.to_arrow_schema()
 
     @cached_property
     def _group_entries(self) -> list[Struct]:
@@ -176,7 +188,7 @@ class SealedFile:
     def chunk_ranges(self, groups: Sequence[int], names: Collection[str]) -> Iterator[Range]:
         """Yield the ranges that ``read_groups`` reads."""
         for own_groups, own_names in _separate_reads(groups, names):
-            _, leaves = self._stored_columns(self._footer(), own_groups, own_names)
+            _, leaves = self._stored_columns(self._footer, own_groups, own_names)
             for group in own_groups:
                 positions = self.groups[group].chunk_positions
                 for leaf in leaves:
@@ -205,7 +217,7 @@ class SealedFile:
         return [*read_chunks(self._file, self.groups[group], leaves).values()]
 
     def _read_stored(self, groups: Sequence[int], names: Collection[str]) -> Rows:
-        footer = self._footer()
+        footer = self._footer
         needed, leaves = self._stored_columns(footer, groups, names)
         try:
             for group in groups:
@@ -223,6 +235,7 @@ class SealedFile:
         needed = sorted(stored_names(names, used))
         return needed, sorted(leaf for name in needed for leaf in footer.leaves[name])
 
+    @cached_property
     def _footer(self) -> _Footer:
         """Parse the footer on demand, because the index lets most searches skip most files."""
         trailer = self._trailer

@@ -12,7 +12,7 @@ from millstream_server.sealing.format import manifest
 from millstream_server.sealing.format.jobs import Failed, FailureKind, Rewritten, VerifyJob
 from millstream_server.sealing.parquet import footer, writer
 from millstream_server.sealing.parquet.layout import to_stored
-from millstream_server.sealing.parquet.reader import ReadCache
+from millstream_server.sealing.parquet.reader import ReadCache, SealedFile
 from millstream_server.sealing.worker.files import job_files
 from tests.fakes.memory_files import Fault
 from tests.fakes.sealed_files import Batches, Disk, random_batches, rows_in
@@ -157,6 +157,14 @@ def test_the_cache_serves_neither_a_replaced_nor_a_deleted_file():
     assert rows_in(disk.filled(source, cache))[0]["value"] == b"new"
     disk.files.remove(source.paths.parquet)
     assert disk.run(disk.fill_job(source), cache).kind is FailureKind.MISSING
+
+
+def test_the_cache_keeps_the_metadata_of_a_footer_that_it_has_dropped():
+    disk, cache = Disk(), ReadCache(footer_bytes=0)
+    file = disk.files.open(disk.seal(Batches().add([b"line"])).paths.parquet, read_only=True)
+    first, second = (SealedFile(file, cache).metadata for _ in range(2))
+    assert not cache.footers.size_bytes
+    assert second is first
 
 
 def test_the_cache_stays_within_its_limits():
