@@ -49,7 +49,7 @@ from millstream_server.sealing.rows import schema
 EXAMINED_COLUMNS = (schema.VALUE, schema.HEADERS)
 # A row group is used between once and twice this often before a postponed examination, so that no
 # single search pays for the whole file. One search uses a row group several times.
-_USES_BEFORE_EXAMINATION = 16
+_USES_BEFORE_EXAMINATION = 12
 
 
 class SuspectGroups:
