@@ -15,6 +15,7 @@ from millstream_server.logs.line.formats.level_names import RANKS, rank_of
 from millstream_server.logs.line.formats.rows import ParserFormat
 from millstream_server.logs.line.formats.table import TEXT_FORMATS
 from millstream_server.logs.line.layers import ABSENT_VALUES, MESSAGE, Layer
+from millstream_server.logs.line.parsers.expression_parts import parts_of
 from millstream_server.logs.line.parsers.rule import ParserRule
 
 #: The format in the table whose codes give a parser's HTTP statuses their levels.
@@ -84,6 +85,13 @@ class CompiledRule:
         if rank is None and self.rule.has_status_level and rank_of(level) is None:
             return STATUS_RANKS.get(status)
         return rank
+
+    @cached_property
+    def ends_with_message(self) -> bool:
+        """True if the message is always the rest of the text."""
+        groups = [group for group, name in self.rule.groups if name == MESSAGE]
+        last_parts = [part.text for part in parts_of(self.rule.expression)[-1:]]
+        return len(groups) == 1 and last_parts == [f"(?P<{groups[0]}>(?s:.*))"]
 
     @cached_property
     def first_line_rule(self) -> "CompiledRule | None":

@@ -15,8 +15,10 @@ from millstream_server.logs.columns.origins import RowOrigins
 from millstream_server.logs.columns.parsing import parsed_lines
 from millstream_server.logs.columns.parsing.layers import text_formats
 from millstream_server.logs.columns.parsing.members import json_decoding as decoding
+from millstream_server.logs.columns.parsing.parsers.rule_groups import rule_groups
 from millstream_server.logs.line.fine_time import nanos_of
 from millstream_server.logs.line.formats.table import FORMATS
+from millstream_server.logs.line.parsers.compiled_rule import compiled_rule
 from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.logs.line.streams import PushedStream
 from millstream_server.sealing.columns.nanos import line_nanos
@@ -244,3 +246,16 @@ def test_the_groups_after_the_status_are_those_of_the_whole_expression(head):
     parsers = ParserSet([rule(syntax=PARSER_SYNTAX_REGEX, format=expression)])
     records = ParsedRecords(Records(values, [()] * len(values)), parsers)
     check_extraction(("status", "n", "host", "invoice"), records)
+
+
+@pytest.mark.parametrize("pattern", ["<level>|<message>", "<message>|<level>", "<level>|<n>"])
+def test_entries_of_several_lines_have_the_messages_of_the_line_parser(pattern):
+    first_lines = ("E|paid", "E|", "E|-", "E|é", "paid", " ")
+    further_lines = ("", "\n  at pay", "\r\n  at pay", "\n\nW|lost", "\n  at é", "\n\ud800")
+    texts = list(map("".join, product(first_lines, further_lines))) * 3
+    compiled = compiled_rule(rule(format=pattern))
+    found = {}
+    for group in rule_groups(compiled, 2 * np.arange(len(texts)), np.array(texts, object)):
+        found.update(zip((group.rows // 2).tolist(), group.inner, strict=True))
+    layers = map(compiled.layer_of, texts)
+    assert found == {row: layer.inner for row, layer in enumerate(layers) if layer}

@@ -9,6 +9,7 @@ import numpy as np
 import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import flag_array, flags_of, kernels, listed, numbers_of
+from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import Objects, containing, identical_to, objects_of
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup, groups_of
 from millstream_server.logs.columns.parsing.members.flat import MISSING, FlatMembers, MemberInputs
@@ -36,11 +37,33 @@ def rule_groups(rule: CompiledRule, rows: Integers, texts: Objects) -> Iterator[
     is_left = np.ones(len(rows), bool)
     if len(rows) >= _KERNEL_TEXTS_MIN:
         is_one_line = ~containing(texts.tolist(), "\n")
+        first_lines, further_lines = _divided_lines(rule, texts, ~is_one_line)
+        is_tried = is_one_line | further_lines.astype(bool)
         # Arrow has its own version of RE2, and takes no lone surrogates.
         with suppress(pa.ArrowInvalid, UnicodeEncodeError):
-            yield from _extracted(rule, rows[is_one_line], texts[is_one_line])
+            groups = _extracted(rule, np.flatnonzero(is_tried), first_lines[is_tried])
             is_left = ~is_one_line
+            for group in groups:
+                is_left[group.rows] = False
+                inner = group.inner + further_lines[group.rows]
+                yield group._replace(rows=rows[group.rows], inner=inner)
     yield from groups_of(rows[is_left], list(map(rule.layer_of, texts[is_left])))
+
+
+def _divided_lines(rule: CompiledRule, texts: Objects, has_lines: Mask) -> tuple[Objects, Objects]:
+    """Return the start and the rest of each text. The rest is empty, unless it has further lines
+    that simply continue the message of the first."""
+    first_lines = texts.copy()
+    further_lines: Objects = np.full(len(texts), "", object)
+    for index in np.flatnonzero(has_lines).tolist() if rule.ends_with_message else ():
+        text = texts[index]
+        first_line = text[: text.index("\n")].removesuffix("\r")
+        rest = text[len(first_line) :]
+        # The message "-" would count as absent, and the rule replaces lone surrogates.
+        if not first_line.endswith("-") and rest.isascii():
+            first_lines[index] = first_line
+            further_lines[index] = rest
+    return first_lines, further_lines
 
 
 def _extracted(rule: CompiledRule, rows: Integers, texts: Objects) -> list[LayerGroup]:
