@@ -1,3 +1,5 @@
+"""Fixtures for the tests of outdated rows."""
+
 import pytest
 
 from millstream_server.sealing.format_changes import suspects
