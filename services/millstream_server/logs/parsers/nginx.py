@@ -16,7 +16,10 @@ _ARGUMENT = re.compile(
 _END = re.compile(r";?(?:\s|#.*+)*+")
 _ESCAPE = re.compile(r"""\\(["'\\trn])""")
 _CONTROLS = {"t": "\t", "r": "\r", "n": "\n"}
-_TOKEN = re.compile(r"\$(?:(\w+)|\{(\w+)\})|[^$]+|\$", re.ASCII)
+_OPTIONAL_QUERY = re.compile(
+    r"\$(?:is_args|\{is_args\})\$(?:(?:args|query_string)\b|\{(?:args|query_string)\})"
+)
+_TOKEN = re.compile(rf"{_OPTIONAL_QUERY.pattern}|\$(?:(\w+)|\{{(\w+)\}})|[^$]+|\$", re.ASCII)
 
 #: The names that the built-in formats use. ``host`` is the machine that wrote the line.
 _FIELDS = {
@@ -60,7 +63,7 @@ _QUOTED = r'(?:[^"\\\n]|\\.)*'
 def nginx_rule(text: str, builder: RuleBuilder) -> ParserRule:
     """Return the rule for a ``log_format``."""
     directive = _DIRECTIVE.match(text)
-    escapes_quotes = not directive or directive["escape"] != "none"
+    escape = (directive and directive["escape"]) or "default"
     if directive or _STRINGS.fullmatch(text):
         text = _joined_arguments(text, directive.end() if directive else 0)
     else:
@@ -69,19 +72,24 @@ def nginx_rule(text: str, builder: RuleBuilder) -> ParserRule:
     for token in _TOKEN.finditer(text):
         if token[0] == "$":
             raise FormatError(f"a variable's name is missing at {text[token.start() :][:20]!r}")
+        if _OPTIONAL_QUERY.fullmatch(token[0]):
+            # By default, nginx writes a dash for an empty $args, which then follows the path.
+            absent = "-?" if escape == "default" else ""
+            expression += rf"(?:\?{builder.field('query', WORD)}|{absent})"
+            continue
         variable = (token[1] or token[2] or "").lower()
         if not variable:
             expression += literal(token[0])
             continue
         is_quoted = text.endswith('"', 0, token.start()) and text.startswith('"', token.end())
         if is_quoted:
-            shape = _QUOTED if escapes_quotes else ANY
+            shape = _QUOTED if escape != "none" else ANY
         elif variable in _ADDRESS_LISTS:
             shape = f"{_list_of(WORD)}|{ANY}"
         else:
             shape = ANY
         is_before_query = text.startswith(("$is_args", "${is_args}"), token.end())
-        expression += _variable(variable, r'[^?"\s]*' if is_before_query else shape, builder)
+        expression += _variable(variable, r'[^?"\s]*?' if is_before_query else shape, builder)
     rule = builder.line_rule(expression)
     names = sorted({name for _, name in rule.groups})
     lists = [name for name in names if name == "upstream_addr" or _NUMBER_LIST.fullmatch(name)]

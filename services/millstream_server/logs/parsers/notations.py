@@ -1,5 +1,6 @@
 """Compiles the description of a line, in any notation."""
 
+import re
 from typing import Literal
 
 from millstream_server.logs.line.parsers.rule import ParserRule
@@ -31,6 +32,13 @@ _FIELD_EXAMPLES = {
     "python": "%(message)s",
     "logback": "%msg",
 }
+# A text that is typical of each notation, and a description for a hint. The first match applies.
+_SIGNS = {
+    "python": (r"%\(\w+\)|\{(?:message|levelname)\b", "a format of Python's logging"),
+    "logback": (r"%-?\d*(?:d|date|m|msg|p|level)\b", "a pattern of Logback"),
+    "nginx": (r"\$[a-z]", "a log_format of nginx"),
+    "regex": (r"\\[dswS]|\.[*+]", "a regular expression, whose groups need names: (?P<name>…)"),
+}
 
 
 def compile_format(
@@ -55,5 +63,16 @@ def compile_format(
         raise FormatError(f"a format has at most {_FIELDS_MAX} fields")
     check_expression(rule.expression, text)
     if not rule.groups:
-        raise FormatError(f"the format needs at least one field, such as {_FIELD_EXAMPLES[syntax]}")
+        raise FormatError(
+            f"the format needs at least one field, such as {_FIELD_EXAMPLES[syntax]}"
+            f"{_likely_notation(syntax, text)}"
+        )
     return rule
+
+
+def _likely_notation(syntax: Syntax, text: str) -> str:
+    """Return a hint if a text without fields seems to be in another notation."""
+    for other, (sign, title) in _SIGNS.items():
+        if other != syntax and re.search(sign, text):
+            return f"; this looks like {title}"
+    return ""

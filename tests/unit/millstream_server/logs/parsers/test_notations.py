@@ -71,6 +71,18 @@ LINES = [
         {"http_host": "shop", "path": "/a", "uri": "/b", "query": "x"},
     ),
     (
+        "nginx",
+        "$msec $uri$is_args$args $status",
+        "1769860807.125 /sign-up- 200",
+        {"path": "/sign-up", "query": None},
+    ),
+    (
+        "nginx",
+        "log_format own escape=json '$msec $uri${is_args}${args}';",
+        "1769860807.125 /ends-",
+        {"path": "/ends-"},
+    ),
+    (
         "logback",
         SPRING,
         "2026-01-31T13:00:07.125+01:00  INFO 42 --- [shop] [  pool 1] c.s.Cart   : no [tea] : x",
@@ -202,3 +214,17 @@ def test_a_java_class_takes_no_part_of_the_thread():
     rule = compile_format("logback", "[%t:%C{1}@%L] %m%n")
     fields = compiled_rule(rule).fields_in("[Peer[id=1]/0:0:80:Café$Cart@7] paid")
     assert (fields["thread"], fields["class"]) == ("Peer[id=1]/0:0:80", "Café$Cart")
+
+
+@pytest.mark.parametrize(
+    ("text", "hint"),
+    [
+        ("%(asctime)s %(message)s", "Python's logging"),
+        ("%d %-5level %msg%n", "Logback"),
+        ("$remote_addr $status", "nginx"),
+        (r"took (\d+) ms", "regular expression"),
+    ],
+)
+def test_a_format_in_another_notation_gets_a_hint(text, hint):
+    with pytest.raises(FormatError, match=f"this looks like .*{hint}"):
+        compile_format("pattern", text)
