@@ -6,11 +6,14 @@ from datetime import UTC, timedelta, timezone, tzinfo
 from itertools import islice
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from millstream.v1 import parser_service_pb2 as pb
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.formats.times import SECOND_NS
-from millstream_server.logs.line.levels import LEVELS
+from millstream_server.logs.line.levels import LEVEL, LEVELS, line_rank
 from millstream_server.logs.line.parsers import matching
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.logs.line.parsers.rule import ParserRule
 from millstream_server.logs.line.parsers.times import (
     MILLISECONDS_FIELD,
@@ -53,6 +56,7 @@ def report_of(task: TrialTask) -> pb.TestParserResponse:
             *_unreadable_times(task.rule, matched),
             *_assumed_zone(task.rule, matched),
             *_unknown_levels(matched),
+            *_lost_levels(task.rule, matched),
             *_overlaps(task, matched),
         ],
     )
@@ -135,6 +139,24 @@ def _unknown_levels(matched: Sequence[_MatchedLine]) -> Iterator[str]:
         yield (
             f"The level of {counted(names.total(), 'line')} is unknown: {quoted}. "
             "Map each name to a standard level, as in E=error."
+        )
+
+
+def _lost_levels(rule: ParserRule, matched: Sequence[_MatchedLine]) -> Iterator[str]:
+    """A parser replaces the built-in format, so a loose one can hide errors."""
+    parsers = ParserSet([replace(rule, alternatives=((),))])
+    texts = []
+    for line, match, _ in matched:
+        if match.fields.get("level") or line_rank(line, LEVEL)[0] is None:
+            continue
+        parsed = ParsedLine(line.topic, line.key, line.value, line.headers, parsers)
+        if line_rank(parsed, LEVEL)[0] is None:
+            texts.append(match.text)
+    if texts:
+        yield (
+            f"The parser removes the level of {counted(len(texts), 'line')} in a built-in format, "
+            f"for example {_quoted(texts[0])}. Searches and alerts by level miss such lines. "
+            "Add the field level, or a condition that selects only your own lines."
         )
 
 

@@ -54,3 +54,15 @@ def test_samples_are_unwrapped_short_and_valid_text():
     assert unmatched.text == "starting"
     assert matched.text.startswith("12:00:00|INFO|")
     assert matched.text.endswith("x…")
+
+
+def test_a_loose_parser_that_hides_the_levels_of_a_built_in_format_gets_a_warning():
+    def warnings(pattern):
+        parser = pb.Parser(name="loose", syntax=pb.PARSER_SYNTAX_PATTERN, format=pattern)
+        lines = [TrialLine("logs", text, NOON_MS) for text in (b"12:00:00 ERROR no tea", b"a b")]
+        return report_of(TrialTask(rule_of(parser), lines, {"logs": ()})).warnings
+
+    [warning] = warnings("<who> <what>")
+    assert "removes the level of 1 line" in warning
+    assert "'12:00:00 ERROR no tea'" in warning
+    assert not warnings("<who> <message>")

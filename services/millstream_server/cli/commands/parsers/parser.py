@@ -163,6 +163,8 @@ def try_parser(
         trial = admin.test_parser(parser, since=since_ms, until=until_ms, lines=lines)
     invocation.output.show(document(trial))
     reports.print_trial(invocation.output, trial)
+    if not trial.tested_lines and parser.where and not file:
+        raise CommandError(f"no line meets the condition {parser.where}")
     if not trial.matched_lines:
         raise CommandError("the parser matches no line")
 
