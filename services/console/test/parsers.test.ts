@@ -38,6 +38,7 @@ test.each([
   "ann@example.com",
   "/orders/7?full=1",
   "-1.5",
+  "20260131-12:00:00:123",
 ])("%j is one part that varies", (text) => {
   expect(partsOf(`é😀 ${text} b`).filter(({ varies }) => varies)).toMatchObject([{ text }]);
 });

@@ -1,6 +1,6 @@
 /** Splits a line into the parts that a user can mark, and guesses which of them vary between lines. */
 
-const CLOCK = String.raw`\d\d?:\d\d:\d\d(?:[.,]\d+)?(?:Z| ?[+-]\d\d:?\d\d\b)?`;
+const CLOCK = String.raw`\d\d?:\d\d:\d\d(?:[.,]\d+|:\d{3})?(?!\d)(?:Z| ?[+-]\d\d:?\d\d\b)?`;
 const MONTH = "(?:Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)";
 const WEEKDAY = "(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)";
 const DATE = [
@@ -14,7 +14,7 @@ const UNIT = "(?:[nuµm]?s|min|[mhd]|[kKMGT]?i?B)";
 
 // The first kind that matches applies.
 const KINDS = {
-  time: `(?:${WEEKDAY},? )?(?:${DATE})(?:[T :_]${CLOCK})?|${CLOCK}`,
+  time: String.raw`(?:${WEEKDAY},? )?(?:${DATE})(?:[T :_]${CLOCK})?|(?:\d{8}[-T ])?${CLOCK}`,
   level: String.raw`(?:TRACE|DEBUG|INFO|NOTICE|WARN(?:ING)?|ERROR|SEVERE|CRITICAL|FATAL)\b`,
   method: String.raw`(?:GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS)\b`,
   path: String.raw`(?<![\p{L}\p{N}])(?:https?:/)?/[^\s"'|,;<>()[\]]*`,
