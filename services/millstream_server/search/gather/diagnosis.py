@@ -15,6 +15,7 @@ from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.levels import LEVEL
 from millstream_server.search.derived_fields.fields import (
+    PATTERN,
     ROUTE,
     ExtractedField,
     PatternField,
@@ -40,6 +41,8 @@ _COMPARED_MAX = 10
 _SIMILAR_MAX = 3
 _SIMILARITY_MIN = 0.7
 _LISTED_MAX = 8
+# The parts of the query language that a missing field of each name probably stands for.
+_INTENDED = {"route": ROUTE, "pattern": PATTERN, "word": "word=<…>, with the angle brackets"}
 
 
 class _Topic:
@@ -183,6 +186,8 @@ class FieldDiagnosis:
                 f"has {ROUTE}, which needs a field such as path or url, or a message such as "
                 "GET /orders/17. A parser or an extraction can supply the field path."
             )
+        if need.shown_name in _INTENDED:
+            return f"has the field {name}. Did you mean {_INTENDED[need.shown_name]}?"
         return f"has the field {name}.{_suggestion(need.shown_name, self._names, 'Their fields')}"
 
 

@@ -108,3 +108,10 @@ async def test_the_advice_for_a_missing_field_does_not_depend_on_the_first_lines
     lines = [*[LINE] * 101, {"service": "web", "responseTime": 1}, *[LINE] * 100]
     (warning,) = await warnings_of(MemoryCluster(logs=[lines]), query, count={"fields": [name]})
     assert warning.endswith(advice)
+
+
+@pytest.mark.parametrize(("query", "hint"), [("route=/cart", "@route?"), ("word=502", "word=<…>")])
+async def test_a_missing_field_that_resembles_a_term_of_the_language_gets_a_hint(query, hint):
+    result = await MemoryCluster(logs=[[{"path": "/cart"}]]).search(query)
+    [warning] = result.progress.warnings
+    assert f"Did you mean {hint}" in warning
