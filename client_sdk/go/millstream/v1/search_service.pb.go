@@ -567,7 +567,8 @@ type SearchHit struct {
 	// The nanoseconds, below one million, by which the line's own time is later than the record's timestamp. Zero if the line has no
 	// time within that millisecond, or if the search began while the cluster had brokers of version 0.3.0.
 	Nanos uint32 `protobuf:"varint,5,opt,name=nanos,proto3" json:"nanos,omitempty"`
-	// Those of `SearchRequest.fields` that the line has, whatever its format. A field with several values has its first one.
+	// Those of `SearchRequest.fields` that the line has, whatever its format. Several distinct values are joined with ", ", but a core
+	// field has only its first value.
 	Fields        map[string]string `protobuf:"bytes,6,rep,name=fields,proto3" json:"fields,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

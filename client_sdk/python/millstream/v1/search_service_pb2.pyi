@@ -366,7 +366,9 @@ class SearchHit(_message.Message):
 
     @_builtins.property
     def fields(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """Those of `SearchRequest.fields` that the line has, whatever its format. A field with several values has its first one."""
+        """Those of `SearchRequest.fields` that the line has, whatever its format. Several distinct values are joined with ", ", but a core
+        field has only its first value.
+        """
 
     def __init__(
         self,

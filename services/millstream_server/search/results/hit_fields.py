@@ -14,8 +14,9 @@ _ALL = "*"
 def values_of(
     line: ParsedLine, names: Sequence[str], extractions: tuple[Extraction, ...]
 ) -> dict[str, str]:
-    """Return the first value of each named field that a line has. ``*`` stands for all its own and
-    extracted fields."""
+    """Return the value of each named field that a line has. ``*`` stands for all its own and
+    extracted fields. Several values are joined with commas, except that a core field has only the
+    value that is displayed."""
     if _ALL in names:
         names = sorted({*names, *CORE_NAMES, *line.names(), *extracted_names(extractions)})
     values = {}
@@ -32,4 +33,6 @@ def _value_of(field: LineField, line: ParsedLine) -> str | None:
         return LEVELS[rank][0].upper()
     texts = field.shown_texts(line)
     is_null = texts == ["null"] and not field.exists(line)
-    return texts[0] if texts and not is_null else None
+    if not texts or is_null:
+        return None
+    return texts[0] if field.name in CORE_NAMES else ", ".join(texts)

@@ -12,6 +12,9 @@ from millstream._search.core_fields import EPOCH
 from millstream_server.cli.commands.logs.screen import Screen
 
 _ALL = "*"
+_POSITION_COLUMNS = ("timestamp", "topic", "partition", "offset")
+_ALL_COLUMN = "fields"
+_LINE_COLUMN = "line"
 # A spreadsheet would run such a cell as a formula.
 _FORMULA = re.compile(r"(?!-[0-9.]*\Z)[=+\-@\t\r]")
 # These could control the terminal on which the output is printed.
@@ -24,8 +27,7 @@ class CsvWriter:
     def __init__(self, screen: Screen, fields: Sequence[str]) -> None:
         self._screen = screen
         self._fields = fields
-        names = ["fields" if name == _ALL else name for name in fields]
-        self._write_rows([["timestamp", "topic", "partition", "offset", *names, "line"]])
+        self._write_rows([[*_POSITION_COLUMNS, *map(_column_name, fields), _LINE_COLUMN]])
 
     def write(self, hits: Sequence[SearchHit]) -> None:
         """Write the next hits."""
@@ -42,6 +44,13 @@ class CsvWriter:
         text = io.StringIO()
         csv.writer(text, lineterminator="\n").writerows(rows)
         self._screen.write(text.getvalue().encode("utf-8", "replace"))
+
+
+def _column_name(field: str) -> str:
+    """Keep the names distinct, because many readers lose one of two columns with the same name."""
+    if field == _ALL:
+        return _ALL_COLUMN
+    return f"fields.{field}" if field in (*_POSITION_COLUMNS, _ALL_COLUMN, _LINE_COLUMN) else field
 
 
 def _time(time_ms: int) -> str:

@@ -391,7 +391,8 @@ export type SearchHit = Message<"millstream.v1.SearchHit"> & {
   nanos: number;
 
   /**
-   * Those of `SearchRequest.fields` that the line has, whatever its format. A field with several values has its first one.
+   * Those of `SearchRequest.fields` that the line has, whatever its format. Several distinct values are joined with ", ", but a core
+   * field has only its first value.
    *
    * @generated from field: map<string, string> fields = 6;
    */

@@ -23,6 +23,7 @@ def address():
     with Cluster() as cluster:
         with millstream.Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
             producer.send("access", ACCESS)
+            producer.send("retries", json.dumps({"codes": [502, 200], "line": 7}))
             for n in range(300):
                 line = f"GET /{'fast' if n < 200 else 'slow'}/{n} took {n} ms"
                 producer.send("web", line, partition=0, timestamp_ms=minute_ago_ms)
@@ -80,6 +81,12 @@ def test_outputs_have_the_fields_of_a_text_line_only_when_asked(run, address):
     assert row[4:] == ["/cart/<*>", "'=cmd()", "", ACCESS]
     hits = millstream.search("access", fields="status", bootstrap_servers=address)
     assert hits.arrow_batches().read_all()["fields"].to_pylist() == ['{"status": "502"}']
+
+
+def test_an_export_has_every_value_of_a_field_under_a_distinct_name(run):
+    [row] = csv.DictReader(run("search retries --fields codes,line --format csv").splitlines())
+    assert (row["codes"], row["fields.line"]) == ("502, 200", "7")
+    assert json.loads(row["line"])["line"] == 7
 
 
 def test_alert_rules_extract_their_own_fields(run, address, tmp_path):
