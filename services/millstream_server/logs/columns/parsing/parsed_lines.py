@@ -301,7 +301,8 @@ def layer_places(group: LayerGroup, field: LineField) -> Iterator[Place]:
     is_level = field.name == LEVEL.name
     names: Iterable[str] = (*field.names, *CODED_LEVELS) if is_level else field.names
     for _, inputs in group.members.places(list(dict.fromkeys(names))):
-        yield Place(group.rows, inputs, group.indexes)
+        # Signatures look up the level of each line by its index, which is fast only in a list.
+        yield Place(group.rows, list(inputs) if is_level else inputs, group.indexes)
     if not is_level:
         return
     if group.ranks is not None:
