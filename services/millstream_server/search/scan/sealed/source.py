@@ -25,6 +25,10 @@ from millstream_server.search.scan.source import Selection, SourceStep
 _GROUPS_PER_READ = 8
 # A scan cannot stop while it lists streams, so this limit keeps each step short.
 _LISTED_GROUPS_PER_STEP = 64
+# If a filter leaves at most so many row groups, and rules out most others, they are cached. The
+# console asks for the hits, the histogram and the fields of one trace ID at the same time.
+_KEPT_GROUPS_MAX = 6
+_GROUPS_PER_KEPT_GROUP = 8
 
 
 class SealedRecordSource:
@@ -52,6 +56,8 @@ class SealedRecordSource:
         self._borders = [offsets.start, *inner, offsets.stop]
         self.part_count = len(self._groups)
         self._current: SealedBlock | None = None
+        # True if the filter of the current pass has left only a few row groups.
+        self._is_selective = False
 
     def offsets(self, parts: range) -> range:
         """Return the offsets of some parts."""
@@ -125,7 +131,9 @@ class SealedRecordSource:
     def _possible(self, selection: Selection) -> list[int]:
         """Begin a pass over the row groups that may match, and return them in its order."""
         numbers = self._overlapping(self.numbers, selection.offsets, selection.times_ms)
+        kept_max = min(_KEPT_GROUPS_MAX, len(numbers) // _GROUPS_PER_KEPT_GROUP)
         numbers = self._segment.may_match(selection.filter, numbers)
+        self._is_selective = len(numbers) <= kept_max
         numbers = numbers[:: -1 if selection.backwards else 1]
         self._segment.read_ahead.expect(numbers)
         return numbers
@@ -138,7 +146,7 @@ class SealedRecordSource:
         if self._current is None or self._current.numbers != numbers:
             self._current = SealedBlock(self._segment, numbers, self._topic, self._cache)
             # A search of a short time range is usually followed by others of the same range.
-            if len(numbers) == 1 and not self._is_whole(numbers[0]):
+            if len(numbers) == 1 and (self._is_selective or not self._is_whole(numbers[0])):
                 self._current.keep()
         return self._current
 

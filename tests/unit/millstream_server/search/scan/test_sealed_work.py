@@ -76,6 +76,17 @@ async def test_only_row_groups_with_hits_and_a_few_samples_are_read(
     assert reads["value"] <= groups_max
 
 
+async def test_successive_searches_for_one_id_decompress_its_row_group_once(
+    tmp_path, stored, reads
+):
+    log = SealedLog(tmp_path, stored.batches[:40], group_bytes=10_700)
+    reads.clear()
+    assert len((await log.search(trace_id(900))).hits) == 1
+    counts = (await log.search(trace_id(900), count={"fields": ["service"]})).counts
+    assert [group.count for group in counts] == [1]
+    assert reads["value"] == 1
+
+
 async def test_the_consoles_histogram_reads_columns_only_at_the_edge_of_its_time_range(log, reads):
     count = {"fields": ["level"], "interval_ms": 900_000, "origin_ms": -19_800_000}
     response = await log.search(count=count, since=str(NOW_MS + 77_000))
