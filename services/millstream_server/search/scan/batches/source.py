@@ -1,6 +1,6 @@
 """Reads the records of a scan from framed batches, as a segment stores them. No I/O.
 
-A part is the batches that begin in one *stretch* of the segment file, such as its first 2 MiB.
+A part is the batches that begin in one *stretch* of the segment file, such as its first 4 MiB.
 Appends do not move a stretch, so successive searches of a growing segment decode only its last
 part again. A cached block serves a part only if its batches had the same offsets, leader epochs,
 append times and checksums, which the source has just read and verified. A truncation, an erasure or
@@ -38,19 +38,20 @@ from millstream_server.storage.batches.payloads import times_of, uncompressed
 from millstream_server.storage.batches.timestamp_types import has_append_time
 
 # Each block has a fixed cost, but the last one is decoded and parsed again after every append.
-_STRETCH_BYTES = 2 * 1024 * 1024
+# This size gives blocks like the row groups of a sealed segment.
+_STRETCH_BYTES = 4 * 1024 * 1024
 # Compressed batches, and those below this average size, take longer to decode for their bytes.
 # Their stretches are shorter by this factor.
 _SMALL_BATCH_BYTES = 1024
-_SLOW_BATCHES_FACTOR = 8
+_SLOW_BATCHES_FACTOR = 16
 # A part that decompresses to more becomes several blocks, which are not cached.
 _BLOCK_BYTES_MAX = 8 * 1024 * 1024
 # With more literals, the whole part is decoded and cached, and so are the next few parts, without
 # a look at their bytes.
-_SPARSE_LITERALS_MAX = 512
+_SPARSE_LITERALS_MAX = 1024
 _UNSCREENED_PARTS = 3
 # Copying more headers one by one takes longer than building the columns of the whole part.
-_COPIED_HEADERS_MAX = 512
+_COPIED_HEADERS_MAX = 1024
 # The prefilter passes over its data several times, so that data should fit in the cache.
 _SCREENED_BYTES = 1024 * 1024
 # The memory for the position and the mark of one batch.

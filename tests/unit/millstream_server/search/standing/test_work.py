@@ -39,7 +39,7 @@ async def test_each_record_is_scanned_once_for_all_queries_even_after_an_electio
 
 
 async def test_short_windows_are_complete_while_long_ones_are_loading(leaders, monkeypatch):
-    monkeypatch.setattr(batch_source, "_STRETCH_BYTES", 8)
+    monkeypatch.setattr(batch_source, "_STRETCH_BYTES", 16)
     for log in [leaders.add_partition() for _ in range(4)]:
         for age_ms in (DAY_MS // 2, DAY_MS // 4, 2000, 1000):
             log.append(START_MS - age_ms, "line")
