@@ -9,6 +9,7 @@ import re
 
 from msgspec.structs import replace
 
+from millstream_server.logs.line.parsers.compiled_rule import ANY_REST
 from millstream_server.logs.line.parsers.rule import ParserRule
 from millstream_server.logs.line.parsers.times import layout_expression
 from millstream_server.logs.parsers.errors import FormatError
@@ -81,7 +82,7 @@ class RuleBuilder:
     def line_rule(self, expression: str) -> ParserRule:
         """Return the rule for an expression that describes a whole line."""
         start, message, rest = expression.rpartition(f"{_LINES})")
-        through_message = rf"\A{start}(?s:.*))"
+        through_message = rf"\A{start}{ANY_REST})"
         if message and not rest.replace(" *", "").strip():
             return self.rule(through_message)
         rule = self.rule(rf"\A{expression.rstrip(' ')}{_LINE_END}")

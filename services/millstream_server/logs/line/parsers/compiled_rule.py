@@ -28,6 +28,8 @@ STATUS_RANKS = {
     for level, codes in reversed([*row.codes.levels.items()])  # The first level that fits applies.
     for status in filter(re.compile(codes).fullmatch, map("{:03}".format, range(1000)))
 }
+#: The expression with which the notations match a message at the end of a format.
+ANY_REST = "(?s:.*)"
 _REQUEST_FIELDS = ("path", "request", "uri", "url")
 
 
@@ -91,7 +93,7 @@ class CompiledRule:
         """True if the message is always the rest of the text."""
         groups = [group for group, name in self.rule.groups if name == MESSAGE]
         last_parts = [part.text for part in parts_of(self.rule.expression)[-1:]]
-        return len(groups) == 1 and last_parts == [f"(?P<{groups[0]}>(?s:.*))"]
+        return len(groups) == 1 and last_parts == [f"(?P<{groups[0]}>{ANY_REST})"]
 
     @cached_property
     def first_line_rule(self) -> "CompiledRule | None":

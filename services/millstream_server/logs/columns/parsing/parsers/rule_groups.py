@@ -17,7 +17,7 @@ from millstream_server.logs.columns.parsing.parsers.divided_expressions import R
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.line.layers import ABSENT_VALUES, MESSAGE
-from millstream_server.logs.line.parsers.compiled_rule import CompiledRule, list_values
+from millstream_server.logs.line.parsers.compiled_rule import ANY_REST, CompiledRule, list_values
 from millstream_server.logs.line.parsers.expression_parts import required_characters
 
 # Arrow compiles the expression for each call, which takes longer than matching fewer texts.
@@ -80,12 +80,20 @@ def _extracted(rule: CompiledRule, rows: Integers, texts: Objects) -> list[Layer
             groups.append(members.as_layers(rows[is_match], texts[is_match]))
         is_open = has_head & ~is_match  # The tail may follow another match of the head.
     if is_open.any():
-        matches = kernels().extract_regex(column.only(is_open).array, rule.rule.expression)
+        matches = kernels().extract_regex(column.only(is_open).array, _whole_expression(rule))
         indexes = np.flatnonzero(is_open)[flags_of(matches.is_valid())]
         if len(indexes):
             members = _ExtractedGroups(rule, matches.drop_null())
             groups.append(members.as_layers(rows[indexes], texts[indexes]))
     return groups
+
+
+def _whole_expression(rule: CompiledRule) -> str:
+    r"""Let RE2 skip a final message as ``\C*``, instead of reading each of its characters."""
+    expression = rule.rule.expression
+    if not rule.ends_with_message:
+        return expression
+    return expression.removesuffix(f"{ANY_REST})") + r"\C*)"
 
 
 class _ExtractedGroups(FlatMembers):
