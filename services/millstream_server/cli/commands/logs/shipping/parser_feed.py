@@ -14,7 +14,7 @@ from pathlib import Path
 
 import msgspec
 
-from millstream import Admin, MillstreamError, UnsupportedError
+from millstream import Admin, MillstreamError, TimedOutError, UnavailableError, UnsupportedError
 from millstream_server.cli.commands.logs.shipping.options import ShipOptions
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.logs.line.parsers.compiled_rule import compiled_rule
@@ -24,6 +24,8 @@ from millstream_server.runtime.system.platform import sync_data
 
 _VERSION = 1
 _REFRESH_S = 10.0
+# During an outage, a pipe may be read without its parsers, so they are needed as soon as possible.
+_RETRY_S = 0.5
 
 
 class _StoredParsers(msgspec.Struct):
@@ -73,14 +75,17 @@ class ParserFeed:
 
     def _run(self) -> None:
         while not self._is_closed.is_set():
+            pause_s = _REFRESH_S
             try:
                 with self._invocation.admin() as admin:
                     self._follow(admin)
             except MillstreamError as error:
                 self.error = error
+                if isinstance(error, UnavailableError | TimedOutError):
+                    pause_s = _RETRY_S
             finally:
                 self._has_asked.set()
-            self._is_closed.wait(_REFRESH_S)
+            self._is_closed.wait(pause_s)
 
     def _follow(self, admin: Admin) -> None:
         while not self._is_closed.is_set():

@@ -78,6 +78,13 @@ def test_created_and_deleted_parsers_arrive_after_an_outage(shipper, monkeypatch
     assert "may have other times" in warning
 
 
+def test_the_parsers_arrive_before_the_next_refresh_when_an_outage_ends(shipper, monkeypatch):
+    monkeypatch.setattr(parser_feed, "_REFRESH_S", 10 * LIMIT_S)
+    with shipper.start(OUTAGE) as feed:
+        shipper.response = [BILLING]
+        wait_until(feed.current, "the parser")
+
+
 def test_the_rule_of_the_cluster_is_used_and_stored_as_it_is(shipper):
     rule = {"name": "own", "expression": "(?P<other>.)", "groups": [["other", "level"]]}
     for response in ([json.dumps(rule)], OUTAGE):
