@@ -4,7 +4,6 @@ The goal applies to the CPU time of the whole process, including its start, so i
 one processor.
 """
 
-import json
 import random
 import resource
 import statistics
@@ -15,6 +14,7 @@ import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
+from millstream import Admin, Parser
 from tests.cluster.embedded_node import EmbeddedNode
 from tools.benchmarks.report import Report
 from tools.figures import integer
@@ -30,7 +30,24 @@ _FORMATS = {
     "CRI": "{at:%FT%T.%f}123Z stdout F INFO order {id} was paid after {size} ms",
     "Docker": '{{"log":"INFO order {id} was paid after {size} ms\\n","stream":"stdout",'
     '"time":"{at:%FT%T.%f}123Z"}}',
+    "custom nginx": '10.0.0.7|{at:%d/%b/%Y:%T} +0000|"GET /orders/{id} HTTP/1.1"|200|0.{size}',
+    "custom times": "INFO|{at:%d.%m.%y %T}|order {id} was paid after {size} ms",
+    "pipe": "{at:%F %T.%f} INFO shop.orders: order {id} was paid after {size} ms",
 }
+# Each selects the file of one format.
+_PARSERS = [
+    Parser(
+        "nginx",
+        where='service="custom nginx"',
+        nginx='$remote_addr|$time_local|"$request"|$status|$request_time',
+    ),
+    Parser(
+        "times",
+        where='service="custom times"',
+        pattern="<level>|<time>|<message>",
+        time_layout="%d.%m.%y %H:%M:%S",
+    ),
+]
 
 
 def write_log(path: Path, template: str, count: int) -> None:
@@ -45,12 +62,15 @@ def write_log(path: Path, template: str, count: int) -> None:
 
 def ship(path: Path, address: str, count: int) -> tuple[float, float]:
     """Ship a file, and return the lines per second of CPU time and of elapsed time."""
-    command = [sys.executable, "-m", "millstream_server.cli", "ship", str(path), "-b", address]
-    command += ["--again", "-q", "--format", "json", "--state-dir", str(path.with_name("state"))]
+    command = [sys.executable, "-m", "millstream_server.cli", "ship", "-b", address]
+    command += ["--service", path.stem, "--state-dir", str(path.with_name("state"))]
+    piped = path.read_bytes() if path.stem == "pipe" else b""
+    if not piped:
+        command += [str(path), "--again"]
     begin_cpu_s, begin_s = _children_cpu_s(), time.monotonic()
-    sent = json.loads(subprocess.check_output(command))["records"]
-    if sent != count:
-        raise RuntimeError(f"sent {sent} of {count} lines")
+    summary = subprocess.run(command, input=piped, capture_output=True, check=True).stderr.decode()
+    if f"sent {count:,} records" not in summary:
+        raise RuntimeError(f"did not send all {count} lines: {summary}")
     return count / (_children_cpu_s() - begin_cpu_s), count / (time.monotonic() - begin_s)
 
 
@@ -65,6 +85,8 @@ def main() -> int:
         node = EmbeddedNode(Path(folder, "node"))
         node.start()
         try:
+            with Admin(bootstrap_servers=node.address) as admin:
+                admin.apply_parsers(_PARSERS)
             for name, template in _FORMATS.items():
                 path = Path(folder, f"{name}.log")
                 write_log(path, template, count)
