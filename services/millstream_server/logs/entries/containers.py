@@ -5,7 +5,7 @@ gets the header ``stream=stderr``.
 """
 
 import re
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Mapping, Sequence
 from functools import partial
 from itertools import compress
 from operator import itemgetter, methodcaller
@@ -27,6 +27,8 @@ from millstream_server.logs.line.layers import compiled_formats, unwrap
 Headers = tuple[tuple[str, bytes], ...]
 #: Matches the start of every line of Docker, kubectl, CRI and Compose.
 may_be_wrapped = re.compile(r'\{"log"|\[pod/|[-+:.\dTZ]{20,40}+ std|[\w.-]++ ++\|').match
+# Every such start has one of these.
+_WRAPPER_PARTS = ('{"log"', "[pod/", " std", "|")
 # For each text format, the part of a match that determines the stream, the prefix and the headers.
 _SHARED_PARTS = {
     "cri": itemgetter("stream", "logtag"),
@@ -54,6 +56,11 @@ class UnwrappedLine(NamedTuple):
     headers: Headers = ()
     # True if the stream's next line continues the text.
     is_partial: bool = False
+
+
+def may_any_be_wrapped(texts: Sequence[str]) -> bool:
+    """Return True if ``may_be_wrapped`` matches any of some texts."""
+    return any(map("".join(texts).__contains__, _WRAPPER_PARTS)) and any(map(may_be_wrapped, texts))
 
 
 def container_line(text: str) -> UnwrappedLine | None:

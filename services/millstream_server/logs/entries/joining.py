@@ -8,10 +8,10 @@ stay joined only if a frame follows them.
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from enum import Enum, auto
-from itertools import repeat
-from operator import contains, not_, or_
+from itertools import repeat, takewhile
+from operator import contains, itemgetter, not_, or_
 
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.formats.level_names import RANKS
@@ -55,6 +55,9 @@ _EXCEPTION = re.compile(r"(?:[\w$]+\.)*+[\w$]*(?:Exception|\wError|Throwable)[\w
 _QUALIFIED_EXCEPTION = re.compile(r"(?:[\w$]++\.)++[\w$]*(?:Exception|Error): ")
 _UNCAUGHT = ("Exception in thread ", "Unhandled exception. ")
 _FRAME = re.compile(r'\s+(?:at |File "|\.\.\. \d)')
+# These lines continue any stack trace, or any Python traceback. None can begin like an event.
+_SURE_FRAME = re.compile(r"[ \t]{1,16}at ")
+_SURE_PYTHON_FRAME = re.compile(r'  File "| {4,64}[a-z_^~]')
 _TRACE_PART = re.compile(
     r"Caused by:|Suppressed: |\.\.\. \d+ (?:more|common)|at [\w$.<>/]+\(|--- End of "
     r"|Stack trace:|#\d+ (?:/|[A-Z]:\\|phar:|\{main|\[internal)"
@@ -107,8 +110,9 @@ _SLOW_QUERY_USER = "# User@Host: "
 _POSTGRESQL_PART = ":  "
 #: The heading of a Python traceback ends with this.
 PYTHON_HEADING = " call last):"
+_ENTRY_STARTS = "{0123456789"
 #: Matches a line that cannot continue an entry if it has a time. This is the fast path.
-surely_starts_entry = re.compile(rf"[{{0-9](?!.*{_POSTGRESQL_PART})", re.DOTALL).match
+surely_starts_entry = re.compile(rf"[{_ENTRY_STARTS}](?!.*{_POSTGRESQL_PART})", re.DOTALL).match
 # Matches every line that starts a trace or that may continue an ordinary line.
 _ANY_SIGN = re.compile(
     "|".join(
@@ -184,6 +188,21 @@ class LineJoiner:
         self._previous = text
         self._count += 1
         return True
+
+    def leading_frames(self, texts: Iterable[str]) -> list[str]:
+        """Return the first lines that are surely accepted, with a loop that runs in C. They change
+        nothing but the number of lines, and must be passed to ``accept_frames``."""
+        is_special = self._start.startswith((_SLOW_QUERY, _SLOW_QUERY_USER, "\t"))
+        # The second and the third line have rules of their own.
+        if self._count < 3 or is_special or self._trace in (_TracePart.MESSAGE, _TracePart.REPORT):
+            return []
+        frame = _SURE_PYTHON_FRAME if self._trace is _TracePart.PYTHON_FRAMES else _SURE_FRAME
+        return list(takewhile(frame.match, texts))
+
+    def accept_frames(self, frames: list[str]) -> None:
+        """Like ``accepts`` for each of some ``leading_frames``."""
+        self._previous = frames[-1]
+        self._count += len(frames)
 
     def reveals_crash(self, text: str) -> bool:
         """Return True if the line shows that the traceback which the previous line began is an
@@ -334,6 +353,13 @@ class LineJoiner:
         self._trace = trace
         self._free_lines = 0
         return True
+
+
+def each_surely_starts_entry(texts: Sequence[str]) -> list[bool]:
+    """Like ``surely_starts_entry`` for each line, with loops that run in C."""
+    if _POSTGRESQL_PART in "\n".join(texts):
+        return list(map(bool, map(surely_starts_entry, texts)))
+    return list(map(frozenset(_ENTRY_STARTS).__contains__, map(itemgetter(slice(1)), texts)))
 
 
 def each_is_unrelated(texts: Sequence[str]) -> list[bool]:

@@ -3,16 +3,22 @@
 import codecs
 from itertools import accumulate, repeat
 from operator import add
+from typing import NamedTuple
 
 from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of, suggests_code_page
 from millstream_server.logs.entries.split_ids import SplitIds
 from millstream_server.logs.line.split_lines import SPLIT_HEADER_BYTES, split_point
 
-# The offset of a line's first byte, and its text without the line ending.
-NumberedLine = tuple[int, str]
 _DETECTION_BYTES = 64
 # Concatenated files have byte-order marks inside, and a truncated file may start with zeros.
 _PADDING = "\ufeff\0"
+
+
+class NumberedLines(NamedTuple):
+    """The offset of each line's first byte, and its text without the line ending."""
+
+    offsets: list[int]
+    texts: list[str]
 
 
 class LineSplitter:
@@ -42,37 +48,40 @@ class LineSplitter:
         self._bytes_max = bytes_max
         self._held = bytearray()
 
-    def feed(self, data: bytes) -> list[NumberedLine]:
+    def feed(self, data: bytes) -> NumberedLines:
         """Return the lines that ``data`` completes."""
         held = self._held
         searched = max(0, len(held) - 3)
         held += data
+        lines = NumberedLines([], [])
         if self.encoding is None:
             if len(held) < _DETECTION_BYTES and b"\n" not in data:
-                return []
+                return lines
             self.encoding = encoding_of(bytes(held), self._declared)
-        lines = []
         if held.find(b"\n", searched) >= 0:
-            lines = self._take_lines("\n", self.encoding)
+            self._take_lines("\n", self.encoding, lines)
         if len(held) > self._bytes_max + 4:
-            lines += self._take_lines("\r", self.encoding)
+            self._take_lines("\r", self.encoding, lines)
         while len(held) > self._bytes_max + 4:
-            offset, text = self._take(self._piece_bytes(self.encoding), self.encoding)
-            lines.append((offset, text))
+            self._take(self._piece_bytes(self.encoding), self.encoding, lines)
+            offset = lines.offsets[-1]
+            text = lines.texts[-1]
             self.splits += bool(text)
             if text or offset in self.split_ids:
                 split_id = self.split_ids.setdefault(offset, self._ids.at(offset))
                 self.split_ids[self.offset] = split_id
         return lines
 
-    def finish(self) -> list[NumberedLine]:
+    def finish(self) -> NumberedLines:
         """Return the unfinished last line. Only there does a lone carriage return end a line."""
-        if not self._held:
-            return []
-        self.encoding = self.encoding or encoding_of(bytes(self._held), self._declared)
-        return [*self._take_lines("\r", self.encoding), self._take(len(self._held), self.encoding)]
+        lines = NumberedLines([], [])
+        if self._held:
+            self.encoding = self.encoding or encoding_of(bytes(self._held), self._declared)
+            self._take_lines("\r", self.encoding, lines)
+            self._take(len(self._held), self.encoding, lines)
+        return lines
 
-    def _take_lines(self, ending: str, encoding: str) -> list[NumberedLine]:
+    def _take_lines(self, ending: str, encoding: str, lines: NumberedLines) -> None:
         separator = ending.encode(encoding)
         width = len(separator)
         data = bytes(self._held)
@@ -82,11 +91,16 @@ class LineSplitter:
             decoded = list(map(bytes.decode, rows, repeat(encoding)))
         except UnicodeDecodeError:
             decoded = list(map(self._decode, rows, offsets, repeat(encoding)))
-        texts = map(str.rstrip, map(str.lstrip, decoded, repeat(_PADDING)), repeat("\r"))
+        joined = "".join(decoded)
+        if any(map(joined.__contains__, f"{_PADDING}\r")):
+            decoded = list(
+                map(str.rstrip, map(str.lstrip, decoded, repeat(_PADDING)), repeat("\r"))
+            )
         end = offsets.pop()
         del self._held[: end - self.offset]
         self.offset = end
-        return list(zip(offsets, texts, strict=True))
+        lines.offsets.extend(offsets)
+        lines.texts.extend(decoded)
 
     def _decode(self, row: bytes, offset: int, encoding: str) -> str:
         try:
@@ -108,12 +122,12 @@ class LineSplitter:
         unfinished_character, _ = decoder.getstate()
         return end - len(unfinished_character)
 
-    def _take(self, size: int, encoding: str) -> NumberedLine:
+    def _take(self, size: int, encoding: str, lines: NumberedLines) -> None:
         text = self._decode(bytes(self._held[:size]), self.offset, encoding)
-        line = self.offset, text.strip(_PADDING)
+        lines.offsets.append(self.offset)
+        lines.texts.append(text.strip(_PADDING))
         del self._held[:size]
         self.offset += size
-        return line
 
 
 def _split_aligned(data: bytes, separator: bytes) -> list[bytes]:

@@ -13,13 +13,13 @@ reader examines such a line on its own.
 
 from collections.abc import Collection, Sequence
 from itertools import compress, count, repeat
-from operator import add, and_, attrgetter, contains, eq, is_, is_not, mod, not_, or_, sub
+from operator import add, and_, attrgetter, contains, eq, gt, is_, is_not, mod, not_, or_, sub
 from typing import cast
 
 from millstream_server.logs.entries.joining import surely_starts_entry
 from millstream_server.logs.entries.rule_columns import RuleMatches, visible_texts
 from millstream_server.logs.entries.source_parsers import FieldTimeline, SourceParsers, stated_rank
-from millstream_server.logs.entries.sparse_columns import mapped, where, without
+from millstream_server.logs.entries.sparse_columns import mapped, without
 from millstream_server.logs.entries.unwrapped_lines import UnwrappedLines
 from millstream_server.logs.line.parsers.compiled_rule import CompiledRule
 from millstream_server.logs.line.parsers.times import MILLISECONDS_FIELD, milliseconds_in
@@ -29,32 +29,26 @@ class ParsedStarts:
     """The results of the parsers for some lines."""
 
     def __init__(
-        self, parsers: SourceParsers, lines: UnwrappedLines, usual: list[int | None], now_ms: int
+        self, parsers: SourceParsers, lines: UnwrappedLines, leading: list[int], now_ms: int
     ) -> None:
-        """``usual`` is the result of ``SourceTimeline.usual_times``."""
+        """``leading`` is the result of ``SourceTimeline.leading_times``."""
         #: The indexes of the lines that are read as if there were no parser.
-        self.unparsed = set(range(len(usual)))
-        #: True if a parser may find a time in a line that has no usual time.
+        self.unparsed = set(range(len(leading)))
+        #: True if a parser may find a time in a line that has no leading time.
         self.may_add_times = False
+        #: The times that replace those which the lines have without any parser.
+        self.times_ms: dict[int, int] = {}
         # The indexes of the lines that start an entry, whatever precedes them.
         self._starting: set[int] = set()
         self._parsers = parsers
         self._now_ms = now_ms
-        self._parsed_ms: dict[int, int] = {}
         self._milliseconds: dict[int, int] = {}
         self._peeked_ms: dict[FieldTimeline, dict[int, int]] = {}
         is_plain = map(is_, map(attrgetter("stream"), lines.wrappers), repeat(None))
-        plain_ms = dict(compress(enumerate(usual), is_plain))
-        # The lines without a wrapper that have a usual time, and those that may have another.
-        self._timed = set(where(bool, plain_ms))
-        self._unusual = set(compress(plain_ms, map(eq, plain_ms.values(), repeat(0))))
+        # The lines without a wrapper, and those of them that have a leading time.
+        self._plain = set(compress(count(), is_plain))
+        self._timed = self._plain.intersection(compress(count(), map(gt, leading, repeat(0))))
         self._apply_parsers(lines)
-
-    @property
-    def replaced_times(self) -> set[int]:
-        """The indexes of the lines whose own time is not needed. The timeline needs that of the
-        last of several consecutive lines, because the next line's time may depend on it."""
-        return set(map(sub, self._parsed_ms, repeat(1))).intersection(self._parsed_ms)
 
     def each_starts_entry(self, usual_starts: list[bool], followers: Sequence[int]) -> list[bool]:
         """Correct whether each line begins an entry after an entry of one line. A parsed message
@@ -71,7 +65,7 @@ class ParsedStarts:
         indexes = range(run.start, run.stop)
         for timeline, peeked_ms in self._peeked_ms.items():
             timeline.note_read(list(map(peeked_ms.get, indexes)))
-        times_ms = list(map(self._parsed_ms.get, indexes, own_ms))
+        times_ms = list(map(self.times_ms.get, indexes, own_ms))
         if counted := list(filter(self._milliseconds.__contains__, indexes)):
             by_index = cast("dict[int, int]", dict(zip(indexes, times_ms, strict=True)))
             before_ms = list(map(by_index.__getitem__, counted))
@@ -98,7 +92,7 @@ class ParsedStarts:
         # The time of a container runtime remains.
         if with_time := {each for each in distinct if each.stream is not None and not each.prefix}:
             wrapped = set(compress(count(), map(with_time.__contains__, lines.wrappers)))
-            self._parsed_ms = without(self._parsed_ms, wrapped)
+            self.times_ms = without(self.times_ms, wrapped)
             self._milliseconds = without(self._milliseconds, wrapped)
 
     def _apply_rules(self, rules: tuple[CompiledRule, ...], texts: dict[int, str]) -> None:
@@ -127,11 +121,11 @@ class ParsedStarts:
         leading: set[int] = set()
         if not (compiled.rule.time_layout or compiled.rule.time_zone):
             is_leading = map(str.startswith, map(matches.texts.__getitem__, times), times.values())
-            leading = (self._timed | self._unusual).intersection(compress(times, is_leading))
+            leading = self._plain.intersection(compress(times, is_leading))
         timeline = self._parsers.timeline_of(compiled)
         peeked_ms = timeline.peek_all(without(times, leading), self._now_ms)
         self._peeked_ms.setdefault(timeline, {}).update(peeked_ms)
-        self._parsed_ms |= peeked_ms
+        self.times_ms |= peeked_ms
         return (leading & self._timed).union(peeked_ms)
 
 

@@ -13,7 +13,8 @@ four lines of a container's log become two entries, each with the header ``strea
 next line shows that an entry is complete, so the reader holds the last entry of each stream.
 
 Most lines are whole entries. ``runs`` finds the *runs* of such lines, which then stay together as
-columns. Only the lines between the runs are examined one by one.
+columns. The frames of a stack trace are joined together, too. Only the other lines are examined one
+by one.
 
 If a user's parser has matched the first line, the message also continues over *loose* lines, which
 have no sign of belonging to it. Too many of them show that the parser does not describe the source,
@@ -25,7 +26,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from datetime import UTC, tzinfo
 from functools import partial
 from itertools import islice, repeat
-from operator import add, and_, attrgetter, itemgetter, le, not_
+from operator import add, and_, attrgetter, le, not_
 from typing import NamedTuple
 
 from millstream_server.logs.entries.containers import (
@@ -49,7 +50,7 @@ from millstream_server.logs.entries.joining import (
     stands_alone,
     surely_starts_entry,
 )
-from millstream_server.logs.entries.lines import LineSplitter, NumberedLine
+from millstream_server.logs.entries.lines import LineSplitter, NumberedLines
 from millstream_server.logs.entries.parsed_starts import ParsedStarts
 from millstream_server.logs.entries.runs import RunFinder
 from millstream_server.logs.entries.source_parsers import (
@@ -132,6 +133,29 @@ class _EntryDraft:
         self.envelope = envelope
         self.stream = envelope.sender
         self.lines = [envelope.message]
+
+    def join_frames(self, texts: Iterable[str], size_max: int) -> int:
+        """Join the first of some lines if they surely continue a stack trace. Returns how many."""
+        if self.joiner is None or self.since_loose is not None:
+            return 0
+        frames = self.joiner.leading_frames(texts)
+        size = self.size + sum(map(len, frames)) + len(frames)
+        if not frames or size > size_max:
+            return 0
+        self.joiner.accept_frames(frames)
+        self.lines += frames
+        self.size = size
+        self.last_envelope = None
+        return len(frames)
+
+
+class _Portion(NamedTuple):
+    """Consecutive lines of the source, with their wrappers."""
+
+    offsets: list[int]
+    texts: list[str]
+    # True for each line that may begin a stack trace in an envelope.
+    trace_signs: list[bool]
 
 
 class _EntryRun(NamedTuple):
@@ -256,7 +280,7 @@ class EntryReader:
         """Return everything, including an unfinished line. More bytes may still be fed."""
         lines = self._splitter.finish()
         self._add_lines(lines, now_ms)
-        starts = [offset for offset, _ in lines[-1:]]
+        starts = lines.offsets[-1:]
         starts += self.cut_lines.held_offsets
         self.unfinished_bytes = self._splitter.offset - min(starts) if starts else 0
         for line in self.cut_lines.release_all():
@@ -270,50 +294,61 @@ class EntryReader:
         for offset in [offset for offset in split_ids if offset < position]:
             del split_ids[offset]
 
-    def _add_lines(self, lines: list[NumberedLine], now_ms: int) -> None:
-        texts = list(map(itemgetter(1), lines))
-        portion = "\n".join(texts)
+    def _add_lines(self, lines: NumberedLines, now_ms: int) -> None:
+        offsets, texts = lines
+        joined = "\n".join(texts)
         self._parsers.refresh()
-        self._timeline.preview(portion, now_ms)
+        self._timeline.preview(joined, now_ms)
         trace_signs = [False] * len(texts)
-        if may_have_trace(portion):
+        if may_have_trace(joined):
             trace_signs = list(each_may_have_trace(texts))
-        self._add_portion(list(map(itemgetter(0), lines)), texts, trace_signs, now_ms)
+        self._add_portion(_Portion(offsets, texts, trace_signs), now_ms)
         self._splitter.invalid_lines.clear()
 
-    def _add_portion(
-        self, offsets: list[int], texts: list[str], trace_signs: list[bool], now_ms: int
-    ) -> None:
-        if len(texts) < _BULK_LINES_MIN or self._splitter.split_ids:
-            for line in zip(offsets, texts, trace_signs, strict=True):
-                self._read_line(*line, now_ms)
+    def _add_portion(self, portion: _Portion, now_ms: int) -> None:
+        if len(portion.texts) < _BULK_LINES_MIN or self._splitter.split_ids:
+            for offset, text, has_trace_sign in zip(*portion, strict=True):
+                self._read_line(offset, text, has_trace_sign, now_ms)
             return
-        lines = UnwrappedLines(texts)
-        usual = self._timeline.usual_times(texts, now_ms)
+        lines = UnwrappedLines(portion.texts)
+        leading = self._timeline.leading_times(portion.texts, now_ms)
         parsed = None
+        replaced_ms: dict[int, int] = {}
         if self._parsers.select_any(lines.wrappers):
-            parsed = ParsedStarts(self._parsers, lines, usual, now_ms)
-        if parsed and parsed.may_add_times and not self._timeline.is_settled:
-            # The first times of a parser affect how the times of other lines are read.
-            done = 0
-            while done < len(texts) and not self._timeline.is_settled:
-                self._read_line(offsets[done], texts[done], trace_signs[done], now_ms)
-                done += 1
-            self._add_portion(offsets[done:], texts[done:], trace_signs[done:], now_ms)
-            return
-        # A line in an envelope keeps its own time.
-        may_skip = self._timeline.is_settled and not (self._traces or any(trace_signs))
-        unneeded = parsed.replaced_times if parsed and may_skip else ()
-        times = self._timeline.read_all(texts, usual, now_ms, unneeded)
+            parsed = ParsedStarts(self._parsers, lines, leading, now_ms)
+            if parsed.may_add_times and not self._timeline.is_settled:
+                self._add_portion(self._read_until_settled(portion, now_ms), now_ms)
+                return
+            if not (self._traces or any(portion.trace_signs)):  # An envelope keeps its own time.
+                replaced_ms = parsed.times_ms
+        times = self._timeline.read_all(portion.texts, leading, now_ms, replaced_ms)
+        self._add_in_bulk(portion, lines, times, parsed, now_ms)
+
+    def _read_until_settled(self, portion: _Portion, now_ms: int) -> _Portion:
+        """Read the first lines one by one, because the times that a parser finds in them affect how
+        the times of other lines are read. Returns the remaining lines."""
+        done = 0
+        while done < len(portion.texts) and not self._timeline.is_settled:
+            offset = portion.offsets[done]
+            self._read_line(offset, portion.texts[done], portion.trace_signs[done], now_ms)
+            done += 1
+        return _Portion(portion.offsets[done:], portion.texts[done:], portion.trace_signs[done:])
+
+    def _add_in_bulk(
+        self,
+        portion: _Portion,
+        lines: UnwrappedLines,
+        times: list[int | None],
+        parsed: ParsedStarts | None,
+        now_ms: int,
+    ) -> None:
+        offsets, texts, trace_signs = portion
         # A character takes up to four bytes, and an entry of half the limit may need pieces.
-        is_short = map(le, map(len, texts), repeat(self._bytes_max // 8))
-        finder = RunFinder(
-            lines,
-            times,
-            partial(self._timeline.each_states_time, now_ms=now_ms),
-            is_eligible=map(and_, is_short, map(not_, trace_signs)),
-            parsed=parsed,
-        )
+        is_eligible = map(le, map(len, texts), repeat(self._bytes_max // 8))
+        if any(trace_signs):
+            is_eligible = map(and_, is_eligible, map(not_, trace_signs))
+        each_states_time = partial(self._timeline.each_states_time, now_ms=now_ms)
+        finder = RunFinder(lines, times, each_states_time, is_eligible=is_eligible, parsed=parsed)
         index = 0
         while index < len(texts):
             draft = _EntryDraft(offsets[index], texts[index], times[index], now_ms)
@@ -326,7 +361,13 @@ class EntryReader:
                 self._add_run(
                     _EntryRun(offsets[run], lines.texts[run], wrappers, run_times, now_ms)
                 )
-            index = run.stop
+                index = run.stop
+                continue
+            entry = self._open.get(draft.stream)
+            if entry and entry.last_offset == draft.offset and not self._traces:
+                index += entry.join_frames(finder.texts_after(index), self._bytes_max)
+                entry.last_offset = offsets[index]
+            index += 1
 
     def _read_line(self, offset: int, text: str, has_trace_sign: bool, now_ms: int) -> None:
         time_ms = self._timeline.read(text, now_ms)

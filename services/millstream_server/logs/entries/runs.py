@@ -13,11 +13,15 @@ The rules apply only after an entry of one line, because almost any line may con
 So the reader examines the lines of a stream one by one, until it finds such an entry.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import compress, count, pairwise, takewhile
-from operator import and_, eq, not_, or_
+from operator import and_, eq, itemgetter, not_, or_
 
-from millstream_server.logs.entries.joining import each_is_unrelated, surely_starts_entry
+from millstream_server.logs.entries.joining import (
+    each_is_unrelated,
+    each_surely_starts_entry,
+    surely_starts_entry,
+)
 from millstream_server.logs.entries.parsed_starts import ParsedStarts
 from millstream_server.logs.entries.sparse_columns import filled, values_at, where
 from millstream_server.logs.entries.unwrapped_lines import UnwrappedLines
@@ -51,8 +55,10 @@ class RunFinder:
             starts = _each_starts_entry(lines.texts, times_ms)
         if parsed is not None:
             starts = parsed.each_starts_entry(starts, followers)
-        conditions = zip(starts, map(str.strip, lines.texts), is_eligible, strict=True)
-        begins = [*map(all, conditions), False]
+        self._is_eligible = [*is_eligible, False]
+        self._parsed = parsed
+        is_filled = map(bool, map(str.strip, lines.texts))
+        begins = [*map(and_, starts, map(and_, is_filled, self._is_eligible)), False]
         self._is_whole = [*map(and_, begins, values_at(begins, followers)), False]
 
     def run_after(self, index: int, is_single_line: bool) -> slice:
@@ -68,6 +74,17 @@ class RunFinder:
         whole = takewhile(self._is_whole.__getitem__, count(start))
         settled = takewhile(self._settled.__contains__, map(self._streams.__getitem__, whole))
         return slice(start, start + len(list(settled)))
+
+    def texts_after(self, index: int) -> Iterator[str]:
+        """Yield the directly following lines of a line's stream, while they are eligible and no
+        parser has matched them."""
+        indexes: Iterator[int] = takewhile(self._is_eligible.__getitem__, count(index + 1))
+        if self._parsed is not None:
+            indexes = takewhile(self._parsed.unparsed.__contains__, indexes)
+        streams = map(self._streams.__getitem__, indexes)
+        texts = map(self._texts.__getitem__, count(index + 1))
+        in_stream = takewhile(self._streams[index].__eq__, streams)
+        return map(itemgetter(1), zip(in_stream, texts, strict=False))
 
     def _starts_by_stream(self, each_states_time: TimeTest) -> tuple[list[bool], list[int]]:
         """Return whether each line begins an entry after an entry of one line, and the index of
@@ -86,5 +103,8 @@ class RunFinder:
 
 def _each_starts_entry(texts: list[str], times_ms: list[int | None]) -> list[bool]:
     """Return True for each line that begins an entry after an entry of one line."""
-    starts = list(map(all, zip(times_ms, map(surely_starts_entry, texts), strict=True)))
-    return starts if all(starts) else list(map(or_, starts, each_is_unrelated(texts)))
+    has_sign = each_surely_starts_entry(texts)
+    if all(times_ms) and all(has_sign):
+        return has_sign
+    starts = map(and_, map(bool, times_ms), has_sign)
+    return list(map(or_, starts, each_is_unrelated(texts)))

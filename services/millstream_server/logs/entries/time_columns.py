@@ -10,7 +10,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Seq
 from datetime import tzinfo
 from functools import cache, partial
 from itertools import compress, count, repeat
-from operator import add, itemgetter, lt, mul
+from operator import add, itemgetter, lt, mul, not_
 
 import msgspec
 
@@ -23,6 +23,7 @@ from millstream_server.logs.entries.sparse_columns import (
     without,
 )
 from millstream_server.logs.line.formats.pairs import WHOLE_LOGFMT
+from millstream_server.logs.line.formats.table import TEXT_FORMAT_PART, TEXT_FORMAT_START
 from millstream_server.logs.line.formats.times import EPOCH, TIME, matched_time_ns
 from millstream_server.logs.line.layers import compiled_formats
 from millstream_server.logs.line.line_time import (
@@ -37,6 +38,8 @@ from millstream_server.logs.line.parsers.times import layout_pattern, rule_time_
 #: Converts the match of a time to nanoseconds, or returns None if it is no valid time.
 TimeConverter = Callable[[re.Match[str]], int | None]
 
+#: Stands for the time of a line that must be read on its own, as does any negative number.
+UNDECIDED = -1
 _NS_PER_MS = 1_000_000
 # Stays negative when the seconds are added.
 _INVALID_MINUTE_MS = -(10**6)
@@ -51,29 +54,45 @@ _LOGFMT_TIME = re.compile(
     rf'{_TIME_KEY}"?(?P<time>(?<=")[^"]*+|\S*+)(?!.* {_TIME_KEY})'
 )
 # The parser tries the text formats on such a line as it is: it is no JSON, and nothing is hidden.
-_PLAIN_WITH_CLOCK = re.compile(r"(?!\s*+\{|\ufeff|.*\r|.*\x1b|.*#033).*:\d", re.DOTALL)
+_PLAIN = re.compile(r"(?!\s*+\{|\ufeff)(?:[^\r\x1b#]++|#(?!033))*+\Z")
+_FORMAT_PART = re.compile(rf"{TEXT_FORMAT_PART}|\{{|=", re.ASCII)
+_FORMAT_START = re.compile(TEXT_FORMAT_START, re.ASCII)
+_LATER_TIME_PAIR = re.compile(rf" (?:{_TIME_KEY}|t=)")
 
 
-def usual_times_ms(
+def leading_times_ms(
     texts: Sequence[str], zone: tzinfo, now_ns: int, layouts: tuple[str, ...]
-) -> list[int | None]:
-    """Return the time of each line, or None if it surely has none. The result for an unusual line
-    is not positive, and ``line_time_ns`` must decide."""
+) -> list[int]:
+    """Return the time at the start of each line, or in a usual member of its JSON. The result is 0
+    if there is no such time, and negative if ``line_time_ns`` must decide."""
     convert = partial(matched_time_ns, zone=zone, reference_ns=now_ns, layouts=layouts)
-    lines = dict(enumerate(texts))
-    objects = dict(compress(lines.items(), map(str.startswith, texts, repeat("{"))))
-    members = _first_time_members(objects)
-    matches = found_by(_leading_time().match, without(lines, objects) if objects else lines)
-    matches |= found_by(TIME.fullmatch, members)
-    times_ms: dict[int, int | None] = {}
-    if len(matches) < len(lines):
-        times_ms.update(_epochs_ms(without(members, matches)))
-        others = without(without(lines, matches), members)
-        suspects = where(MAY_HAVE_TIME.search, others)
-        times_ms.update(dict.fromkeys(without(others, suspects)))
-        matches |= found_by(TIME.fullmatch, _time_fields(where(_PLAIN_WITH_CLOCK.match, suspects)))
-    times_ms.update(zip(matches, matched_times_ms(list(matches.values()), convert), strict=True))
+    is_object = list(map(str.startswith, texts, repeat("{")))
+    if not any(is_object):
+        return matched_times_ms(list(map(_leading_time().match, texts)), convert)
+    members = _first_time_members(dict(compress(enumerate(texts), is_object)))
+    others = dict(compress(enumerate(texts), map(not_, is_object)))
+    matches = found_by(_leading_time().match, others) | found_by(TIME.fullmatch, members)
+    times_ms = dict(zip(matches, matched_times_ms(list(matches.values()), convert), strict=True))
+    if numbers := without(members, matches):
+        times_ms |= dict.fromkeys(numbers, UNDECIDED) | _epochs_ms(numbers)
     return filled(times_ms, len(texts), 0)
+
+
+def inner_times_ms(
+    texts: Mapping[int, str], zone: tzinfo, now_ns: int, layouts: tuple[str, ...]
+) -> tuple[dict[int, int], set[int]]:
+    """Return the times of lines without a leading time, but omit the lines that surely have none.
+    The result for an unusual line is negative. Also returns those unusual lines for which
+    ``line_time_ns`` is surely None, so that only ``unformatted_time_ns`` must decide."""
+    suspects = where(MAY_HAVE_TIME.search, texts)
+    if not suspects:
+        return {}, set()
+    convert = partial(matched_time_ns, zone=zone, reference_ns=now_ns, layouts=layouts)
+    fields, unformatted = _time_fields(where(_PLAIN.match, suspects))
+    matches = found_by(TIME.fullmatch, fields)
+    times_ms = dict.fromkeys(suspects, UNDECIDED)
+    times_ms.update(zip(matches, matched_times_ms(list(matches.values()), convert), strict=True))
+    return times_ms, unformatted.keys() - where(_LATER_TIME_PAIR.search, unformatted)
 
 
 def matched_times_ms(matches: Sequence[re.Match[str] | None], convert: TimeConverter) -> list[int]:
@@ -85,8 +104,11 @@ def matched_times_ms(matches: Sequence[re.Match[str] | None], convert: TimeConve
     groups = map(re.Match.groups, found, repeat(""))
     minutes, seconds, fractions, *others = zip(*groups, strict=True)
     # The digits after a colon are no decimal fraction, so each such text needs its own example.
-    counts = map(mul, fractions, map(str.startswith, fractions, repeat(":")))
-    keys = list(zip(minutes, counts, *others, strict=True))
+    if ":" in "".join(fractions):
+        others.append(tuple(map(mul, fractions, map(str.startswith, fractions, repeat(":")))))
+    # Most sources write the same zone in all lines, and no other part.
+    varying = [column for column in others if column.count(column[0]) < len(column)]
+    keys = list(zip(minutes, *varying, strict=True)) if varying else minutes
     offsets_ms = _offsets_ms(seconds, map(_first_three_digits, fractions))
     times_ms = _times_by_example(found, keys, offsets_ms, convert)
     if len(found) == len(matches):
@@ -182,18 +204,19 @@ def _epochs_ms(texts: Mapping[int, str]) -> dict[int, int]:
     return dict(zip(matches, times_ms, strict=True))
 
 
-def _time_fields(texts: Mapping[int, str]) -> dict[int, str]:
-    """Return the time field of each line whose outermost format has one."""
-    logfmt = where(WHOLE_LOGFMT.fullmatch, texts)
+def _time_fields(texts: Mapping[int, str]) -> tuple[dict[int, str], dict[int, str]]:
+    """Return the time field of each line whose outermost format has one, and the lines that have no
+    format."""
+    candidates = where(_FORMAT_PART.search, texts) | where(_FORMAT_START.match, texts)
+    logfmt = where(WHOLE_LOGFMT.fullmatch, candidates)
     fields = found_by(itemgetter("time"), found_by(_LOGFMT_TIME.match, logfmt))
-    remaining = without(texts, logfmt)
-    if not remaining:
-        return fields
-    for compiled in compiled_formats(only_wrappers=False):
-        if matches := found_by(compiled.pattern.match, remaining):
+    remaining = without(candidates, logfmt)
+    for compiled in compiled_formats(only_wrappers=False) if remaining else ():
+        if any(map(compiled.pattern.match, remaining.values())):
+            matches = found_by(compiled.pattern.match, remaining)
             remaining = without(remaining, matches)
             groups = compiled.pattern.groupindex
             # A format with JSON applies only if that is valid.
             if "time" in groups and "_json" not in groups:
                 fields |= found_by(itemgetter("time"), matches)
-    return fields
+    return fields, without(texts, candidates) | remaining

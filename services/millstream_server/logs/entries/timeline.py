@@ -5,20 +5,21 @@ both arrived together. When daylight saving time ends, the local time 02:10 occu
 with that time belongs to the second pass if it follows a line of 02:55.
 """
 
-from collections.abc import Container, Iterable, Sequence
-from datetime import datetime, timezone, tzinfo
-from itertools import compress, count, filterfalse, groupby, repeat
-from operator import eq, floordiv, is_
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from datetime import datetime, timedelta, timezone, tzinfo
+from itertools import compress, count, groupby, repeat
+from operator import floordiv, is_, lt, not_
 from typing import cast
 
-from millstream_server.logs.entries.sparse_columns import where
-from millstream_server.logs.entries.time_columns import usual_times_ms
+from millstream_server.logs.entries.sparse_columns import where, without
+from millstream_server.logs.entries.time_columns import UNDECIDED, inner_times_ms, leading_times_ms
 from millstream_server.logs.entries.time_conventions import TimeConventions
 from millstream_server.logs.entries.unformatted_times import unformatted_time_ns
 from millstream_server.logs.line.line_time import line_time_ns
 
 _NS_PER_MS = 1_000_000
 _MINUTE_MS = 60_000
+_DAY_MS = 86_400_000
 # The year 2200. A later time is a misread number.
 _TIMES_MS = range(1, 7_258_118_400_000)
 # An entry without a time gets that of the previous entry, if both arrived within this period.
@@ -27,6 +28,10 @@ _INHERITANCE_MS = 2000
 _DISORDER_MS = 5 * 60_000
 # A source that began with this many unformatted times keeps them after a line that has a format.
 _UNFORMATTED_MIN = 2
+# Maps the result for a line without a time to that of ``read``.
+_NO_TIMES: dict[int, int | None] = {0: None}
+# Takes a line, the zone and the current time, and returns nanoseconds.
+_TimeFinder = Callable[[str, tzinfo, int], int | None]
 
 
 class SourceTimeline:
@@ -50,9 +55,12 @@ class SourceTimeline:
 
     def read(self, text: str, now_ms: int) -> int | None:
         """Return the time that a line states, or None."""
+        return self._read(text, now_ms, self._time_ns)
+
+    def _read(self, text: str, now_ms: int, find_time_ns: _TimeFinder) -> int | None:
         now_ns = now_ms * _NS_PER_MS
         (text,) = self._conventions.with_offsets((text,))
-        time_ns = self._time_ns(text, self._zone, now_ns)
+        time_ns = find_time_ns(text, self._zone, now_ns)
         if time_ns is None:
             return None
         time_ms = time_ns // _NS_PER_MS
@@ -62,7 +70,7 @@ class SourceTimeline:
             self._minute = time_ms // _MINUTE_MS
             self._repeated_zone = self._second_pass_zone(self._minute)
         if self._repeated_zone is not None:
-            later_ns = self._time_ns(text, self._repeated_zone, now_ns) or time_ns
+            later_ns = find_time_ns(text, self._repeated_zone, now_ns) or time_ns
             later_ms = later_ns // _NS_PER_MS
             went_back = time_ms < self._read_ms - _DISORDER_MS
             is_current = self._read_ms < time_ms - _DISORDER_MS and abs(later_ms - now_ms) < 5000
@@ -73,37 +81,66 @@ class SourceTimeline:
 
     def _time_ns(self, text: str, zone: tzinfo, now_ns: int) -> int | None:
         time_ns = line_time_ns(text, zone, now_ns, self._conventions.layouts)
-        if time_ns is not None:
-            self._has_format = True
-        elif not self._has_format or self._unformatted_count >= _UNFORMATTED_MIN:
-            time_ns = unformatted_time_ns(text, zone, now_ns, self._conventions.layouts)
-            self._unformatted_count += time_ns is not None
+        if time_ns is None:
+            return self._unformatted_ns(text, zone, now_ns)
+        self._has_format = True
         return time_ns
 
-    def usual_times(self, texts: Sequence[str], now_ms: int) -> list[int | None]:
-        """Return the result of ``usual_times_ms``, without affecting the times of later lines.
-        An unusual time is 0."""
+    def _unformatted_ns(self, text: str, zone: tzinfo, now_ns: int) -> int | None:
+        if self._ignores_unformatted:
+            return None
+        time_ns = unformatted_time_ns(text, zone, now_ns, self._conventions.layouts)
+        self._unformatted_count += time_ns is not None
+        return time_ns
+
+    @property
+    def _ignores_unformatted(self) -> bool:
+        """Once this is True, it remains so."""
+        return self._has_format and self._unformatted_count < _UNFORMATTED_MIN
+
+    def leading_times(self, texts: Sequence[str], now_ms: int) -> list[int]:
+        """Return the result of ``leading_times_ms``, without affecting the times of later lines."""
         texts = self._conventions.with_offsets(texts)
-        times = usual_times_ms(texts, self._zone, now_ms * _NS_PER_MS, self._conventions.layouts)
-        return _zero_for_invalid(times)
+        layouts = self._conventions.layouts
+        return _checked(leading_times_ms(texts, self._zone, now_ms * _NS_PER_MS, layouts))
 
     def read_all(
-        self, texts: Sequence[str], usual: list[int | None], now_ms: int, unneeded: Container[int]
+        self, texts: Sequence[str], leading: list[int], now_ms: int, replaced_ms: Mapping[int, int]
     ) -> list[int | None]:
-        """Like ``read`` for each line, given their ``usual_times``. Only the lines with an unusual
-        time are read one by one. ``unneeded`` has the indexes of lines for which None will do, and
-        must be empty until the timeline ``is_settled``."""
-        if self._may_be_repeated(filter(None, usual)):
+        """Like ``read`` for each line, given their ``leading_times``. Only the lines with an
+        unusual time are read one by one.
+
+        ``replaced_ms`` has the times that a parser gives some lines, whose result may then be None.
+        These lines must have a leading time, unless the timeline ``is_settled``.
+        """
+        # When the clock goes back, a line's own time also decides about those of later lines.
+        unneeded = () if self._is_near_clock_change(replaced_ms.values()) else replaced_ms
+        usual, unformatted = self._usual_times(texts, leading, now_ms, unneeded)
+        if self._may_be_repeated(filter(_TIMES_MS.__contains__, usual)):
             return list(map(self.read, texts, repeat(now_ms)))
-        unusual = list(compress(count(), map(eq, usual, repeat(0))))
-        unusual_ms: dict[int, int | None] = dict.fromkeys(unusual)
+        times = list(map(_NO_TIMES.get, usual, usual))
         start = 0
-        for index in filterfalse(unneeded.__contains__, unusual):
-            self.note_read(usual[start:index])
-            unusual_ms[index] = self.read(texts[index], now_ms)
+        for index in compress(count(), map(lt, usual, repeat(0))):
+            self.note_read(times[start:index])
+            find_time_ns = self._unformatted_ns if index in unformatted else self._time_ns
+            times[index] = self._read(texts[index], now_ms, find_time_ns)
             start = index + 1
-        self.note_read(usual[start:])
-        return list(map(unusual_ms.get, count(), usual))
+        self.note_read(times[start:])
+        return times
+
+    def _usual_times(
+        self, texts: Sequence[str], leading: list[int], now_ms: int, unneeded: Container[int]
+    ) -> tuple[list[int], set[int]]:
+        """Complete the leading times with the result of ``inner_times_ms``."""
+        if all(leading):
+            return leading, set()
+        numbered = enumerate(self._conventions.with_offsets(texts))
+        others = without(dict(compress(numbered, map(not_, leading))), unneeded)
+        layouts = self._conventions.layouts
+        inner, unformatted = inner_times_ms(others, self._zone, now_ms * _NS_PER_MS, layouts)
+        if self._ignores_unformatted:
+            inner = without(inner, unformatted)
+        return _checked(list(map(inner.get, count(), leading))) if inner else leading, unformatted
 
     @property
     def is_settled(self) -> bool:
@@ -125,6 +162,18 @@ class SourceTimeline:
             return False
         return any(map(self._second_pass_zone, set(map(floordiv, times_ms, repeat(_MINUTE_MS)))))
 
+    def _is_near_clock_change(self, times_ms: Iterable[int]) -> bool:
+        """Return True if the zone changes its offset within about two days of any of some times."""
+        if isinstance(self._zone, timezone):
+            return False
+        return any(
+            self._offset_on(day - 2) != self._offset_on(day + 3)
+            for day in set(map(floordiv, times_ms, repeat(_DAY_MS)))
+        )
+
+    def _offset_on(self, day: int) -> timedelta | None:
+        return datetime.fromtimestamp(max(day, 0) * _DAY_MS // 1000, self._zone).utcoffset()
+
     def note_read(self, times_ms: list[int | None]) -> None:
         """Continue after some lines whose times were read in bulk."""
         if last_ms := next(filter(None, reversed(times_ms)), None):
@@ -145,8 +194,8 @@ class SourceTimeline:
 
     def each_states_time(self, texts: Sequence[str], now_ms: int) -> Iterable[bool]:
         """Like ``states_time`` for each text, but returns False for an unusual time."""
-        times = usual_times_ms(texts, self._zone, now_ms * _NS_PER_MS, self._conventions.layouts)
-        return map(bool, _zero_for_invalid(times))
+        times, _ = self._usual_times(texts, self.leading_times(texts, now_ms), now_ms, ())
+        return map(_TIMES_MS.__contains__, times)
 
     def complete(
         self, times: list[int | None], arrivals: list[int], following_ms: int | None
@@ -178,12 +227,12 @@ class SourceTimeline:
         return completed
 
 
-def _zero_for_invalid(times: list[int | None]) -> list[int | None]:
-    stated = list(filter(None, times))
-    if not stated or (min(stated) in _TIMES_MS and max(stated) in _TIMES_MS):
-        return times
-    zeros: dict[int | None, int] = dict.fromkeys(filterfalse(_TIMES_MS.__contains__, stated), 0)
-    return list(map(zeros.get, times, times))
+def _checked(times_ms: list[int]) -> list[int]:
+    """Leave the times that are too late undecided."""
+    if max(times_ms, default=0) < _TIMES_MS.stop:
+        return times_ms
+    late = dict.fromkeys(filter(_TIMES_MS.stop.__le__, times_ms), UNDECIDED)
+    return list(map(late.get, times_ms, times_ms))
 
 
 def _limit_last(times: list[int], last_count: int, limit_ms: int) -> None:

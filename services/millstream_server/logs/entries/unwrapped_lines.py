@@ -4,7 +4,12 @@ from collections.abc import Hashable
 from itertools import accumulate, count
 from operator import attrgetter, or_
 
-from millstream_server.logs.entries.containers import UnwrappedLine, container_lines, may_be_wrapped
+from millstream_server.logs.entries.containers import (
+    UnwrappedLine,
+    container_lines,
+    may_any_be_wrapped,
+    may_be_wrapped,
+)
 from millstream_server.logs.entries.sparse_columns import filled, where, without
 
 _NO_WRAPPER = UnwrappedLine(None, "")
@@ -21,7 +26,7 @@ class UnwrappedLines:
         #: A stream is identified by the index of its first line.
         self.streams = [0] * len(texts)
         #: False if no line has a wrapper.
-        self.has_wrappers = any(map(may_be_wrapped, texts))
+        self.has_wrappers = may_any_be_wrapped(texts)
         if self.has_wrappers:
             self._unwrap()
 

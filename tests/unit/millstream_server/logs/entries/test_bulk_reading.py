@@ -47,6 +47,9 @@ LINES = [
     "paid at {time}",
     "paid",
     "paid by 10.0.0.7",
+    "web7 [{time}] paid",
+    "web7 order 17929000001 t={time}",
+    "INFO order 17929000001",
     "{time}\tERROR\tcart.go:7\tno stock",
     "{time} | INFO | paid",
     '{{"level": 30, "time": {time}}}',
@@ -76,6 +79,8 @@ ODD_WRAPPERS = [
     lambda text, stream: examples.docker(f"#033[0m{text}", stream),
     lambda text, stream: f"{text}\n",
 ]
+FRAMES = "\n".join(["\tat shop.Cart.pay(Cart.java:3)", "    at pay (cart.js:3:7)"] * 4)
+PYTHON_FRAMES = "\n".join(['  File "cart.py", line 3, in pay', "    pay()", "    ^^^^^"] * 3)
 ODD_LINES = [
     *(entry for entries in examples.ENTRIES.values() for entry in entries),
     *(sample.text for row in FORMATS for sample in row.samples),
@@ -83,6 +88,9 @@ ODD_LINES = [
     *("", " ", "\t", "x" * 300, "\udcff", "\ufeffa\r", "Started at 2026-10-25 01:00:00"),
     "\n".join(examples.syslog(line, 7) for line in [examples.ERROR, *examples.PYTHON.split("\n")]),
     "Oct 25 02:00:00 web cart[7]: #011at shop.Cart.pay(Cart.java:3)",
+    *(f"{first}\n{FRAMES}" for first in (examples.ERROR, "panic: no", "# Time: 7", "\tindented")),
+    f"{examples.ERROR}\nshop.NoStockException: tea\nmilk\n{FRAMES}\nCaused by: it\n{FRAMES}",
+    f"Traceback (most recent call last):\n{PYTHON_FRAMES}\nKeyError: 7\n{PYTHON_FRAMES}",
     examples.cri("paid", "stdout"),
     examples.docker("pa", "stderr", partial=True),
 ]
@@ -274,17 +282,33 @@ def test_no_python_function_runs_once_per_line_with_a_parser(syntax, text, layou
     assert_no_calls_per_line(wrap(line, "stdout"), parsers)
 
 
+@pytest.mark.parametrize(
+    ("heading", "frames"),
+    [("shop.NoStockException: tea", FRAMES), ("Traceback (most recent call last):", PYTHON_FRAMES)],
+)
+def test_no_python_function_runs_once_per_frame_of_a_stack_trace(heading, frames):
+    def calls_for(repetitions):
+        text = f"{examples.ERROR}\n{heading}\n" + f"{frames}\n" * repetitions
+        return calls_to_read(text, WITHOUT_PARSERS, entries=1)
+
+    calls_for(20)
+    assert calls_for(30) + 100 > calls_for(60)
+
+
 def assert_no_calls_per_line(lines, parsers):
     def calls_for(repetitions):
-        events = []
-        source = EntryReader(parsers=parsers)
-        sys.setprofile(lambda frame, event, argument: events.append(event))
-        try:
-            entries = source.feed(lines.encode() * repetitions, NOW_MS) + source.finish(NOW_MS)
-        finally:
-            sys.setprofile(None)
-        assert len(entries) == lines.count("\n") * repetitions
-        return len(events)
+        return calls_to_read(lines * repetitions, parsers, lines.count("\n") * repetitions)
 
     calls_for(20)  # The first use compiles patterns.
     assert calls_for(300) + 100 > calls_for(600)
+
+
+def calls_to_read(text, parsers, entries):
+    events = []
+    source = EntryReader(parsers=parsers)
+    sys.setprofile(lambda frame, event, argument: events.append(event))
+    try:
+        assert len(source.feed(text.encode(), NOW_MS) + source.finish(NOW_MS)) == entries
+    finally:
+        sys.setprofile(None)
+    return len(events)

@@ -85,6 +85,13 @@ def test_unpadded_milliseconds_are_a_count(field, width, layout, size):
     assert read(lines, parser=parser, size=size)[1] == [NOON_MS + count for count in counts]
 
 
+@pytest.mark.parametrize("size", [7, 10**6])
+def test_a_source_that_begins_with_parsed_times_keeps_reading_unformatted_times(size):
+    others = ["2026-01-31 11:00:01 INFO paid", "web7 [31/Jan/2026:11:00:02 +0000] paid"]
+    _, times = read([INFO] * 20 + others, size=size)
+    assert times[-2:] == [NOON_MS + 1000, NOON_MS + 2000]
+
+
 def test_a_duration_named_msecs_does_not_change_the_time():
     parser = pb.Parser(syntax=pb.PARSER_SYNTAX_PATTERN, format="<time> took <msecs>")
     assert read(["2026-01-31 11:00:00.5 took 7"], parser=parser)[1] == [NOON_MS + 500]
