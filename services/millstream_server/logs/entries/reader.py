@@ -21,11 +21,12 @@ have no sign of belonging to it. Too many of them show that the parser does not 
 and they are then read as if there were no parser.
 """
 
+from bisect import bisect_right
 from collections import deque
 from collections.abc import Hashable, Iterable, Sequence
 from datetime import UTC, tzinfo
 from functools import partial
-from itertools import islice, repeat
+from itertools import accumulate, islice, repeat
 from operator import add, and_, attrgetter, le, not_
 from typing import NamedTuple
 
@@ -78,6 +79,8 @@ _LOOSE_LINES_MAX = 50
 _TRACES_MAX = 8
 # For fewer lines, setting up columns costs more than it saves.
 _BULK_LINES_MIN = 12
+# This many frames are joined at once, so that the time stays linear if an entry fills up.
+_FRAMES_MAX = 1000
 # In ``open_split_ids``, this stands for the source's own lines, as opposed to a container's.
 _NO_STREAM = ""
 
@@ -138,13 +141,14 @@ class _EntryDraft:
         """Join the first of some lines if they surely continue a stack trace. Returns how many."""
         if self.joiner is None or self.since_loose is not None:
             return 0
-        frames = self.joiner.leading_frames(texts)
-        size = self.size + sum(map(len, frames)) + len(frames)
-        if not frames or size > size_max:
+        frames = self.joiner.leading_frames(islice(texts, _FRAMES_MAX))
+        sizes = list(accumulate(map(add, map(len, frames), repeat(1)), initial=self.size))
+        del frames[max(0, bisect_right(sizes, size_max) - 1) :]
+        if not frames:
             return 0
         self.joiner.accept_frames(frames)
         self.lines += frames
-        self.size = size
+        self.size = sizes[len(frames)]
         self.last_envelope = None
         return len(frames)
 
