@@ -32,7 +32,12 @@ from millstream_server.logs.ingestion.otlp.core_fields import (
     headers_and_origin,
 )
 from millstream_server.logs.ingestion.otlp.json_export import WithJsonRecords
-from millstream_server.logs.ingestion.otlp.layout import ExportLayout, RecordRun, divided
+from millstream_server.logs.ingestion.otlp.layout import (
+    ExportLayout,
+    RecordRun,
+    divided,
+    runs_if_small,
+)
 from millstream_server.logs.ingestion.otlp.lines import LineScope
 from millstream_server.logs.ingestion.otlp.rejections import RejectionReports
 from millstream_server.logs.ingestion.otlp.repair import PRUNED_WARNING, decode
@@ -112,16 +117,8 @@ class _RunningExport(Struct):
 
     async def run(self) -> otlp.ExportLogsServiceResponse:
         """Store the records. Raises ServiceError."""
-        layout = ExportLayout(self._request)
         writer = self._writer
-        try:
-            for _ in layout.scan():
-                if time_is_up():
-                    await yield_time_slice()
-        except ValueError as error:
-            message = f"the bytes are not a message of type {EXPORT.input_type.name}: {error}"
-            raise ServiceError(Reason.INVALID_REQUEST, message) from None
-        await self._add_runs(layout.runs())
+        await self._add_runs(runs_if_small(self._request) or await self._scanned_runs())
         await self._write_piece()
         await writer.finish()
         response = otlp.ExportLogsServiceResponse()
@@ -133,6 +130,17 @@ class _RunningExport(Struct):
         if any(messages):
             response.partial_success.error_message = "; ".join(filter(None, messages))
         return response
+
+    async def _scanned_runs(self) -> Iterable[RecordRun]:
+        layout = ExportLayout(self._request)
+        try:
+            for _ in layout.scan():
+                if time_is_up():
+                    await yield_time_slice()
+        except ValueError as error:
+            message = f"the bytes are not a message of type {EXPORT.input_type.name}: {error}"
+            raise ServiceError(Reason.INVALID_REQUEST, message) from None
+        return layout.runs()
 
     async def _add_runs(self, runs: Iterable[RecordRun]) -> None:
         resource = scope = None

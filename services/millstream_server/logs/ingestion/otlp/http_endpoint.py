@@ -3,7 +3,7 @@
 import json
 import re
 import threading
-from collections.abc import Mapping
+from collections.abc import Awaitable, Mapping
 from functools import partial
 
 import grpc
@@ -60,7 +60,7 @@ async def _reject_path(context: WebContext) -> None:
     )
 
 
-async def _export(method: str, rejections: RejectionReports, context: WebContext) -> None:
+def _export(method: str, rejections: RejectionReports, context: WebContext) -> Awaitable[None]:
     if _content_type(context.request) not in (_PROTOBUF, JSON):
         message = f"content-type must be {_PROTOBUF.decode()} or {JSON.decode()}"
         raise HttpError(415, Reason.INVALID_REQUEST, message)
@@ -70,9 +70,8 @@ async def _export(method: str, rejections: RejectionReports, context: WebContext
         context.fields.append((b"accept-encoding", known))
         message = f"content-encoding must be one of identity, {known.decode()}"
         raise HttpError(415, Reason.INVALID_REQUEST, message)
-    await WebCall(
-        context, method, _ExportTranslation(context, rejections, ENCODINGS.get(encoding))
-    ).run()
+    translation = _ExportTranslation(context, rejections, ENCODINGS.get(encoding))
+    return WebCall(context, method, translation).run()
 
 
 class _ExportTranslation:

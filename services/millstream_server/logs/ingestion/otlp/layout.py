@@ -13,6 +13,9 @@ of the outer two levels, and notes *runs*: consecutive records of one scope that
 their own. A usual `ScopeLogs` is one run, whose records the parser counts without decoding them.
 This example therefore has two runs. A `ScopeLogs` that is large or has unusual fields is read one
 field at a time, and divided into several runs.
+
+A small export does not need the scan, which would cost more than its few records. The parser finds
+its runs in one step.
 """
 
 from array import array
@@ -24,7 +27,7 @@ from google.protobuf.message import DecodeError
 from msgspec import Struct
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.otlp.message_views import ScopeOutline
+from millstream_server.logs.ingestion.otlp.message_views import ExportOutline, ScopeOutline
 from millstream_server.logs.ingestion.otlp.values import as_list
 from millstream_server.runtime.rpc.protobuf_fields import delimited_tag, fields
 
@@ -38,6 +41,10 @@ _RUN_BYTES_MAX = 1024 * 1024
 _RUN_RECORDS_MAX = 8192
 # Reading the few fields of a smaller `ScopeLogs` is cheaper than setting up the parser.
 _PARSED_BYTES_MIN = 2 * 1024
+# The limits of a small export: its size, and the number of its resources and of each one's scopes.
+# With this size, it cannot exceed any of the limits above.
+_SMALL_BYTES_MAX = 16 * 1024
+_SMALL_MEMBERS_MAX = 16
 # The tags of the fields in the request, in a `ResourceLogs` and in a `ScopeLogs`.
 _RESOURCE_LOGS = delimited_tag(1)
 _RESOURCE = delimited_tag(1)
@@ -181,19 +188,46 @@ class ExportLayout:
             yield RecordRun(resource, scope, self._request[begin:end], count)
 
 
+def runs_if_small(request: bytes) -> list[RecordRun] | None:
+    """Return the runs of a small export, or None if the export needs ``ExportLayout``."""
+    export = _parsed_if_usual(ExportOutline, request) if len(request) <= _SMALL_BYTES_MAX else None
+    if export is None or len(export.resource_logs) > _SMALL_MEMBERS_MAX:
+        return None
+    runs = []
+    for resource_logs in as_list(export.resource_logs):
+        outlines = as_list(resource_logs.scope_logs)
+        if len(outlines) > _SMALL_MEMBERS_MAX:
+            return None
+        resource = memoryview(b"".join(as_list(resource_logs.resource)))
+        for outline in outlines:
+            count = len(outline.log_records)
+            if count:
+                scope = memoryview(b"".join(as_list(outline.scope)))
+                encoded = memoryview(outline.SerializeToString())
+                runs.append(RecordRun(resource, scope, encoded, count))
+    return runs
+
+
 def _usual_outline(scope_logs: memoryview) -> Any:
-    """Parse a `ScopeLogs` as a ``ScopeOutline``. Returns None if it is tiny or too large for a run,
-    or if the parser and ``fields`` might disagree about it, as they do about groups."""
+    """Parse a `ScopeLogs` as a ``ScopeOutline``. Returns None if it is tiny, too large for a run,
+    or unusual."""
     if not _PARSED_BYTES_MIN <= len(scope_logs) <= _RUN_BYTES_MAX:
         return None
+    outline = _parsed_if_usual(ScopeOutline, scope_logs)
+    if outline is None or len(outline.log_records) > _RUN_RECORDS_MAX or len(outline.scope) > 1:
+        return None
+    return outline
+
+
+def _parsed_if_usual(view: Any, data: bytes | memoryview) -> Any:
+    """Parse a message as a view. Returns None if it is malformed, or if the parser and ``fields``
+    might disagree about it, as they do about groups."""
     try:
-        outline = ScopeOutline.FromString(scope_logs)
+        outline = view.FromString(data)
     except DecodeError:
         return None
-    if len(outline.log_records) > _RUN_RECORDS_MAX or len(outline.scope) > 1:
-        return None
     outline.DiscardUnknownFields()
-    return outline if outline.ByteSize() == len(scope_logs) else None
+    return outline if outline.ByteSize() == len(data) else None
 
 
 def records_in(scope_logs: bytes | memoryview) -> list[bytes]:

@@ -11,7 +11,6 @@ runs only once per distinct value of a field that has few values, such as the se
 
 from binascii import hexlify
 from collections.abc import Hashable, Iterable, Sequence
-from datetime import UTC, datetime
 from itertools import chain, compress, count, repeat
 from operator import add, attrgetter, floordiv, gt, mod, mul, not_
 from typing import Any, TypeVar
@@ -87,6 +86,8 @@ def times_or_observed_ns(records: RecordColumns) -> Sequence[int]:
 
 
 def _repeated(values: Sequence[_Value], counts: Sequence[int]) -> list[_Value]:
+    if len(values) == 1:
+        return [values[0]] * counts[0]
     return list(chain.from_iterable(map(repeat, values, counts)))
 
 
@@ -98,7 +99,10 @@ def _optional(template: bytes, arguments: Iterable[Any], is_set: Sequence[object
     """Fill the template for each record, but return no text where ``is_set`` is false."""
     if not any(is_set):
         return []
-    texts = map(mod, repeat(template), arguments)
+    return _where(is_set, map(mod, repeat(template), arguments))
+
+
+def _where(is_set: Sequence[object], texts: Iterable[bytes]) -> list[bytes]:
     # Multiplying a text by False makes it empty.
     return list(texts if all(is_set) else map(mul, texts, map(bool, is_set)))
 
@@ -117,17 +121,14 @@ def _numbers(template: bytes, numbers: Sequence[int]) -> list[bytes]:
 
 
 def _times(template: bytes, times_ns: Sequence[int]) -> list[bytes]:
-    """Fill the template with each time up to its second, and with its nanoseconds."""
+    """Fill the template with each time, but return no text for the time 0."""
     if not any(times_ns):
         return []
-    seconds = list(map(floordiv, times_ns, repeat(lines.NS_PER_SECOND)))
-    distinct = set(seconds)
-    # msgspec writes ["2026-01-31T08:00:00Z","2026-01-31T08:00:01Z"], much faster than ``strftime``.
-    array = _encode(list(map(datetime.fromtimestamp, distinct, repeat(UTC))))
-    texts = dict(zip(distinct, array[2:-3].split(b'Z","'), strict=True))
-    nanoseconds = map(mod, times_ns, repeat(lines.NS_PER_SECOND))
-    arguments = zip(map(texts.__getitem__, seconds), nanoseconds, strict=True)
-    return _optional(template, arguments, times_ns)
+    minutes = map(floordiv, times_ns, repeat(lines.NS_PER_MINUTE))
+    templates = map(lines.minute_template, repeat(template), minutes)
+    later_ns = map(mod, times_ns, repeat(lines.NS_PER_MINUTE))
+    texts = map(mod, templates, map(divmod, later_ns, repeat(lines.NS_PER_SECOND)))
+    return _where(times_ns, texts)
 
 
 def _messages(bodies: list[object]) -> list[bytes]:

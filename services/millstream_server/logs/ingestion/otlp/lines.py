@@ -25,18 +25,19 @@ from millstream_server.logs.ingestion.otlp.core_fields import (
 )
 from millstream_server.logs.ingestion.otlp.log_records import PlainRecord
 
-# The templates of the fields. A time is filled with its text up to the second, and its nanoseconds.
-TIME = b'"time": "%b.%09dZ", '
+# The templates of the fields.
+TIME = b'"time": "%b", '
 MESSAGE = b'"message": '
 ATTRIBUTES = b', "attributes": %b'
 EVENT_NAME = b', "event_name": %b'
 TRACE_ID = b', "trace_id": "%b"'
 SPAN_ID = b', "span_id": "%b"'
 TRACE_FLAGS = b', "trace_flags": %d'
-OBSERVED_TIME = b', "observed_time": "%b.%09dZ"'
+OBSERVED_TIME = b', "observed_time": "%b"'
 DROPPED_COUNT = b', "dropped_attributes_count": %d'
 
 NS_PER_SECOND = 10**9
+NS_PER_MINUTE = 60 * NS_PER_SECOND
 
 
 class LineScope(Struct):
@@ -79,10 +80,13 @@ def line_of(plain: PlainRecord, scope: LineScope) -> bytes:
 def _time(template: bytes, time_ns: int) -> bytes:
     if not time_ns:
         return b""
-    seconds, nanoseconds = divmod(time_ns, NS_PER_SECOND)
-    return template % (_second(seconds), nanoseconds)
+    minute, later_ns = divmod(time_ns, NS_PER_MINUTE)
+    return minute_template(template, minute) % divmod(later_ns, NS_PER_SECOND)
 
 
-@lru_cache(maxsize=256)  # the records of one export usually cover only a few seconds
-def _second(seconds: int) -> bytes:
-    return json_text(datetime.fromtimestamp(seconds, UTC)).strip(b'"Z')
+@lru_cache(maxsize=1024)  # Most records are from the last few minutes.
+def minute_template(template: bytes, minute: int) -> bytes:
+    """Fill the template of a time field up to the given minute since 1970. The result is a template
+    for the seconds and the nanoseconds."""
+    start = json_text(datetime.fromtimestamp(60 * minute, UTC))
+    return template % (start[1:].removesuffix(b'00Z"') + b"%02d.%09dZ")

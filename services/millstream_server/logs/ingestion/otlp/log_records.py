@@ -1,6 +1,6 @@
 """The decoded form of OpenTelemetry log records, whichever encoding they had. Does no I/O."""
 
-from collections.abc import Container, Sequence
+from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from typing import Any
 
@@ -59,10 +59,8 @@ def columns_of(records: Sequence[PlainRecord]) -> RecordColumns:
     return RecordColumns(list(bodies), list(attributes), **scalar_columns(scalars, _SCALAR_GETTERS))
 
 
-def scalar_columns(records: Sequence[object], names: Container[str]) -> dict[str, list[Any]]:
+def scalar_columns(records: Sequence[object], names: Iterable[str]) -> dict[str, list[Any]]:
     """Read those fields of ``RecordScalars`` that are among ``names`` from each record."""
     return {
-        name: list(map(getter, records))
-        for name, getter in _SCALAR_GETTERS.items()
-        if name in names
+        name: list(map(_SCALAR_GETTERS[name], records)) for name in _SCALAR_GETTERS.keys() & names
     }

@@ -11,6 +11,7 @@ from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto as Field
 from google.protobuf.message import Message
+from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
 from opentelemetry.proto.common.v1 import common_pb2
 from opentelemetry.proto.logs.v1 import logs_pb2
 from opentelemetry.proto.resource.v1 import resource_pb2
@@ -52,14 +53,22 @@ def _with_view(field: Field, view: str, *, is_repeated: bool) -> Field:
 
 
 def _pool_of_views() -> descriptor_pool.DescriptorPool:
+    export = _fields_of(ExportLogsServiceRequest)
+    resource_logs = _fields_of(logs_pb2.ResourceLogs)
     scope_logs = _fields_of(logs_pb2.ScopeLogs)
     record = _fields_of(logs_pb2.LogRecord)
     value = _fields_of(common_pb2.AnyValue)
     shallow_record = record | {"attributes": _undecoded(record["attributes"])}
     merged_record = {name: _undecoded(field) for name, field in record.items()}
     merged_record["body"] = _with_view(record["body"], "MergedBody", is_repeated=False)
+    resource_outline = {name: _undecoded(field) for name, field in resource_logs.items()}
+    resource_outline["scope_logs"] = _with_view(
+        resource_logs["scope_logs"], "ScopeOutline", is_repeated=True
+    )
     log_records = scope_logs["log_records"]
     views = {
+        "ExportOutline": [_with_view(export["resource_logs"], "ResourceOutline", is_repeated=True)],
+        "ResourceOutline": list(resource_outline.values()),
         "ScopeOutline": [_undecoded(field) for field in scope_logs.values()],
         "ShallowRecord": list(shallow_record.values()),
         "ShallowRecords": [_with_view(log_records, "ShallowRecord", is_repeated=True)],
@@ -89,6 +98,9 @@ def _view(name: str) -> Any:
     return message_factory.GetMessageClass(_POOL.FindMessageTypeByName(f"{_PACKAGE}.{name}"))
 
 
+#: A request in which each ``resource`` is a list of encoded values, and each `ScopeLogs` is a
+#: ``ScopeOutline``.
+ExportOutline = _view("ExportOutline")
 #: A `ScopeLogs` in which each field is a list of encoded values.
 ScopeOutline = _view("ScopeOutline")
 #: A `LogRecord` whose attributes stay encoded.

@@ -9,7 +9,12 @@ from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
 from millstream.record.wire import encode_varint
-from millstream_server.logs.ingestion.otlp.layout import ExportLayout, divided, records_in
+from millstream_server.logs.ingestion.otlp.layout import (
+    ExportLayout,
+    divided,
+    records_in,
+    runs_if_small,
+)
 
 
 def field(number, value):
@@ -61,6 +66,37 @@ def test_every_record_is_found_with_its_resource_and_its_scope(seed):
         for inner in outer.scope_logs
         if inner.log_records
     ]
+
+
+def test_a_small_export_has_the_runs_of_the_scan_also_if_it_is_corrupt():
+    random = Random(1)
+
+    def scope():
+        return group(random, InstrumentationScope, lambda: random.randbytes(3))
+
+    def contents(runs):
+        return [(run.resource, run.scope, run.count, records_in(run.encoded)) for run in runs]
+
+    small_count = 0
+    for _ in range(1_000):
+        data = b"".join(field(1, group(random, Resource, scope)) for _ in range(2))
+        if random.random() < 0.5:
+            at = random.randrange(len(data))
+            data = data[:at] + random.randbytes(1) + data[at + 1 :]
+        runs = runs_if_small(data)
+        if runs is not None:
+            small_count += 1
+            assert contents(runs) == contents(runs_of(data))
+    assert small_count > 50
+
+
+@pytest.mark.parametrize(
+    "data",
+    [field(1, b"") * 1_000, field(1, field(2, b"") * 1_000), export_of(field(2, bytes(100_000)))],
+    ids=["resources", "scopes", "bytes"],
+)
+def test_an_export_with_many_parts_or_bytes_is_not_small(data):
+    assert runs_if_small(data) is None
 
 
 @pytest.mark.parametrize("depth", range(3))
