@@ -15,7 +15,7 @@ together, because thousands of them begin when a broker fails.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -309,9 +309,7 @@ class DirectoryWriter:
         steps, self._waiting = self._waiting, []
         self._running = True
         self._directory.health.begin_operation()
-        self._executor.submit(
-            lambda: self._execute(steps), lambda _, error: self._finish(steps, error)
-        )
+        self._executor.submit(partial(self._execute, steps), partial(self._finish, steps))
 
     def _execute(self, steps: list[_Step]) -> None:
         """Run the job on the writer thread. Storage errors are stored in the steps."""
@@ -329,8 +327,7 @@ class DirectoryWriter:
         failed: dict[Log, StorageError] = {}
         beginning: dict[Log, _BeginEpoch] = {}
         for step in steps:
-            logs = step.keys() if isinstance(step, dict) else (step.log,)
-            if beginning and any(log in beginning for log in logs):
+            if beginning and not beginning.keys().isdisjoint(_logs_of(step)):
                 self._begin_epochs(beginning)
                 beginning = {}
             if isinstance(step, _BeginEpoch):
@@ -428,7 +425,7 @@ class DirectoryWriter:
             if listener is not None and log.generation == generation:
                 listener(written_end)
 
-    def _finish(self, steps: list[_Step], error: BaseException | None) -> None:
+    def _finish(self, steps: list[_Step], _: None, error: BaseException | None) -> None:
         """Finish a job on the event loop: update the logs, start the next job, and run the
         callbacks."""
         self._running = False
@@ -479,6 +476,10 @@ class DirectoryWriter:
         if self._observe_flush is not None:
             for duration_s in seconds:
                 self._observe_flush(duration_s)
+
+
+def _logs_of(step: _Step) -> Iterable[Log]:
+    return step.keys() if isinstance(step, dict) else (step.log,)
 
 
 def _complete(part: _LogRound) -> None:

@@ -212,18 +212,18 @@ class PublishHandler:
         *,
         may_wait: bool = True,
     ) -> _Result:
-        """Call ``send`` with the topic's newest state. Retry for a limited time if the leader is
-        still being elected or is opening its log."""
+        """Call ``send`` with the topic. If the leader is still being elected or is opening its
+        log, retry for a limited time with the topic's newest state."""
         end_ms = self._clock.monotonic_ms() + self._config.leader_wait_ms
         while True:
             try:
-                topic = self._routing.image.topics.get(topic.topic_id, topic)
                 return await send(topic)
             except ServiceError as error:
                 late = self._clock.monotonic_ms() > end_ms
                 if not may_wait or late or not not_ready(error):
                     raise
             await asyncio.sleep(READY_POLL_S)
+            topic = self._routing.image.topics.get(topic.topic_id, topic)
 
     def _send_batches(
         self, number: int, batches: list[bytes], caller: Caller, topic: TopicState

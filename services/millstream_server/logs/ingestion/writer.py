@@ -12,6 +12,7 @@ permanent. Every other error becomes UNAVAILABLE.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from itertools import chain
 from operator import add
 from typing import Protocol, Self, cast
 
@@ -19,7 +20,12 @@ from msgspec import Struct
 
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_metadata.image import TopicState
-from millstream_metadata.topics.topic_config import TopicSettings, check_record_size, settings
+from millstream_metadata.topics.topic_config import (
+    TimestampBounds,
+    TopicSettings,
+    check_record_size,
+    settings,
+)
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders, LineHeaders
 from millstream_server.logs.ingestion.partition_lines import PartitionLines
@@ -63,6 +69,15 @@ def _unavailable(error: ServiceError) -> ServiceError:
     return ServiceError(
         Reason.UNAVAILABLE, f"{error.reason}: {error.message}", retry_after_ms=error.retry_after_ms
     )
+
+
+def _size_error(topic: TopicSettings, record_bytes: int) -> ServiceError | None:
+    """Return the error for a record of this size, unless the topic accepts it."""
+    try:
+        check_record_size(record_bytes, topic.max_message_bytes)
+    except ServiceError as error:
+        return without_tracebacks(error)
+    return None
 
 
 class LinePublisher(Protocol):
@@ -214,10 +229,16 @@ class LineWriter:
         if headers is None:
             headers = target.source.headers.repeated(count)
         key_bytes = len(target.source.key or b"")
-        sizes = list(map(add, map(len, lines), headers.sizes()))
-        size = sum(sizes) + count * (key_bytes + _RECORD_FRAMING_BYTES)
+        size = sum(map(len, chain(lines, headers.names, headers.values)))
+        size += count * (key_bytes + _RECORD_FRAMING_BYTES)
         size += headers.header_count() * _HEADER_FRAMING_BYTES
-        error = self._error_of_any(target.settings, key_bytes + max(sizes), timestamps_ms)
+        topic = target.settings
+        error = None
+        # The lines of a small request are within the limit of one record even together.
+        if size > topic.max_message_bytes:
+            error = _size_error(topic, key_bytes + max(map(add, map(len, lines), headers.sizes())))
+        if error is None and topic.timestamp_bounds is not None:
+            error = self._time_error(topic.timestamp_bounds, timestamps_ms)
         has_space = (
             self._portion_records + count <= _PORTION_RECORDS
             and self._portion_bytes + size <= self._portion_bytes_max
@@ -244,17 +265,10 @@ class LineWriter:
         if self.first_error is not None and not self._has_stored:
             raise self.first_error
 
-    def _error_of_any(
-        self, topic: TopicSettings, largest_bytes: int, timestamps_ms: Sequence[int | None]
+    def _time_error(
+        self, bounds: TimestampBounds, timestamps_ms: Sequence[int | None]
     ) -> ServiceError | None:
-        """Return the error for a line that the topic does not accept, if there is such a line."""
-        try:
-            check_record_size(largest_bytes, topic.max_message_bytes)
-        except ServiceError as error:
-            return without_tracebacks(error)
-        bounds = topic.timestamp_bounds
-        if bounds is None:
-            return None
+        """Return the error for a timestamp outside of a topic's bounds, if there is one."""
         stated_ms = cast("set[int]", set(timestamps_ms) - {None})
         if not stated_ms:
             return None

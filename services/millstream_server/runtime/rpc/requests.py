@@ -29,7 +29,8 @@ PUBLIC_PACKAGE = "millstream.v1"
 class BuiltRequest(Struct, gc=False):
     """A request that an HTTP route has built itself, so that it needs no parsing."""
 
-    message: Message
+    #: The request's message, or an object with the same fields that is cheaper to build.
+    message: object
     #: The size that counts towards the caller's quotas.
     size_bytes: int
 

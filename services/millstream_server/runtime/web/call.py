@@ -1,6 +1,7 @@
 """Runs an HTTP request through the same table of calls as gRPC."""
 
 import asyncio
+from collections.abc import Coroutine
 from contextlib import suppress
 from functools import partial
 from typing import Any, Protocol
@@ -119,9 +120,9 @@ class WebCall:
         message, self._message = self._message, None
         return message
 
-    async def send(self, message: bytes) -> None:
+    def send(self, message: bytes) -> Coroutine[Any, Any, None]:
         """Pass a response to the translation."""
-        await self._translation.send(message)
+        return self._translation.send(message)
 
     def send_headers(self, stream: "WebCall", metadata: Fields) -> None:
         """Keep the metadata to send it with the status, because the HTTP headers do not wait for

@@ -238,7 +238,7 @@ class Http1Connection(AcceptedConnection):
         self._parse_deferred()
 
     def _accept(self, request: HttpRequest) -> None:
-        self._body = BodyReader(request.bytes_max(self._limits))
+        self._body.bytes_max = request.bytes_max(self._limits)
         self._start(self._serve(request))
 
     def _start(self, work: Coroutine[None, None, None]) -> None:
@@ -279,7 +279,8 @@ class Http1Connection(AcceptedConnection):
 
     def _end_body(self) -> None:
         self._has_body = True
-        self._wake_body_waiter()
+        if self._body_waiter is not None:
+            self._wake_body_waiter()
 
     def _wake_body_waiter(self) -> None:
         if self._body_waiter is not None and not self._body_waiter.done():
@@ -314,9 +315,9 @@ class Http1Connection(AcceptedConnection):
             await self._wait_for_body(timeout_s)
         if self._fault is not None:
             raise self._fault
-        body = self._body.last()
-        self._drop_body()
-        return body
+        self._held.add(-self._body_bytes)
+        self._body_bytes = 0
+        return self._body.last()
 
     async def _wait_for_body(self, timeout_s: float) -> None:
         # Many clients write the head and the body separately, and `asyncio.timeout` is slow.

@@ -1,7 +1,6 @@
 """Writes responses: whole ones, and that of a call of gRPC-Web or Connect."""
 
 import asyncio
-from http import HTTPStatus
 
 import grpc
 
@@ -11,6 +10,7 @@ from millstream_server.runtime.web.protocols import Framing, WebProtocol
 from millstream_server.runtime.web.statuses import Status
 
 JSON = b"application/json"
+_UNAUTHORIZED = 401
 # Without this header, nginx holds back the messages of a stream until its buffer is full.
 _UNBUFFERED = (b"x-accel-buffering", b"no")
 
@@ -20,7 +20,7 @@ def respond_whole(
 ) -> None:
     """Send a response whose length is known."""
     length = b"%d" % len(body)
-    if status == HTTPStatus.UNAUTHORIZED:
+    if status == _UNAUTHORIZED:
         # RFC 9110 requires a challenge. With Basic, browsers would show a login dialog.
         fields = [*fields, (b"www-authenticate", b"Bearer")]
     exchange.respond(

@@ -7,12 +7,14 @@ If any line is rejected, the others are stored and the status is 400. winston-lo
 every error and would duplicate those lines forever, so the decoders reject as little as possible.
 """
 
+from functools import lru_cache
+
 import grpc
 
-from millstream.v1.line_service_pb2 import PushStreamsRequest, PushStreamsResponse
+from millstream.v1.line_service_pb2 import PushStreamsResponse
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.line_service import BODY_BYTES_MAX
-from millstream_server.logs.ingestion.loki.push import too_large
+from millstream_server.logs.ingestion.loki.push import PushRequest, too_large
 from millstream_server.logs.ingestion.loki.reports import PushReports
 from millstream_server.runtime.rpc.requests import BuiltRequest
 from millstream_server.runtime.web.call import WebContext
@@ -21,6 +23,8 @@ from millstream_server.runtime.web.response import JSON, respond_whole
 from millstream_server.runtime.web.statuses import Status
 
 _NO_RESPONSE = PushStreamsResponse()
+# Most responses differ only in the number of stored lines.
+_parse_response = lru_cache(maxsize=64)(PushStreamsResponse.FromString)
 
 
 class PushTranslation:
@@ -35,10 +39,10 @@ class PushTranslation:
         """The route has no header for a timeout."""
 
     async def request(self, body: bytes) -> BuiltRequest:
-        """Wrap the body, which is still encoded, in a `PushStreamsRequest`."""
+        """Wrap the body, which is still encoded, in a request."""
         fields = dict(self._context.request.fields)
         encoding = fields.get(b"content-encoding", b"").lower().decode("latin-1")
-        request = PushStreamsRequest(
+        request = PushRequest(
             body=body,
             topic=_topic_of(fields.get(b"x-scope-orgid", b"").decode("latin-1")),
             is_json=fields.get(b"content-type", b"").lower().startswith(JSON),
@@ -51,7 +55,7 @@ class PushTranslation:
 
     async def send(self, message: bytes) -> None:
         """Keep the response until the status is known."""
-        self._response = PushStreamsResponse.FromString(message)
+        self._response = _parse_response(message)
 
     def end(self, status: Status) -> None:
         """Respond with 204 if every line was stored, and otherwise report the failure."""

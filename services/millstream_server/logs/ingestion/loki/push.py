@@ -41,6 +41,15 @@ class TooSlowForEventLoopError(Exception):
     """The push must be decoded on a thread."""
 
 
+class PushRequest(Struct, gc=False):
+    """The fields of a `PushStreamsRequest`. A message would copy the body twice."""
+
+    body: bytes
+    topic: str
+    is_json: bool
+    content_encoding: str
+
+
 class PushEntry(Struct, gc=False):
     """One pushed line."""
 
@@ -184,7 +193,7 @@ def checked_time(time_ns: int) -> int:
 def need_no_correction(times_ns: Sequence[int], metadata: Sequence[Pairs]) -> bool:
     """Return True if ``checked_time`` accepts every time, and ``LokiPush.pairs`` would change no
     entry's metadata. There must be at least one entry."""
-    if min(times_ns) not in _TIMES_NS or max(times_ns) not in _TIMES_NS:
+    if min(times_ns) < _TIMES_NS.start or max(times_ns) >= _TIMES_NS.stop:
         return False
     if not any(metadata):
         return True

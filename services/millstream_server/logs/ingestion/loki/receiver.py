@@ -5,6 +5,7 @@ The modules that serve a push are imported by the first push, because many nodes
 
 from collections.abc import Awaitable, Callable
 from functools import cached_property
+from typing import TYPE_CHECKING
 
 from prometheus_client import CollectorRegistry
 
@@ -22,6 +23,9 @@ from millstream_server.runtime.web.call import Translation, WebCall, WebContext
 from millstream_server.runtime.web.converter import ThreadedConverter
 from millstream_server.runtime.web.routes import HttpRoute
 
+if TYPE_CHECKING:
+    from millstream_server.logs.ingestion.loki.push import PushRequest
+
 _METHOD = "PushStreams"
 _PUSH_PATH = "/loki/api/v1/push"
 
@@ -35,7 +39,7 @@ class PushServicer:
         self._reports = reports
 
     async def push_streams(
-        self, request: PushStreamsRequest, caller: Caller
+        self, request: "PushStreamsRequest | PushRequest", caller: Caller
     ) -> PushStreamsResponse:
         """Store the lines of a push, and count them. Raises ServiceError."""
         topic = topic_of(request)

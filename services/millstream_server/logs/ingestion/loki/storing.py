@@ -1,7 +1,7 @@
 """Stores the lines of a push."""
 
 from collections.abc import Iterable, Iterator
-from functools import partial
+from functools import lru_cache, partial
 from itertools import islice, repeat
 from operator import add, floordiv, mod
 
@@ -12,7 +12,7 @@ from millstream_server.logs.ingestion.encoded_headers import LineHeaders
 from millstream_server.logs.ingestion.loki.decoding import decode, decode_if_quick
 from millstream_server.logs.ingestion.loki.labels import StreamLabels
 from millstream_server.logs.ingestion.loki.pieces import records_of
-from millstream_server.logs.ingestion.loki.push import EntryColumns, PushStream
+from millstream_server.logs.ingestion.loki.push import EntryColumns, PushRequest, PushStream
 from millstream_server.logs.ingestion.writer import LineSource, LineStore, LineTarget, LineWriter
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.streams import PushedStream
@@ -31,7 +31,7 @@ _SLOW_STEP_RECORDS = 16
 
 
 async def store_push(
-    request: PushStreamsRequest,
+    request: PushStreamsRequest | PushRequest,
     topic: str,
     caller: Caller,
     store: LineStore,
@@ -58,12 +58,20 @@ async def store_push(
         except ServiceError as error:
             if error is not writer.first_error:  # The response counts rejected lines.
                 raise
+    if not (push.rejected or writer.rejected):
+        return _all_stored(line_count)
     topic_problem = writer.first_error.message if writer.first_error else ""
     return PushStreamsResponse(
         stored=line_count - writer.rejected,
         rejected=push.rejected + writer.rejected,
         first_error=push.first_problem or topic_problem,
     )
+
+
+@lru_cache(maxsize=64)
+def _all_stored(line_count: int) -> PushStreamsResponse:
+    """Return the usual response. Pushes share it, so it must not be changed."""
+    return PushStreamsResponse(stored=line_count)
 
 
 async def _write(writer: LineWriter, topic: str, stream: PushStream) -> int:
