@@ -15,6 +15,7 @@ from millstream_server.runtime.monitoring.logging_setup import configure_logging
 from millstream_server.runtime.system.memory import (
     keep_big_blocks_on_the_heap,
     keep_collections_short,
+    move_code_to_huge_pages,
     return_free_memory_regularly,
 )
 from millstream_server.runtime.system.production import SystemClock, SystemFiles
@@ -78,6 +79,7 @@ async def _run(
         if ready.done():
             ready.result()
             on_ready()
+            await asyncio.to_thread(move_code_to_huge_pages)
             await stop
             if on_stopping:
                 await asyncio.to_thread(on_stopping)

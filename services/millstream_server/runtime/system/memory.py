@@ -12,6 +12,7 @@ import os
 from collections.abc import Callable
 
 from millstream_server.runtime.system.platform import (
+    collapse_to_huge_pages,
     set_allocator_thresholds,
     trim_heap,
     use_one_allocator_arena,
@@ -21,6 +22,8 @@ from millstream_server.runtime.system.platform import (
 MMAP_THRESHOLD_BYTES = 32 * 1024 * 1024
 TRIM_THRESHOLD_BYTES = 256 * 1024 * 1024
 _TRIM_PERIOD_S = 10.0
+# A huge page is resident as a whole, so only memory that is nearly full moves to one.
+_HUGE_PAGE_USED_PART_MIN = 0.75
 
 # The number of new containers that triggers a collection, and the number of collections of each
 # generation that triggers a collection of the next older generation.
@@ -42,6 +45,17 @@ def keep_collections_short() -> None:
     now, most of which are imported code, are never scanned again."""
     gc.freeze()
     gc.set_threshold(*_SERVING_THRESHOLDS)
+
+
+def move_code_to_huge_pages() -> None:
+    """Move the objects that exist now, most of which are imported code, to huge pages. Call this on
+    a thread, once a node has started.
+
+    A small request runs hundreds of functions once each, whose objects are spread over thousands of
+    pages. Translating their addresses is slow, above all in a virtual machine. With huge pages, a
+    push of 20 log lines took 6 % less CPU time.
+    """
+    collapse_to_huge_pages(_HUGE_PAGE_USED_PART_MIN)
 
 
 def return_free_memory_regularly(call_later: Callable[[float, Callable[[], None]], object]) -> None:

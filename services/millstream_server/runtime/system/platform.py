@@ -14,9 +14,10 @@ import signal
 import socket
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import cache
+from pathlib import Path
 from typing import Any
 
 # Only macOS has this command.
@@ -188,6 +189,12 @@ _M_ARENA_MAX = -8
 _PROC_PIDTASKINFO = 4
 # The size of ``struct proc_taskinfo``, which begins with the virtual and the resident size.
 _TASK_INFO_WORDS = 12
+_MADV_COLLAPSE = 25
+_HUGE_PAGE_SETTINGS = Path("/sys/kernel/mm/transparent_hugepage")
+# /proc/self/pagemap has a little-endian number of 64 bits for each page. Its highest byte has this
+# value if the page is present, belongs to no file, and is not shared with another process.
+_PAGEMAP_ENTRY_BYTES = 8
+_OWN_PAGE_FLAGS = 0x81
 
 
 def set_allocator_thresholds(mmap_bytes: int, trim_bytes: int) -> bool:
@@ -208,6 +215,44 @@ def trim_heap() -> None:
     """Return the free pages of glibc's heap to the kernel. Does nothing with another C library."""
     if (malloc_trim := _c_function("malloc_trim", ctypes.c_size_t)) is not None:
         malloc_trim(0)
+
+
+def collapse_to_huge_pages(used_part_min: float) -> None:
+    """Replace the small pages of this process's heaps with huge pages, wherever at least this part
+    of a huge page is in use already. Blocks while the kernel copies them. Does nothing before Linux
+    6.1, or if the operator has disabled transparent huge pages."""
+    madvise = _c_function("madvise", ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int)
+    if _IS_MACOS or madvise is None:
+        return
+    with suppress(OSError):
+        # The kernel itself does not apply this setting to a collapse.
+        if "[never]" in (_HUGE_PAGE_SETTINGS / "enabled").read_text():
+            return
+        huge_bytes = int((_HUGE_PAGE_SETTINGS / "hpage_pmd_size").read_text())
+        with open("/proc/self/pagemap", "rb", buffering=0) as pagemap:
+            for address in _anonymous_blocks(huge_bytes):
+                if _used_part(pagemap.fileno(), address, huge_bytes) >= used_part_min:
+                    madvise(address, huge_bytes, _MADV_COLLAPSE)
+
+
+def _anonymous_blocks(size_bytes: int) -> Iterator[int]:
+    """Yield the addresses of the aligned blocks of writable memory that belongs to no file."""
+    for line in Path("/proc/self/maps").read_bytes().splitlines():
+        addresses, permissions, _offset, _device, inode, *_name = line.split()
+        if permissions == b"rw-p" and inode == b"0":
+            begin, end = (int(address, 16) for address in addresses.split(b"-"))
+            aligned = begin + -begin % size_bytes
+            yield from range(aligned, end - size_bytes + 1, size_bytes)
+
+
+def _used_part(pagemap: int, address: int, size_bytes: int) -> float:
+    """Return the part of a block's pages that are resident, and belong only to this process."""
+    page_bytes = resource.getpagesize()
+    page_count = size_bytes // page_bytes
+    position = address // page_bytes * _PAGEMAP_ENTRY_BYTES
+    entries = os.pread(pagemap, page_count * _PAGEMAP_ENTRY_BYTES, position)
+    highest_bytes = entries[_PAGEMAP_ENTRY_BYTES - 1 :: _PAGEMAP_ENTRY_BYTES]
+    return highest_bytes.count(_OWN_PAGE_FLAGS) / page_count
 
 
 def memory_sizes() -> tuple[int, int] | None:

@@ -1,5 +1,7 @@
 """The platform module is the only user of Linux's own calls, and has substitutes for macOS."""
 
+import ctypes
+import mmap
 import os
 import re
 import signal
@@ -11,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from millstream_server.runtime.system import platform
 from millstream_server.runtime.system.platform import SESSION_CLOCK
 from tests.fakes.macos import FakeMac
 
@@ -159,6 +162,37 @@ def test_the_descriptor_limit_rises_without_a_hard_limit(mac):
 def test_the_path_of_a_descriptor_is_found_without_proc(mac, tmp_path):
     code = "print(platform.path_of(os.open(sys.argv[1], os.O_RDONLY)))"
     assert printed_on(mac, code, tmp_path) == str(tmp_path)
+
+
+def test_macos_keeps_its_small_pages(mac):
+    assert printed_on(mac, "print(platform.collapse_to_huge_pages(0.75))") == "None"
+
+
+@pytest.mark.parametrize(
+    ("setting", "moves"), [("always [madvise] never", True), ("always madvise [never]", False)]
+)
+def test_only_full_blocks_become_huge_pages_and_only_if_these_are_enabled(
+    setting, moves, tmp_path, monkeypatch
+):
+    huge_bytes = 2 * 1024 * 1024
+    (tmp_path / "enabled").write_text(setting)
+    (tmp_path / "hpage_pmd_size").write_text(f"{huge_bytes}\n")
+    collapsed = []
+
+    def madvise(address, size_bytes, advice):
+        collapsed.append(address)
+
+    monkeypatch.setattr(platform, "_HUGE_PAGE_SETTINGS", tmp_path)
+    monkeypatch.setattr(platform, "_c_function", lambda *_: madvise)
+    with mmap.mmap(-1, 4 * huge_bytes, mmap.MAP_PRIVATE) as memory:
+        memory.madvise(mmap.MADV_NOHUGEPAGE)
+        address = ctypes.addressof(ctypes.c_char.from_buffer(memory))
+        full_at = -address % huge_bytes
+        memory.seek(full_at)
+        memory.write(b"x" * (huge_bytes + huge_bytes // 2))
+        platform.collapse_to_huge_pages(0.75)
+    own = [block - address for block in collapsed if 0 <= block - address < 4 * huge_bytes]
+    assert own == ([full_at] if moves else [])
 
 
 def test_a_server_can_bind_a_reserved_port_and_is_then_noticed(mac):
