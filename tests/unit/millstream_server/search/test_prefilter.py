@@ -19,7 +19,6 @@ from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.block_cache import BlockMemory
 from millstream_server.search.scan.literal_rows import rows_with_literals
 from millstream_server.search.scan.prefilter import absent_literals, escapes, excerpts, literals
-from millstream_server.search.scan.prefilter.format_patterns import alternatives_of
 from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.scan.scan import scan
 from tests.fakes import stored_batches
@@ -227,9 +226,3 @@ def test_a_condition_on_the_status_finds_every_access_line_that_matches(query, s
 def test_access_lines_with_other_statuses_are_not_parsed(query):
     value = b'10.0.0.7 - - [31/Jan/2026:12:00:00 +0000] "GET /cart HTTP/1.1" 200 512'
     assert Prefilter(parse_query(query).required()).positions_in(value * 500) == []
-
-
-def test_the_alternatives_of_a_format_pattern_are_searched_separately():
-    parts = [rb" (?:4|5)\d\d", rb"[|(]\|", rb"\(a[^]|]"]
-    assert alternatives_of(b"|".join(parts)) == frozenset().union(*map(alternatives_of, parts))
-    assert [len(alternatives_of(part)) for part in parts] == [1, 1, 1]

@@ -17,7 +17,7 @@ _SHARED_BYTES_MIN = 5
 _SHARED_BYTES_MAX = 10
 # Many logs have these only in the binary parts of batches. One byte is found five times faster than
 # several. Of all literals, only the case-sensitive keys of levels have capital letters.
-_RARE_BYTES = b">[]$!Y"
+_RARE_BYTES = b">]Y"
 _WINDOW_BYTES = 8 * 1024
 _BYTES_PER_WINDOW = 64 * 1024
 

@@ -6,8 +6,7 @@ over only while the matches are far apart.
 """
 
 import re
-from functools import cache, cached_property
-from itertools import pairwise
+from functools import cached_property
 from typing import Any
 
 # Loading RE2 and compiling the pattern do not pay for less data.
@@ -15,8 +14,6 @@ _RE2_BYTES_MIN = 64 * 1024
 _RE2_BYTES_PER_MATCH = 2048
 # RE2 has these too, but they match in fewer places.
 _NARROWER_IN_RE2 = re.compile(rb"\\s|\$|\{,")
-# An escape, a character class, or a sign that structures a pattern.
-_TOKEN = re.compile(rb"\\.|\[\^?\]?(?:\\.|[^\]\\])*\]|[(|)]", re.DOTALL)
 
 
 class FormatPattern:
@@ -61,21 +58,3 @@ class FormatPattern:
             )
         except re2.error:
             return None
-
-
-@cache
-def alternatives_of(source: bytes) -> frozenset[FormatPattern]:
-    """Divide a pattern that several formats share. As a whole, it would have no first byte to skip
-    to, and one lookaround would rule out RE2 for all of it."""
-    borders = [-1]
-    depth = 0
-    for token in _TOKEN.finditer(source):
-        depth += (token[0] == b"(") - (token[0] == b")")
-        if token[0] == b"|" and not depth:
-            borders.append(token.start())
-    parts = pairwise([*borders, len(source)])
-    return frozenset(_shared_pattern(source[start + 1 : end]) for start, end in parts)
-
-
-# Several literals have the same pattern, which is then searched only once.
-_shared_pattern = cache(FormatPattern)

@@ -33,7 +33,7 @@ from millstream_server.search.scan.prefilter.escapes import (
     spellings_of,
 )
 from millstream_server.search.scan.prefilter.excerpts import MARGIN_BYTES
-from millstream_server.search.scan.prefilter.format_patterns import FormatPattern, alternatives_of
+from millstream_server.search.scan.prefilter.format_patterns import FormatPattern
 from millstream_server.search.scan.prefilter.level_numbers import LevelNumberLiterals
 from millstream_server.search.scan.prefilter.raw_bytes import Data, lower, occurrences, zero_digits
 
@@ -102,8 +102,7 @@ class _CompiledFormat(NamedTuple):
     """A ``FormatLiteral`` whose pattern is ready for use."""
 
     text: bytes
-    #: The alternatives of its pattern, if it has one.
-    patterns: frozenset[FormatPattern]
+    pattern: FormatPattern | None
 
 
 class LiteralSet:
@@ -113,9 +112,7 @@ class LiteralSet:
         texts = [each for each in alternatives if isinstance(each, str)]
         self._literals = _without_longer({each for text in texts for each in _literals_for(text)})
         self._formats = [
-            _CompiledFormat(
-                each.text, alternatives_of(each.pattern) if each.pattern else frozenset()
-            )
+            _CompiledFormat(each.text, _format_pattern(each.pattern) if each.pattern else None)
             for each in dict.fromkeys(alternatives)
             if isinstance(each, FormatLiteral)
             and (b"0" in each.text or each.text not in self._literals)
@@ -210,15 +207,15 @@ class LiteralSet:
         """Find the format literals. One that occurs more than ``sparse_max`` times is replaced by
         its pattern, which is slower to search but selects fewer records."""
         positions = []
-        patterns: set[FormatPattern] = set()
-        for literal, own_patterns in self._formats:
+        patterns = set()
+        for literal, pattern in self._formats:
             if literal in absent:
                 continue
-            found = occurrences(zeroed, literal, sparse_max if own_patterns else count_max)
+            found = occurrences(zeroed, literal, sparse_max if pattern else count_max)
             if found is not None:
                 positions += found
-            elif own_patterns:
-                patterns |= own_patterns
+            elif pattern:
+                patterns.add(pattern)
             else:
                 return None
         if not patterns:
@@ -239,6 +236,9 @@ def _occurrences(searches: list[tuple[Data, bytes]], count_max: int) -> list[int
             return None
         positions += found
     return positions
+
+
+_format_pattern = cache(FormatPattern)
 
 
 @cache

@@ -14,27 +14,7 @@ from millstream_server.logs.line.formats.table.shared import (
     SAMPLE_TIME,
 )
 
-_CUPS_LEVELS = {
-    "debug": "D|d",
-    "info": "I",
-    "notice": "N",
-    "warning": "W",
-    "error": "E",
-    "critical": "C",
-    "alert": "A",
-    "emergency": "X",
-}
-
 ROWS: tuple[Format, ...] = (
-    TextFormat(
-        name="cups",
-        title="The error log of CUPS",
-        literal="0] ",
-        pattern=r"(?P<_code>[XACEWNIDd]) "
-        r"\[(?P<time>\d\d/\w{3}/\d{4}:\d\d:\d\d:\d\d(?:\.\d{6})? [-+]\d{4})\] ",
-        codes=Codes("_code", _CUPS_LEVELS, r"%s \[\d\d\\?/"),
-        samples=(FormatSample("E [31/Jan/2026:13:00:00 +0100] no stock", "error", MESSAGE),),
-    ),
     TextFormat(
         name="gitea",
         title="Gitea and Forgejo",
