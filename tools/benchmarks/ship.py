@@ -69,7 +69,7 @@ def ship(path: Path, address: str, count: int) -> tuple[float, float]:
         command += [str(path), "--again"]
     begin_cpu_s, begin_s = _children_cpu_s(), time.monotonic()
     summary = subprocess.run(command, input=piped, capture_output=True, check=True).stderr.decode()
-    if f"sent {count:,} records" not in summary:
+    if f"sent {count} records" not in summary.replace(",", ""):
         raise RuntimeError(f"did not send all {count} lines: {summary}")
     return count / (_children_cpu_s() - begin_cpu_s), count / (time.monotonic() - begin_s)
 
