@@ -39,6 +39,13 @@ def test_a_time_without_a_zone_is_read_as_utc_with_a_warning():
     assert result.samples[0].time_ms == NOON_MS
 
 
+def test_the_time_of_a_sample_includes_unpadded_milliseconds():
+    parser = pb.Parser(syntax=pb.PARSER_SYNTAX_PYTHON, format="%(asctime)s.%(msecs)d %(message)s")
+    line = TrialLine("logs", b"2025-01-31 12:00:00.5 paid", NOON_MS)
+    [sample] = report_of(TrialTask(rule_of(parser), [line], {"logs": ()})).samples
+    assert sample.time_ms == NOON_MS + 5
+
+
 def test_a_warning_names_the_parser_that_takes_the_lines():
     stored = (rule("early"), rule("mine"), rule("other", where="service=x"), rule("used"))
     earlier, later = report("2025-01-31T12:00:00Z|INFO|paid", stored=stored).warnings
