@@ -1,4 +1,4 @@
-"""The catalog: a cluster's alert rules, their destinations, its saved searches and its parsers.
+"""The catalog: a cluster's alert rules, their destinations, saved searches, parsers and policies.
 
 A snapshot stores the catalog as the command that builds it from an empty one.
 """
@@ -12,6 +12,9 @@ from millstream.v1 import alert_service_pb2 as public
 from millstream.v1.saved_search_service_pb2 import SavedSearch
 from millstream_metadata.mappings import updated
 from millstream_protocol.v1 import metadata_command_pb2 as pb
+
+#: The number of former definitions of policies that searches can mention.
+ENDED_POLICIES_MAX = 200
 
 
 class StoredDestination(Struct, frozen=True):
@@ -39,6 +42,9 @@ class Catalog(Struct, frozen=True):
     destinations: Mapping[str, StoredDestination] = field(default_factory=dict)
     searches: Mapping[str, SavedSearch] = field(default_factory=dict)
     parsers: Mapping[str, pb.ParserRecord] = field(default_factory=dict)
+    policies: Mapping[str, pb.PolicyRecord] = field(default_factory=dict)
+    #: The oldest first.
+    ended_policies: tuple[pb.EndedPolicy, ...] = ()
 
     def changed(self, change: pb.ChangeCatalog) -> "Catalog":
         """Return the catalog after a change."""
@@ -46,6 +52,8 @@ class Catalog(Struct, frozen=True):
         rules = {record.rule.name: deepcopy(record) for record in change.rules}
         searches = {search.name: deepcopy(search) for search in change.searches}
         parsers = {record.parser.name: deepcopy(record) for record in change.parsers}
+        policies = {record.policy.name: deepcopy(record) for record in change.policies}
+        ended_policies = (*self.ended_policies, *map(deepcopy, change.ended_policies))
         destinations = {
             added.name: StoredDestination(added.name, added.kind, added.url)
             for added in change.destinations
@@ -56,6 +64,8 @@ class Catalog(Struct, frozen=True):
             updated(self.destinations, change.removed_destinations, destinations),
             updated(self.searches, change.removed_searches, searches),
             updated(self.parsers, change.removed_parsers, parsers),
+            updated(self.policies, change.removed_policies, policies),
+            ended_policies[-ENDED_POLICIES_MAX:],
         )
 
     def snapshot(self) -> pb.ChangeCatalog:
@@ -69,4 +79,6 @@ class Catalog(Struct, frozen=True):
             ],
             searches=[self.searches[name] for name in sorted(self.searches)],
             parsers=[self.parsers[name] for name in sorted(self.parsers)],
+            policies=[self.policies[name] for name in sorted(self.policies)],
+            ended_policies=self.ended_policies,
         )

@@ -60,7 +60,7 @@ class Delta(Struct, frozen=True):
 
     @property
     def catalog_changed(self) -> bool:
-        """True if an alert rule, a destination, a saved search or a parser changed."""
+        """True if an item of the catalog changed, such as an alert rule or a policy."""
         return self.previous.catalog.revision != self.image.catalog.revision
 
     @property

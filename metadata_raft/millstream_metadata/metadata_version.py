@@ -22,6 +22,7 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
 - Version 10 (release 0.5.0) adds ACLs for ``@logs``, the log topics of each node, the typed
   messages of `SearchSpan`, and format 2 of sealed segments.
 - Version 11 (release 0.5.0) adds parsers to the catalog.
+- Version 12 (release 0.5.0) adds policies to the catalog. Every leader must apply them.
 """
 
 from collections.abc import Mapping
@@ -56,8 +57,10 @@ LOG_TOPICS_VERSION = 10
 HEADER_SETS_VERSION = 10
 #: The version that stores parsers.
 PARSERS_VERSION = 11
+#: The version that stores policies.
+POLICIES_VERSION = 12
 #: The highest version that this software supports.
-LATEST_VERSION = 11
+LATEST_VERSION = 12
 
 #: The metadata version that introduced each field of ``MetadataCommand.kind``.
 COMMAND_VERSIONS: Mapping[str, int] = {
@@ -128,6 +131,11 @@ def check_backups_allowed(version: int) -> None:
 def check_parsers_allowed(version: int) -> None:
     """Raise ServiceError UNSUPPORTED if a cluster with this version cannot store parsers."""
     _check_allowed("parsers", PARSERS_VERSION, version)
+
+
+def check_policies_allowed(version: int) -> None:
+    """Raise ServiceError UNSUPPORTED if a cluster with this version cannot store policies."""
+    _check_allowed("policies", POLICIES_VERSION, version)
 
 
 def _check_allowed(features: str, needed: int, version: int) -> None:

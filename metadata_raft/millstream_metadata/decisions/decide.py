@@ -18,7 +18,11 @@ from millstream_metadata.decisions.decision import ClusterDefaults, Decision
 from millstream_metadata.decisions.nodes import decide_unregistration
 from millstream_metadata.default_retention import setting_records
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import RETENTION_VERSION, check_parsers_allowed
+from millstream_metadata.metadata_version import (
+    RETENTION_VERSION,
+    check_parsers_allowed,
+    check_policies_allowed,
+)
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
@@ -120,6 +124,8 @@ def _alter_security(
 def _alter_catalog(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults) -> Decision:
     if body.change.parsers:
         check_parsers_allowed(image.metadata_version)
+    if body.change.policies:
+        check_policies_allowed(image.metadata_version)
     if body.change.revision != image.catalog.revision + 1:
         return Decision(pb.ExecuteResponse(stale_catalog=True))
     creations = topics.alert_topics(image, topic_id, defaults) if body.change.rules else []

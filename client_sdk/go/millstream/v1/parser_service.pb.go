@@ -359,7 +359,9 @@ type ApplyParsersResponse struct {
 	// The names of the new parsers.
 	Created []string `protobuf:"bytes,1,rep,name=created,proto3" json:"created,omitempty"`
 	// The names of the replaced parsers.
-	Updated       []string `protobuf:"bytes,2,rep,name=updated,proto3" json:"updated,omitempty"`
+	Updated []string `protobuf:"bytes,2,rep,name=updated,proto3" json:"updated,omitempty"`
+	// The policies whose result the changes alter on recent lines. Set only with `validate_only`.
+	PolicyEffects []*PolicyEffect `protobuf:"bytes,3,rep,name=policy_effects,json=policyEffects,proto3" json:"policy_effects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -408,18 +410,100 @@ func (x *ApplyParsersResponse) GetUpdated() []string {
 	return nil
 }
 
+func (x *ApplyParsersResponse) GetPolicyEffects() []*PolicyEffect {
+	if x != nil {
+		return x.PolicyEffects
+	}
+	return nil
+}
+
+// The effect of a change of parsers on a policy that reads their fields.
+type PolicyEffect struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the policy.
+	Policy string `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
+	// The number of recent lines that were tried.
+	TestedLines uint32 `protobuf:"varint,2,opt,name=tested_lines,json=testedLines,proto3" json:"tested_lines,omitempty"`
+	// The number of those lines that the policy affects only with the change.
+	AddedLines uint32 `protobuf:"varint,3,opt,name=added_lines,json=addedLines,proto3" json:"added_lines,omitempty"`
+	// The number of those lines that the policy affects only without the change.
+	RemovedLines  uint32 `protobuf:"varint,4,opt,name=removed_lines,json=removedLines,proto3" json:"removed_lines,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PolicyEffect) Reset() {
+	*x = PolicyEffect{}
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PolicyEffect) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PolicyEffect) ProtoMessage() {}
+
+func (x *PolicyEffect) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PolicyEffect.ProtoReflect.Descriptor instead.
+func (*PolicyEffect) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_parser_service_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *PolicyEffect) GetPolicy() string {
+	if x != nil {
+		return x.Policy
+	}
+	return ""
+}
+
+func (x *PolicyEffect) GetTestedLines() uint32 {
+	if x != nil {
+		return x.TestedLines
+	}
+	return 0
+}
+
+func (x *PolicyEffect) GetAddedLines() uint32 {
+	if x != nil {
+		return x.AddedLines
+	}
+	return 0
+}
+
+func (x *PolicyEffect) GetRemovedLines() uint32 {
+	if x != nil {
+		return x.RemovedLines
+	}
+	return 0
+}
+
 // A parser to delete.
 type DeleteParserRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the parser.
-	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Report the effects without deleting the parser.
+	ValidateOnly  bool `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeleteParserRequest) Reset() {
 	*x = DeleteParserRequest{}
-	mi := &file_millstream_v1_parser_service_proto_msgTypes[4]
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -431,7 +515,7 @@ func (x *DeleteParserRequest) String() string {
 func (*DeleteParserRequest) ProtoMessage() {}
 
 func (x *DeleteParserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_parser_service_proto_msgTypes[4]
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -444,7 +528,7 @@ func (x *DeleteParserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteParserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteParserRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_parser_service_proto_rawDescGZIP(), []int{4}
+	return file_millstream_v1_parser_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DeleteParserRequest) GetName() string {
@@ -454,16 +538,25 @@ func (x *DeleteParserRequest) GetName() string {
 	return ""
 }
 
+func (x *DeleteParserRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
 // The parser has been deleted.
 type DeleteParserResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in `ApplyParsersResponse`.
+	PolicyEffects []*PolicyEffect `protobuf:"bytes,1,rep,name=policy_effects,json=policyEffects,proto3" json:"policy_effects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeleteParserResponse) Reset() {
 	*x = DeleteParserResponse{}
-	mi := &file_millstream_v1_parser_service_proto_msgTypes[5]
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -475,7 +568,7 @@ func (x *DeleteParserResponse) String() string {
 func (*DeleteParserResponse) ProtoMessage() {}
 
 func (x *DeleteParserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_parser_service_proto_msgTypes[5]
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -488,7 +581,14 @@ func (x *DeleteParserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteParserResponse.ProtoReflect.Descriptor instead.
 func (*DeleteParserResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_parser_service_proto_rawDescGZIP(), []int{5}
+	return file_millstream_v1_parser_service_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *DeleteParserResponse) GetPolicyEffects() []*PolicyEffect {
+	if x != nil {
+		return x.PolicyEffects
+	}
+	return nil
 }
 
 // Selects parsers.
@@ -502,7 +602,7 @@ type ListParsersRequest struct {
 
 func (x *ListParsersRequest) Reset() {
 	*x = ListParsersRequest{}
-	mi := &file_millstream_v1_parser_service_proto_msgTypes[6]
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -514,7 +614,7 @@ func (x *ListParsersRequest) String() string {
 func (*ListParsersRequest) ProtoMessage() {}
 
 func (x *ListParsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_parser_service_proto_msgTypes[6]
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -527,7 +627,7 @@ func (x *ListParsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListParsersRequest.ProtoReflect.Descriptor instead.
 func (*ListParsersRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_parser_service_proto_rawDescGZIP(), []int{6}
+	return file_millstream_v1_parser_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListParsersRequest) GetTopic() string {
@@ -548,7 +648,7 @@ type ListParsersResponse struct {
 
 func (x *ListParsersResponse) Reset() {
 	*x = ListParsersResponse{}
-	mi := &file_millstream_v1_parser_service_proto_msgTypes[7]
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -560,7 +660,7 @@ func (x *ListParsersResponse) String() string {
 func (*ListParsersResponse) ProtoMessage() {}
 
 func (x *ListParsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_parser_service_proto_msgTypes[7]
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -573,7 +673,7 @@ func (x *ListParsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListParsersResponse.ProtoReflect.Descriptor instead.
 func (*ListParsersResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_parser_service_proto_rawDescGZIP(), []int{7}
+	return file_millstream_v1_parser_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListParsersResponse) GetParsers() []*StoredParser {
@@ -600,7 +700,7 @@ type TestParserRequest struct {
 
 func (x *TestParserRequest) Reset() {
 	*x = TestParserRequest{}
-	mi := &file_millstream_v1_parser_service_proto_msgTypes[8]
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -612,7 +712,7 @@ func (x *TestParserRequest) String() string {
 func (*TestParserRequest) ProtoMessage() {}
 
 func (x *TestParserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_parser_service_proto_msgTypes[8]
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -625,7 +725,7 @@ func (x *TestParserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestParserRequest.ProtoReflect.Descriptor instead.
 func (*TestParserRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_parser_service_proto_rawDescGZIP(), []int{8}
+	return file_millstream_v1_parser_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TestParserRequest) GetParser() *Parser {
@@ -675,7 +775,7 @@ type TestParserResponse struct {
 
 func (x *TestParserResponse) Reset() {
 	*x = TestParserResponse{}
-	mi := &file_millstream_v1_parser_service_proto_msgTypes[9]
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -687,7 +787,7 @@ func (x *TestParserResponse) String() string {
 func (*TestParserResponse) ProtoMessage() {}
 
 func (x *TestParserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_parser_service_proto_msgTypes[9]
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -700,7 +800,7 @@ func (x *TestParserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestParserResponse.ProtoReflect.Descriptor instead.
 func (*TestParserResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_parser_service_proto_rawDescGZIP(), []int{9}
+	return file_millstream_v1_parser_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TestParserResponse) GetTestedLines() uint32 {
@@ -757,7 +857,7 @@ type ParserSample struct {
 
 func (x *ParserSample) Reset() {
 	*x = ParserSample{}
-	mi := &file_millstream_v1_parser_service_proto_msgTypes[10]
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +869,7 @@ func (x *ParserSample) String() string {
 func (*ParserSample) ProtoMessage() {}
 
 func (x *ParserSample) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_parser_service_proto_msgTypes[10]
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +882,7 @@ func (x *ParserSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParserSample.ProtoReflect.Descriptor instead.
 func (*ParserSample) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_parser_service_proto_rawDescGZIP(), []int{10}
+	return file_millstream_v1_parser_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ParserSample) GetText() string {
@@ -833,7 +933,7 @@ type ParsedField struct {
 
 func (x *ParsedField) Reset() {
 	*x = ParsedField{}
-	mi := &file_millstream_v1_parser_service_proto_msgTypes[11]
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -845,7 +945,7 @@ func (x *ParsedField) String() string {
 func (*ParsedField) ProtoMessage() {}
 
 func (x *ParsedField) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_parser_service_proto_msgTypes[11]
+	mi := &file_millstream_v1_parser_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -858,7 +958,7 @@ func (x *ParsedField) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParsedField.ProtoReflect.Descriptor instead.
 func (*ParsedField) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_parser_service_proto_rawDescGZIP(), []int{11}
+	return file_millstream_v1_parser_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ParsedField) GetName() string {
@@ -906,13 +1006,22 @@ const file_millstream_v1_parser_service_proto_rawDesc = "" +
 	"\aparsers\x18\x01 \x03(\v2\x15.millstream.v1.ParserR\aparsers\x12\x1f\n" +
 	"\vcreate_only\x18\x02 \x01(\bR\n" +
 	"createOnly\x12#\n" +
-	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"J\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\x8e\x01\n" +
 	"\x14ApplyParsersResponse\x12\x18\n" +
 	"\acreated\x18\x01 \x03(\tR\acreated\x12\x18\n" +
-	"\aupdated\x18\x02 \x03(\tR\aupdated\")\n" +
+	"\aupdated\x18\x02 \x03(\tR\aupdated\x12B\n" +
+	"\x0epolicy_effects\x18\x03 \x03(\v2\x1b.millstream.v1.PolicyEffectR\rpolicyEffects\"\x8f\x01\n" +
+	"\fPolicyEffect\x12\x16\n" +
+	"\x06policy\x18\x01 \x01(\tR\x06policy\x12!\n" +
+	"\ftested_lines\x18\x02 \x01(\rR\vtestedLines\x12\x1f\n" +
+	"\vadded_lines\x18\x03 \x01(\rR\n" +
+	"addedLines\x12#\n" +
+	"\rremoved_lines\x18\x04 \x01(\rR\fremovedLines\"N\n" +
 	"\x13DeleteParserRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x16\n" +
-	"\x14DeleteParserResponse\"*\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
+	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"Z\n" +
+	"\x14DeleteParserResponse\x12B\n" +
+	"\x0epolicy_effects\x18\x01 \x03(\v2\x1b.millstream.v1.PolicyEffectR\rpolicyEffects\"*\n" +
 	"\x12ListParsersRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\"L\n" +
 	"\x13ListParsersResponse\x125\n" +
@@ -968,47 +1077,50 @@ func file_millstream_v1_parser_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_parser_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millstream_v1_parser_service_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_millstream_v1_parser_service_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_millstream_v1_parser_service_proto_goTypes = []any{
 	(ParserSyntax)(0),            // 0: millstream.v1.ParserSyntax
 	(*Parser)(nil),               // 1: millstream.v1.Parser
 	(*StoredParser)(nil),         // 2: millstream.v1.StoredParser
 	(*ApplyParsersRequest)(nil),  // 3: millstream.v1.ApplyParsersRequest
 	(*ApplyParsersResponse)(nil), // 4: millstream.v1.ApplyParsersResponse
-	(*DeleteParserRequest)(nil),  // 5: millstream.v1.DeleteParserRequest
-	(*DeleteParserResponse)(nil), // 6: millstream.v1.DeleteParserResponse
-	(*ListParsersRequest)(nil),   // 7: millstream.v1.ListParsersRequest
-	(*ListParsersResponse)(nil),  // 8: millstream.v1.ListParsersResponse
-	(*TestParserRequest)(nil),    // 9: millstream.v1.TestParserRequest
-	(*TestParserResponse)(nil),   // 10: millstream.v1.TestParserResponse
-	(*ParserSample)(nil),         // 11: millstream.v1.ParserSample
-	(*ParsedField)(nil),          // 12: millstream.v1.ParsedField
-	nil,                          // 13: millstream.v1.Parser.LevelsEntry
-	(*SearchFailure)(nil),        // 14: millstream.v1.SearchFailure
+	(*PolicyEffect)(nil),         // 5: millstream.v1.PolicyEffect
+	(*DeleteParserRequest)(nil),  // 6: millstream.v1.DeleteParserRequest
+	(*DeleteParserResponse)(nil), // 7: millstream.v1.DeleteParserResponse
+	(*ListParsersRequest)(nil),   // 8: millstream.v1.ListParsersRequest
+	(*ListParsersResponse)(nil),  // 9: millstream.v1.ListParsersResponse
+	(*TestParserRequest)(nil),    // 10: millstream.v1.TestParserRequest
+	(*TestParserResponse)(nil),   // 11: millstream.v1.TestParserResponse
+	(*ParserSample)(nil),         // 12: millstream.v1.ParserSample
+	(*ParsedField)(nil),          // 13: millstream.v1.ParsedField
+	nil,                          // 14: millstream.v1.Parser.LevelsEntry
+	(*SearchFailure)(nil),        // 15: millstream.v1.SearchFailure
 }
 var file_millstream_v1_parser_service_proto_depIdxs = []int32{
 	0,  // 0: millstream.v1.Parser.syntax:type_name -> millstream.v1.ParserSyntax
-	13, // 1: millstream.v1.Parser.levels:type_name -> millstream.v1.Parser.LevelsEntry
+	14, // 1: millstream.v1.Parser.levels:type_name -> millstream.v1.Parser.LevelsEntry
 	1,  // 2: millstream.v1.StoredParser.parser:type_name -> millstream.v1.Parser
 	1,  // 3: millstream.v1.ApplyParsersRequest.parsers:type_name -> millstream.v1.Parser
-	2,  // 4: millstream.v1.ListParsersResponse.parsers:type_name -> millstream.v1.StoredParser
-	1,  // 5: millstream.v1.TestParserRequest.parser:type_name -> millstream.v1.Parser
-	11, // 6: millstream.v1.TestParserResponse.samples:type_name -> millstream.v1.ParserSample
-	14, // 7: millstream.v1.TestParserResponse.failures:type_name -> millstream.v1.SearchFailure
-	12, // 8: millstream.v1.ParserSample.fields:type_name -> millstream.v1.ParsedField
-	3,  // 9: millstream.v1.ParserService.ApplyParsers:input_type -> millstream.v1.ApplyParsersRequest
-	5,  // 10: millstream.v1.ParserService.DeleteParser:input_type -> millstream.v1.DeleteParserRequest
-	7,  // 11: millstream.v1.ParserService.ListParsers:input_type -> millstream.v1.ListParsersRequest
-	9,  // 12: millstream.v1.ParserService.TestParser:input_type -> millstream.v1.TestParserRequest
-	4,  // 13: millstream.v1.ParserService.ApplyParsers:output_type -> millstream.v1.ApplyParsersResponse
-	6,  // 14: millstream.v1.ParserService.DeleteParser:output_type -> millstream.v1.DeleteParserResponse
-	8,  // 15: millstream.v1.ParserService.ListParsers:output_type -> millstream.v1.ListParsersResponse
-	10, // 16: millstream.v1.ParserService.TestParser:output_type -> millstream.v1.TestParserResponse
-	13, // [13:17] is the sub-list for method output_type
-	9,  // [9:13] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	5,  // 4: millstream.v1.ApplyParsersResponse.policy_effects:type_name -> millstream.v1.PolicyEffect
+	5,  // 5: millstream.v1.DeleteParserResponse.policy_effects:type_name -> millstream.v1.PolicyEffect
+	2,  // 6: millstream.v1.ListParsersResponse.parsers:type_name -> millstream.v1.StoredParser
+	1,  // 7: millstream.v1.TestParserRequest.parser:type_name -> millstream.v1.Parser
+	12, // 8: millstream.v1.TestParserResponse.samples:type_name -> millstream.v1.ParserSample
+	15, // 9: millstream.v1.TestParserResponse.failures:type_name -> millstream.v1.SearchFailure
+	13, // 10: millstream.v1.ParserSample.fields:type_name -> millstream.v1.ParsedField
+	3,  // 11: millstream.v1.ParserService.ApplyParsers:input_type -> millstream.v1.ApplyParsersRequest
+	6,  // 12: millstream.v1.ParserService.DeleteParser:input_type -> millstream.v1.DeleteParserRequest
+	8,  // 13: millstream.v1.ParserService.ListParsers:input_type -> millstream.v1.ListParsersRequest
+	10, // 14: millstream.v1.ParserService.TestParser:input_type -> millstream.v1.TestParserRequest
+	4,  // 15: millstream.v1.ParserService.ApplyParsers:output_type -> millstream.v1.ApplyParsersResponse
+	7,  // 16: millstream.v1.ParserService.DeleteParser:output_type -> millstream.v1.DeleteParserResponse
+	9,  // 17: millstream.v1.ParserService.ListParsers:output_type -> millstream.v1.ListParsersResponse
+	11, // 18: millstream.v1.ParserService.TestParser:output_type -> millstream.v1.TestParserResponse
+	15, // [15:19] is the sub-list for method output_type
+	11, // [11:15] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_parser_service_proto_init() }
@@ -1017,14 +1129,14 @@ func file_millstream_v1_parser_service_proto_init() {
 		return
 	}
 	file_millstream_v1_search_service_proto_init()
-	file_millstream_v1_parser_service_proto_msgTypes[10].OneofWrappers = []any{}
+	file_millstream_v1_parser_service_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_parser_service_proto_rawDesc), len(file_millstream_v1_parser_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

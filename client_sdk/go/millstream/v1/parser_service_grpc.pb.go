@@ -33,7 +33,8 @@ const (
 //
 // Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
 //
-// A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select.
+// A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
+// its fields, the change also needs the permission to change that policy.
 type ParserServiceClient interface {
 	// Creates and replaces parsers atomically. Every search that begins after the response uses them, also for older lines. Fails with
 	// INVALID_REQUEST if any of them is invalid.
@@ -100,7 +101,8 @@ func (c *parserServiceClient) TestParser(ctx context.Context, in *TestParserRequ
 //
 // Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
 //
-// A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select.
+// A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
+// its fields, the change also needs the permission to change that policy.
 type ParserServiceServer interface {
 	// Creates and replaces parsers atomically. Every search that begins after the response uses them, also for older lines. Fails with
 	// INVALID_REQUEST if any of them is invalid.

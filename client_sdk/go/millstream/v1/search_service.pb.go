@@ -1158,8 +1158,10 @@ type SearchProgress struct {
 	// True in every response, except from brokers up to version 0.4.0. They ignore `SearchRequest.fields`, and misread `@route` and a
 	// count by `@pattern`.
 	SupportsDerivedFields bool `protobuf:"varint,17,opt,name=supports_derived_fields,json=supportsDerivedFields,proto3" json:"supports_derived_fields,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// The policies that may have dropped or sampled lines of the searched topics and time range. Show them even if there are hits.
+	RemovingPolicies []*RemovingPolicy `protobuf:"bytes,18,rep,name=removing_policies,json=removingPolicies,proto3" json:"removing_policies,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SearchProgress) Reset() {
@@ -1311,6 +1313,68 @@ func (x *SearchProgress) GetSupportsDerivedFields() bool {
 	return false
 }
 
+func (x *SearchProgress) GetRemovingPolicies() []*RemovingPolicy {
+	if x != nil {
+		return x.RemovingPolicies
+	}
+	return nil
+}
+
+// A policy because of which a search may lack lines.
+type RemovingPolicy struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the policy.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// A sentence for people that names the policy, its condition and its period.
+	Description   string `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemovingPolicy) Reset() {
+	*x = RemovingPolicy{}
+	mi := &file_millstream_v1_search_service_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemovingPolicy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemovingPolicy) ProtoMessage() {}
+
+func (x *RemovingPolicy) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_search_service_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemovingPolicy.ProtoReflect.Descriptor instead.
+func (*RemovingPolicy) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *RemovingPolicy) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RemovingPolicy) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
 // A partition whose hits may be missing.
 type SearchFailure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1330,7 +1394,7 @@ type SearchFailure struct {
 
 func (x *SearchFailure) Reset() {
 	*x = SearchFailure{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[12]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1342,7 +1406,7 @@ func (x *SearchFailure) String() string {
 func (*SearchFailure) ProtoMessage() {}
 
 func (x *SearchFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[12]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1355,7 +1419,7 @@ func (x *SearchFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchFailure.ProtoReflect.Descriptor instead.
 func (*SearchFailure) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{12}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SearchFailure) GetTopic() string {
@@ -1528,7 +1592,7 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"omittedMax\x88\x01\x01\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessageB\x0f\n" +
 	"\r_total_seriesB\x0e\n" +
-	"\f_omitted_max\"\xd7\x05\n" +
+	"\f_omitted_max\"\xa3\x06\n" +
 	"\x0eSearchProgress\x12)\n" +
 	"\x10partitions_total\x18\x01 \x01(\rR\x0fpartitionsTotal\x12'\n" +
 	"\x0fpartitions_done\x18\x02 \x01(\rR\x0epartitionsDone\x12%\n" +
@@ -1548,10 +1612,14 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\bwarnings\x18\x0e \x03(\tR\bwarnings\x12*\n" +
 	"\x03cut\x18\x0f \x01(\v2\x18.millstream.v1.SearchCutR\x03cut\x12/\n" +
 	"\x13supports_statistics\x18\x10 \x01(\bR\x12supportsStatistics\x126\n" +
-	"\x17supports_derived_fields\x18\x11 \x01(\bR\x15supportsDerivedFieldsB\r\n" +
+	"\x17supports_derived_fields\x18\x11 \x01(\bR\x15supportsDerivedFields\x12J\n" +
+	"\x11removing_policies\x18\x12 \x03(\v2\x1d.millstream.v1.RemovingPolicyR\x10removingPoliciesB\r\n" +
 	"\v_reached_msB\v\n" +
 	"\t_since_msB\v\n" +
-	"\t_until_ms\"\xad\x01\n" +
+	"\t_until_ms\"F\n" +
+	"\x0eRemovingPolicy\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
+	"\vdescription\x18\x02 \x01(\tR\vdescription\"\xad\x01\n" +
 	"\rSearchFailure\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x120\n" +
@@ -1577,7 +1645,7 @@ func file_millstream_v1_search_service_proto_rawDescGZIP() []byte {
 	return file_millstream_v1_search_service_proto_rawDescData
 }
 
-var file_millstream_v1_search_service_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_millstream_v1_search_service_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_millstream_v1_search_service_proto_goTypes = []any{
 	(*SearchRequest)(nil),        // 0: millstream.v1.SearchRequest
 	(*SearchOffsets)(nil),        // 1: millstream.v1.SearchOffsets
@@ -1591,15 +1659,16 @@ var file_millstream_v1_search_service_proto_goTypes = []any{
 	(*SearchStatistic)(nil),      // 9: millstream.v1.SearchStatistic
 	(*SearchCut)(nil),            // 10: millstream.v1.SearchCut
 	(*SearchProgress)(nil),       // 11: millstream.v1.SearchProgress
-	(*SearchFailure)(nil),        // 12: millstream.v1.SearchFailure
-	nil,                          // 13: millstream.v1.SearchHit.FieldsEntry
-	(*FieldList)(nil),            // 14: millstream.v1.FieldList
-	(*LogPattern)(nil),           // 15: millstream.v1.LogPattern
-	(*PatternSummary)(nil),       // 16: millstream.v1.PatternSummary
-	(*SubscribedRecord)(nil),     // 17: millstream.v1.SubscribedRecord
-	(ErrorReason)(0),             // 18: millstream.v1.ErrorReason
-	(*ListFieldsRequest)(nil),    // 19: millstream.v1.ListFieldsRequest
-	(*ListPatternsRequest)(nil),  // 20: millstream.v1.ListPatternsRequest
+	(*RemovingPolicy)(nil),       // 12: millstream.v1.RemovingPolicy
+	(*SearchFailure)(nil),        // 13: millstream.v1.SearchFailure
+	nil,                          // 14: millstream.v1.SearchHit.FieldsEntry
+	(*FieldList)(nil),            // 15: millstream.v1.FieldList
+	(*LogPattern)(nil),           // 16: millstream.v1.LogPattern
+	(*PatternSummary)(nil),       // 17: millstream.v1.PatternSummary
+	(*SubscribedRecord)(nil),     // 18: millstream.v1.SubscribedRecord
+	(ErrorReason)(0),             // 19: millstream.v1.ErrorReason
+	(*ListFieldsRequest)(nil),    // 20: millstream.v1.ListFieldsRequest
+	(*ListPatternsRequest)(nil),  // 21: millstream.v1.ListPatternsRequest
 }
 var file_millstream_v1_search_service_proto_depIdxs = []int32{
 	2,  // 0: millstream.v1.SearchRequest.count:type_name -> millstream.v1.SearchCounting
@@ -1607,29 +1676,30 @@ var file_millstream_v1_search_service_proto_depIdxs = []int32{
 	6,  // 2: millstream.v1.SearchResponse.hits:type_name -> millstream.v1.SearchHit
 	8,  // 3: millstream.v1.SearchResponse.counts:type_name -> millstream.v1.SearchCount
 	11, // 4: millstream.v1.SearchResponse.progress:type_name -> millstream.v1.SearchProgress
-	14, // 5: millstream.v1.ListFieldsResponse.list:type_name -> millstream.v1.FieldList
+	15, // 5: millstream.v1.ListFieldsResponse.list:type_name -> millstream.v1.FieldList
 	11, // 6: millstream.v1.ListFieldsResponse.progress:type_name -> millstream.v1.SearchProgress
-	15, // 7: millstream.v1.ListPatternsResponse.patterns:type_name -> millstream.v1.LogPattern
+	16, // 7: millstream.v1.ListPatternsResponse.patterns:type_name -> millstream.v1.LogPattern
 	11, // 8: millstream.v1.ListPatternsResponse.progress:type_name -> millstream.v1.SearchProgress
-	16, // 9: millstream.v1.ListPatternsResponse.summary:type_name -> millstream.v1.PatternSummary
-	17, // 10: millstream.v1.SearchHit.record:type_name -> millstream.v1.SubscribedRecord
+	17, // 9: millstream.v1.ListPatternsResponse.summary:type_name -> millstream.v1.PatternSummary
+	18, // 10: millstream.v1.SearchHit.record:type_name -> millstream.v1.SubscribedRecord
 	7,  // 11: millstream.v1.SearchHit.line:type_name -> millstream.v1.LogLine
-	13, // 12: millstream.v1.SearchHit.fields:type_name -> millstream.v1.SearchHit.FieldsEntry
+	14, // 12: millstream.v1.SearchHit.fields:type_name -> millstream.v1.SearchHit.FieldsEntry
 	9,  // 13: millstream.v1.SearchCount.statistics:type_name -> millstream.v1.SearchStatistic
-	12, // 14: millstream.v1.SearchProgress.failures:type_name -> millstream.v1.SearchFailure
+	13, // 14: millstream.v1.SearchProgress.failures:type_name -> millstream.v1.SearchFailure
 	10, // 15: millstream.v1.SearchProgress.cut:type_name -> millstream.v1.SearchCut
-	18, // 16: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
-	0,  // 17: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
-	19, // 18: millstream.v1.SearchService.ListFields:input_type -> millstream.v1.ListFieldsRequest
-	20, // 19: millstream.v1.SearchService.ListPatterns:input_type -> millstream.v1.ListPatternsRequest
-	3,  // 20: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
-	4,  // 21: millstream.v1.SearchService.ListFields:output_type -> millstream.v1.ListFieldsResponse
-	5,  // 22: millstream.v1.SearchService.ListPatterns:output_type -> millstream.v1.ListPatternsResponse
-	20, // [20:23] is the sub-list for method output_type
-	17, // [17:20] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	12, // 16: millstream.v1.SearchProgress.removing_policies:type_name -> millstream.v1.RemovingPolicy
+	19, // 17: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
+	0,  // 18: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
+	20, // 19: millstream.v1.SearchService.ListFields:input_type -> millstream.v1.ListFieldsRequest
+	21, // 20: millstream.v1.SearchService.ListPatterns:input_type -> millstream.v1.ListPatternsRequest
+	3,  // 21: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
+	4,  // 22: millstream.v1.SearchService.ListFields:output_type -> millstream.v1.ListFieldsResponse
+	5,  // 23: millstream.v1.SearchService.ListPatterns:output_type -> millstream.v1.ListPatternsResponse
+	21, // [21:24] is the sub-list for method output_type
+	18, // [18:21] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_search_service_proto_init() }
@@ -1653,7 +1723,7 @@ func file_millstream_v1_search_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_search_service_proto_rawDesc), len(file_millstream_v1_search_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from millstream.v1 import search_service_pb2 as millstream_dot_v1_dot_search__service__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"millstream/v1/parser_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/search_service.proto\"\xfc\x01\n\x06Parser\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06topics\x18\x02 \x03(\t\x12\r\n\x05where\x18\x03 \x01(\t\x12+\n\x06syntax\x18\x04 \x01(\x0e\x32\x1b.millstream.v1.ParserSyntax\x12\x0e\n\x06\x66ormat\x18\x05 \x01(\t\x12\x13\n\x0btime_layout\x18\x06 \x01(\t\x12\x11\n\ttime_zone\x18\x07 \x01(\t\x12\x31\n\x06levels\x18\x08 \x03(\x0b\x32!.millstream.v1.Parser.LevelsEntry\x1a-\n\x0bLevelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x8d\x01\n\x0cStoredParser\x12%\n\x06parser\x18\x01 \x01(\x0b\x32\x15.millstream.v1.Parser\x12\x12\n\nupdated_by\x18\x02 \x01(\t\x12\x12\n\nupdated_ms\x18\x03 \x01(\x03\x12\x10\n\x08\x65\x64itable\x18\x04 \x01(\x08\x12\x0e\n\x06\x66ields\x18\x05 \x03(\t\x12\x0c\n\x04rule\x18\x06 \x01(\t\"i\n\x13\x41pplyParsersRequest\x12&\n\x07parsers\x18\x01 \x03(\x0b\x32\x15.millstream.v1.Parser\x12\x13\n\x0b\x63reate_only\x18\x02 \x01(\x08\x12\x15\n\rvalidate_only\x18\x03 \x01(\x08\"8\n\x14\x41pplyParsersResponse\x12\x0f\n\x07\x63reated\x18\x01 \x03(\t\x12\x0f\n\x07updated\x18\x02 \x03(\t\"#\n\x13\x44\x65leteParserRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x16\n\x14\x44\x65leteParserResponse\"#\n\x12ListParsersRequest\x12\r\n\x05topic\x18\x01 \x01(\t\"C\n\x13ListParsersResponse\x12,\n\x07parsers\x18\x01 \x03(\x0b\x32\x1b.millstream.v1.StoredParser\"g\n\x11TestParserRequest\x12%\n\x06parser\x18\x01 \x01(\x0b\x32\x15.millstream.v1.Parser\x12\r\n\x05since\x18\x02 \x01(\t\x12\r\n\x05until\x18\x03 \x01(\t\x12\r\n\x05lines\x18\x04 \x03(\t\"\xb1\x01\n\x12TestParserResponse\x12\x14\n\x0ctested_lines\x18\x01 \x01(\r\x12\x15\n\rmatched_lines\x18\x02 \x01(\r\x12,\n\x07samples\x18\x03 \x03(\x0b\x32\x1b.millstream.v1.ParserSample\x12\x10\n\x08warnings\x18\x04 \x03(\t\x12.\n\x08\x66\x61ilures\x18\x05 \x03(\x0b\x32\x1c.millstream.v1.SearchFailure\"\x99\x01\n\x0cParserSample\x12\x0c\n\x04text\x18\x01 \x01(\t\x12\x0f\n\x07matched\x18\x02 \x01(\x08\x12*\n\x06\x66ields\x18\x03 \x03(\x0b\x32\x1a.millstream.v1.ParsedField\x12\x12\n\x05level\x18\x04 \x01(\tH\x00\x88\x01\x01\x12\x14\n\x07time_ms\x18\x05 \x01(\x03H\x01\x88\x01\x01\x42\x08\n\x06_levelB\n\n\x08_time_ms\"*\n\x0bParsedField\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t*\xaf\x01\n\x0cParserSyntax\x12\x1d\n\x19PARSER_SYNTAX_UNSPECIFIED\x10\x00\x12\x19\n\x15PARSER_SYNTAX_PATTERN\x10\x01\x12\x17\n\x13PARSER_SYNTAX_REGEX\x10\x02\x12\x17\n\x13PARSER_SYNTAX_NGINX\x10\x03\x12\x18\n\x14PARSER_SYNTAX_PYTHON\x10\x04\x12\x19\n\x15PARSER_SYNTAX_LOGBACK\x10\x05\x32\xf4\x02\n\rParserService\x12W\n\x0c\x41pplyParsers\x12\".millstream.v1.ApplyParsersRequest\x1a#.millstream.v1.ApplyParsersResponse\x12W\n\x0c\x44\x65leteParser\x12\".millstream.v1.DeleteParserRequest\x1a#.millstream.v1.DeleteParserResponse\x12Y\n\x0bListParsers\x12!.millstream.v1.ListParsersRequest\x1a\".millstream.v1.ListParsersResponse\"\x03\x90\x02\x01\x12V\n\nTestParser\x12 .millstream.v1.TestParserRequest\x1a!.millstream.v1.TestParserResponse\"\x03\x90\x02\x01\x42G\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"millstream/v1/parser_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/search_service.proto\"\xfc\x01\n\x06Parser\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06topics\x18\x02 \x03(\t\x12\r\n\x05where\x18\x03 \x01(\t\x12+\n\x06syntax\x18\x04 \x01(\x0e\x32\x1b.millstream.v1.ParserSyntax\x12\x0e\n\x06\x66ormat\x18\x05 \x01(\t\x12\x13\n\x0btime_layout\x18\x06 \x01(\t\x12\x11\n\ttime_zone\x18\x07 \x01(\t\x12\x31\n\x06levels\x18\x08 \x03(\x0b\x32!.millstream.v1.Parser.LevelsEntry\x1a-\n\x0bLevelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x8d\x01\n\x0cStoredParser\x12%\n\x06parser\x18\x01 \x01(\x0b\x32\x15.millstream.v1.Parser\x12\x12\n\nupdated_by\x18\x02 \x01(\t\x12\x12\n\nupdated_ms\x18\x03 \x01(\x03\x12\x10\n\x08\x65\x64itable\x18\x04 \x01(\x08\x12\x0e\n\x06\x66ields\x18\x05 \x03(\t\x12\x0c\n\x04rule\x18\x06 \x01(\t\"i\n\x13\x41pplyParsersRequest\x12&\n\x07parsers\x18\x01 \x03(\x0b\x32\x15.millstream.v1.Parser\x12\x13\n\x0b\x63reate_only\x18\x02 \x01(\x08\x12\x15\n\rvalidate_only\x18\x03 \x01(\x08\"m\n\x14\x41pplyParsersResponse\x12\x0f\n\x07\x63reated\x18\x01 \x03(\t\x12\x0f\n\x07updated\x18\x02 \x03(\t\x12\x33\n\x0epolicy_effects\x18\x03 \x03(\x0b\x32\x1b.millstream.v1.PolicyEffect\"`\n\x0cPolicyEffect\x12\x0e\n\x06policy\x18\x01 \x01(\t\x12\x14\n\x0ctested_lines\x18\x02 \x01(\r\x12\x13\n\x0b\x61\x64\x64\x65\x64_lines\x18\x03 \x01(\r\x12\x15\n\rremoved_lines\x18\x04 \x01(\r\":\n\x13\x44\x65leteParserRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x15\n\rvalidate_only\x18\x02 \x01(\x08\"K\n\x14\x44\x65leteParserResponse\x12\x33\n\x0epolicy_effects\x18\x01 \x03(\x0b\x32\x1b.millstream.v1.PolicyEffect\"#\n\x12ListParsersRequest\x12\r\n\x05topic\x18\x01 \x01(\t\"C\n\x13ListParsersResponse\x12,\n\x07parsers\x18\x01 \x03(\x0b\x32\x1b.millstream.v1.StoredParser\"g\n\x11TestParserRequest\x12%\n\x06parser\x18\x01 \x01(\x0b\x32\x15.millstream.v1.Parser\x12\r\n\x05since\x18\x02 \x01(\t\x12\r\n\x05until\x18\x03 \x01(\t\x12\r\n\x05lines\x18\x04 \x03(\t\"\xb1\x01\n\x12TestParserResponse\x12\x14\n\x0ctested_lines\x18\x01 \x01(\r\x12\x15\n\rmatched_lines\x18\x02 \x01(\r\x12,\n\x07samples\x18\x03 \x03(\x0b\x32\x1b.millstream.v1.ParserSample\x12\x10\n\x08warnings\x18\x04 \x03(\t\x12.\n\x08\x66\x61ilures\x18\x05 \x03(\x0b\x32\x1c.millstream.v1.SearchFailure\"\x99\x01\n\x0cParserSample\x12\x0c\n\x04text\x18\x01 \x01(\t\x12\x0f\n\x07matched\x18\x02 \x01(\x08\x12*\n\x06\x66ields\x18\x03 \x03(\x0b\x32\x1a.millstream.v1.ParsedField\x12\x12\n\x05level\x18\x04 \x01(\tH\x00\x88\x01\x01\x12\x14\n\x07time_ms\x18\x05 \x01(\x03H\x01\x88\x01\x01\x42\x08\n\x06_levelB\n\n\x08_time_ms\"*\n\x0bParsedField\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t*\xaf\x01\n\x0cParserSyntax\x12\x1d\n\x19PARSER_SYNTAX_UNSPECIFIED\x10\x00\x12\x19\n\x15PARSER_SYNTAX_PATTERN\x10\x01\x12\x17\n\x13PARSER_SYNTAX_REGEX\x10\x02\x12\x17\n\x13PARSER_SYNTAX_NGINX\x10\x03\x12\x18\n\x14PARSER_SYNTAX_PYTHON\x10\x04\x12\x19\n\x15PARSER_SYNTAX_LOGBACK\x10\x05\x32\xf4\x02\n\rParserService\x12W\n\x0c\x41pplyParsers\x12\".millstream.v1.ApplyParsersRequest\x1a#.millstream.v1.ApplyParsersResponse\x12W\n\x0c\x44\x65leteParser\x12\".millstream.v1.DeleteParserRequest\x1a#.millstream.v1.DeleteParserResponse\x12Y\n\x0bListParsers\x12!.millstream.v1.ListParsersRequest\x1a\".millstream.v1.ListParsersResponse\"\x03\x90\x02\x01\x12V\n\nTestParser\x12 .millstream.v1.TestParserRequest\x1a!.millstream.v1.TestParserResponse\"\x03\x90\x02\x01\x42G\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,8 +39,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PARSERSERVICE'].methods_by_name['ListParsers']._serialized_options = b'\220\002\001'
   _globals['_PARSERSERVICE'].methods_by_name['TestParser']._loaded_options = None
   _globals['_PARSERSERVICE'].methods_by_name['TestParser']._serialized_options = b'\220\002\001'
-  _globals['_PARSERSYNTAX']._serialized_start=1306
-  _globals['_PARSERSYNTAX']._serialized_end=1481
+  _globals['_PARSERSYNTAX']._serialized_start=1533
+  _globals['_PARSERSYNTAX']._serialized_end=1708
   _globals['_PARSER']._serialized_start=90
   _globals['_PARSER']._serialized_end=342
   _globals['_PARSER_LEVELSENTRY']._serialized_start=297
@@ -50,23 +50,25 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_APPLYPARSERSREQUEST']._serialized_start=488
   _globals['_APPLYPARSERSREQUEST']._serialized_end=593
   _globals['_APPLYPARSERSRESPONSE']._serialized_start=595
-  _globals['_APPLYPARSERSRESPONSE']._serialized_end=651
-  _globals['_DELETEPARSERREQUEST']._serialized_start=653
-  _globals['_DELETEPARSERREQUEST']._serialized_end=688
-  _globals['_DELETEPARSERRESPONSE']._serialized_start=690
-  _globals['_DELETEPARSERRESPONSE']._serialized_end=712
-  _globals['_LISTPARSERSREQUEST']._serialized_start=714
-  _globals['_LISTPARSERSREQUEST']._serialized_end=749
-  _globals['_LISTPARSERSRESPONSE']._serialized_start=751
-  _globals['_LISTPARSERSRESPONSE']._serialized_end=818
-  _globals['_TESTPARSERREQUEST']._serialized_start=820
-  _globals['_TESTPARSERREQUEST']._serialized_end=923
-  _globals['_TESTPARSERRESPONSE']._serialized_start=926
-  _globals['_TESTPARSERRESPONSE']._serialized_end=1103
-  _globals['_PARSERSAMPLE']._serialized_start=1106
-  _globals['_PARSERSAMPLE']._serialized_end=1259
-  _globals['_PARSEDFIELD']._serialized_start=1261
-  _globals['_PARSEDFIELD']._serialized_end=1303
-  _globals['_PARSERSERVICE']._serialized_start=1484
-  _globals['_PARSERSERVICE']._serialized_end=1856
+  _globals['_APPLYPARSERSRESPONSE']._serialized_end=704
+  _globals['_POLICYEFFECT']._serialized_start=706
+  _globals['_POLICYEFFECT']._serialized_end=802
+  _globals['_DELETEPARSERREQUEST']._serialized_start=804
+  _globals['_DELETEPARSERREQUEST']._serialized_end=862
+  _globals['_DELETEPARSERRESPONSE']._serialized_start=864
+  _globals['_DELETEPARSERRESPONSE']._serialized_end=939
+  _globals['_LISTPARSERSREQUEST']._serialized_start=941
+  _globals['_LISTPARSERSREQUEST']._serialized_end=976
+  _globals['_LISTPARSERSRESPONSE']._serialized_start=978
+  _globals['_LISTPARSERSRESPONSE']._serialized_end=1045
+  _globals['_TESTPARSERREQUEST']._serialized_start=1047
+  _globals['_TESTPARSERREQUEST']._serialized_end=1150
+  _globals['_TESTPARSERRESPONSE']._serialized_start=1153
+  _globals['_TESTPARSERRESPONSE']._serialized_end=1330
+  _globals['_PARSERSAMPLE']._serialized_start=1333
+  _globals['_PARSERSAMPLE']._serialized_end=1486
+  _globals['_PARSEDFIELD']._serialized_start=1488
+  _globals['_PARSEDFIELD']._serialized_end=1530
+  _globals['_PARSERSERVICE']._serialized_start=1711
+  _globals['_PARSERSERVICE']._serialized_end=2083
 # @@protoc_insertion_point(module_scope)

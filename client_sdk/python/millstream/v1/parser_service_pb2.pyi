@@ -218,6 +218,7 @@ class ApplyParsersResponse(_message.Message):
 
     CREATED_FIELD_NUMBER: _builtins.int
     UPDATED_FIELD_NUMBER: _builtins.int
+    POLICY_EFFECTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def created(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The names of the new parsers."""
@@ -226,19 +227,58 @@ class ApplyParsersResponse(_message.Message):
     def updated(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The names of the replaced parsers."""
 
+    @_builtins.property
+    def policy_effects(self) -> _containers.RepeatedCompositeFieldContainer[Global___PolicyEffect]:
+        """The policies whose result the changes alter on recent lines. Set only with `validate_only`."""
+
     def __init__(
         self,
         *,
         created: _abc.Iterable[_builtins.str] | None = ...,
         updated: _abc.Iterable[_builtins.str] | None = ...,
+        policy_effects: _abc.Iterable[Global___PolicyEffect] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created", b"created", "updated", b"updated"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created", b"created", "policy_effects", b"policy_effects", "updated", b"updated"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ApplyParsersResponse: _TypeAlias = ApplyParsersResponse  # noqa: Y015
+
+@_typing.final
+class PolicyEffect(_message.Message):
+    """The effect of a change of parsers on a policy that reads their fields."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    POLICY_FIELD_NUMBER: _builtins.int
+    TESTED_LINES_FIELD_NUMBER: _builtins.int
+    ADDED_LINES_FIELD_NUMBER: _builtins.int
+    REMOVED_LINES_FIELD_NUMBER: _builtins.int
+    policy: _builtins.str
+    """Name of the policy."""
+    tested_lines: _builtins.int
+    """The number of recent lines that were tried."""
+    added_lines: _builtins.int
+    """The number of those lines that the policy affects only with the change."""
+    removed_lines: _builtins.int
+    """The number of those lines that the policy affects only without the change."""
+    def __init__(
+        self,
+        *,
+        policy: _builtins.str = ...,
+        tested_lines: _builtins.int = ...,
+        added_lines: _builtins.int = ...,
+        removed_lines: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_lines", b"added_lines", "policy", b"policy", "removed_lines", b"removed_lines", "tested_lines", b"tested_lines"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PolicyEffect: _TypeAlias = PolicyEffect  # noqa: Y015
 
 @_typing.final
 class DeleteParserRequest(_message.Message):
@@ -247,16 +287,20 @@ class DeleteParserRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NAME_FIELD_NUMBER: _builtins.int
+    VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name of the parser."""
+    validate_only: _builtins.bool
+    """Report the effects without deleting the parser."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
+        validate_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -268,12 +312,19 @@ class DeleteParserResponse(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    POLICY_EFFECTS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def policy_effects(self) -> _containers.RepeatedCompositeFieldContainer[Global___PolicyEffect]:
+        """As in `ApplyParsersResponse`."""
+
     def __init__(
         self,
+        *,
+        policy_effects: _abc.Iterable[Global___PolicyEffect] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["policy_effects", b"policy_effects"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

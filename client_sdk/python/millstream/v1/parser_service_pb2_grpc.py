@@ -28,7 +28,8 @@ if _version_not_supported:
 class ParserServiceStub(object):
     """Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
 
-    A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select.
+    A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
+    its fields, the change also needs the permission to change that policy.
     """
 
     def __init__(self, channel):
@@ -62,7 +63,8 @@ class ParserServiceStub(object):
 class ParserServiceServicer(object):
     """Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
 
-    A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select.
+    A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
+    its fields, the change also needs the permission to change that policy.
     """
 
     def ApplyParsers(self, request, context):
@@ -128,7 +130,8 @@ def add_ParserServiceServicer_to_server(servicer, server):
 class ParserService(object):
     """Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
 
-    A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select.
+    A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
+    its fields, the change also needs the permission to change that policy.
     """
 
     @staticmethod

@@ -29,7 +29,8 @@ GRPC_VERSION: str
 class ParserServiceStub:
     """Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
 
-    A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select.
+    A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
+    its fields, the change also needs the permission to change that policy.
     """
 
     @_typing.overload
@@ -51,7 +52,8 @@ class ParserServiceStub:
 class ParserServiceAsyncStub(ParserServiceStub):
     """Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
 
-    A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select.
+    A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
+    its fields, the change also needs the permission to change that policy.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
@@ -69,7 +71,8 @@ class ParserServiceAsyncStub(ParserServiceStub):
 class ParserServiceServicer(metaclass=_abc_1.ABCMeta):
     """Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
 
-    A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select.
+    A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
+    its fields, the change also needs the permission to change that policy.
     """
 
     @_abc_1.abstractmethod

@@ -723,6 +723,7 @@ class SearchProgress(_message.Message):
     CUT_FIELD_NUMBER: _builtins.int
     SUPPORTS_STATISTICS_FIELD_NUMBER: _builtins.int
     SUPPORTS_DERIVED_FIELDS_FIELD_NUMBER: _builtins.int
+    REMOVING_POLICIES_FIELD_NUMBER: _builtins.int
     partitions_total: _builtins.int
     """The number of partitions in the scope of the search."""
     partitions_done: _builtins.int
@@ -779,6 +780,10 @@ class SearchProgress(_message.Message):
     def cut(self) -> Global___SearchCut:
         """Set in the last response of a count that omits series. This requires `SearchCounting.top` or `allow_cut`."""
 
+    @_builtins.property
+    def removing_policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___RemovingPolicy]:
+        """The policies that may have dropped or sampled lines of the searched topics and time range. Show them even if there are hits."""
+
     def __init__(
         self,
         *,
@@ -799,10 +804,11 @@ class SearchProgress(_message.Message):
         cut: Global___SearchCut | None = ...,
         supports_statistics: _builtins.bool = ...,
         supports_derived_fields: _builtins.bool = ...,
+        removing_policies: _abc.Iterable[Global___RemovingPolicy] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "cut", b"cut", "reached_ms", b"reached_ms", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "bytes_remaining", b"bytes_remaining", "bytes_searched", b"bytes_searched", "cut", b"cut", "failures", b"failures", "following", b"following", "hints", b"hints", "limit_reached", b"limit_reached", "negated_hints", b"negated_hints", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reached_ms", b"reached_ms", "since_ms", b"since_ms", "supports_derived_fields", b"supports_derived_fields", "supports_statistics", b"supports_statistics", "transaction_hints", b"transaction_hints", "until_ms", b"until_ms", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "bytes_remaining", b"bytes_remaining", "bytes_searched", b"bytes_searched", "cut", b"cut", "failures", b"failures", "following", b"following", "hints", b"hints", "limit_reached", b"limit_reached", "negated_hints", b"negated_hints", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reached_ms", b"reached_ms", "removing_policies", b"removing_policies", "since_ms", b"since_ms", "supports_derived_fields", b"supports_derived_fields", "supports_statistics", b"supports_statistics", "transaction_hints", b"transaction_hints", "until_ms", b"until_ms", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__reached_ms: _TypeAlias = _typing.Literal["reached_ms"]  # noqa: Y015
     _WhichOneofArgType__reached_ms: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms"]  # noqa: Y015
@@ -818,6 +824,32 @@ class SearchProgress(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__until_ms) -> _WhichOneofReturnType__until_ms | None: ...
 
 Global___SearchProgress: _TypeAlias = SearchProgress  # noqa: Y015
+
+@_typing.final
+class RemovingPolicy(_message.Message):
+    """A policy because of which a search may lack lines."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    DESCRIPTION_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """Name of the policy."""
+    description: _builtins.str
+    """A sentence for people that names the policy, its condition and its period."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        description: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RemovingPolicy: _TypeAlias = RemovingPolicy  # noqa: Y015
 
 @_typing.final
 class SearchFailure(_message.Message):

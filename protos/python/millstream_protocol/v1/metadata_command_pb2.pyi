@@ -14,6 +14,7 @@ from google.protobuf.internal import containers as _containers
 from millstream.v1 import alert_service_pb2 as _alert_service_pb2
 from millstream.v1 import metadata_service_pb2 as _metadata_service_pb2
 from millstream.v1 import parser_service_pb2 as _parser_service_pb2
+from millstream.v1 import policy_service_pb2 as _policy_service_pb2
 from millstream.v1 import saved_search_service_pb2 as _saved_search_service_pb2
 from millstream.v1 import security_service_pb2 as _security_service_pb2
 from millstream_protocol.v1 import backup_metadata_pb2 as _backup_metadata_pb2
@@ -2211,7 +2212,9 @@ Global___ConfirmRetention: _TypeAlias = ConfirmRetention  # noqa: Y015
 
 @_typing.final
 class ChangeCatalog(_message.Message):
-    """Changes the catalog: the alert rules, their destinations, the saved searches and the parsers. Requires metadata version 7."""
+    """Changes the catalog: the alert rules, their destinations, the saved searches, the parsers and the policies. Requires metadata
+    version 7.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -2224,6 +2227,9 @@ class ChangeCatalog(_message.Message):
     REMOVED_SEARCHES_FIELD_NUMBER: _builtins.int
     PARSERS_FIELD_NUMBER: _builtins.int
     REMOVED_PARSERS_FIELD_NUMBER: _builtins.int
+    POLICIES_FIELD_NUMBER: _builtins.int
+    REMOVED_POLICIES_FIELD_NUMBER: _builtins.int
+    ENDED_POLICIES_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """The revision of the catalog after the change. The command is rejected unless the catalog has the revision before it, because
     permissions and references were checked against that revision.
@@ -2260,6 +2266,18 @@ class ChangeCatalog(_message.Message):
     def removed_parsers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The names of the parsers to remove."""
 
+    @_builtins.property
+    def policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___PolicyRecord]:
+        """Policies to add or replace. Requires metadata version 12."""
+
+    @_builtins.property
+    def removed_policies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the policies to remove."""
+
+    @_builtins.property
+    def ended_policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___EndedPolicy]:
+        """Definitions that dropped or sampled lines until this change. The catalog keeps only the latest ones."""
+
     def __init__(
         self,
         *,
@@ -2272,14 +2290,85 @@ class ChangeCatalog(_message.Message):
         removed_searches: _abc.Iterable[_builtins.str] | None = ...,
         parsers: _abc.Iterable[Global___ParserRecord] | None = ...,
         removed_parsers: _abc.Iterable[_builtins.str] | None = ...,
+        policies: _abc.Iterable[Global___PolicyRecord] | None = ...,
+        removed_policies: _abc.Iterable[_builtins.str] | None = ...,
+        ended_policies: _abc.Iterable[Global___EndedPolicy] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["destinations", b"destinations", "parsers", b"parsers", "removed_destinations", b"removed_destinations", "removed_parsers", b"removed_parsers", "removed_rules", b"removed_rules", "removed_searches", b"removed_searches", "revision", b"revision", "rules", b"rules", "searches", b"searches"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["destinations", b"destinations", "ended_policies", b"ended_policies", "parsers", b"parsers", "policies", b"policies", "removed_destinations", b"removed_destinations", "removed_parsers", b"removed_parsers", "removed_policies", b"removed_policies", "removed_rules", b"removed_rules", "removed_searches", b"removed_searches", "revision", b"revision", "rules", b"rules", "searches", b"searches"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ChangeCatalog: _TypeAlias = ChangeCatalog  # noqa: Y015
+
+@_typing.final
+class PolicyRecord(_message.Message):
+    """A stored policy."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    POLICY_FIELD_NUMBER: _builtins.int
+    HASH_KEY_FIELD_NUMBER: _builtins.int
+    UPDATED_BY_FIELD_NUMBER: _builtins.int
+    UPDATED_MS_FIELD_NUMBER: _builtins.int
+    hash_key: _builtins.bytes
+    """The secret key of its hashes. It stays the same when the definition changes."""
+    updated_by: _builtins.str
+    """As in `millstream.v1.StoredPolicy`."""
+    updated_ms: _builtins.int
+    """As in `millstream.v1.StoredPolicy`."""
+    @_builtins.property
+    def policy(self) -> _policy_service_pb2.Policy:
+        """The definition."""
+
+    def __init__(
+        self,
+        *,
+        policy: _policy_service_pb2.Policy | None = ...,
+        hash_key: _builtins.bytes = ...,
+        updated_by: _builtins.str = ...,
+        updated_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hash_key", b"hash_key", "policy", b"policy", "updated_by", b"updated_by", "updated_ms", b"updated_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PolicyRecord: _TypeAlias = PolicyRecord  # noqa: Y015
+
+@_typing.final
+class EndedPolicy(_message.Message):
+    """A former definition that has removed lines, which searches of its period must still mention."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    POLICY_FIELD_NUMBER: _builtins.int
+    START_MS_FIELD_NUMBER: _builtins.int
+    END_MS_FIELD_NUMBER: _builtins.int
+    start_ms: _builtins.int
+    """When it began to apply, milliseconds since 1970 UTC."""
+    end_ms: _builtins.int
+    """When it was replaced or deleted, milliseconds since 1970 UTC."""
+    @_builtins.property
+    def policy(self) -> _policy_service_pb2.Policy:
+        """The definition."""
+
+    def __init__(
+        self,
+        *,
+        policy: _policy_service_pb2.Policy | None = ...,
+        start_ms: _builtins.int = ...,
+        end_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_ms", b"end_ms", "policy", b"policy", "start_ms", b"start_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EndedPolicy: _TypeAlias = EndedPolicy  # noqa: Y015
 
 @_typing.final
 class ParserRecord(_message.Message):

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/parser_service.proto.
  */
 export const file_millstream_v1_parser_service: GenFile = /*@__PURE__*/
-  fileDesc("CiJtaWxsc3RyZWFtL3YxL3BhcnNlcl9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxIvwBCgZQYXJzZXISDAoEbmFtZRgBIAEoCRIOCgZ0b3BpY3MYAiADKAkSDQoFd2hlcmUYAyABKAkSKwoGc3ludGF4GAQgASgOMhsubWlsbHN0cmVhbS52MS5QYXJzZXJTeW50YXgSDgoGZm9ybWF0GAUgASgJEhMKC3RpbWVfbGF5b3V0GAYgASgJEhEKCXRpbWVfem9uZRgHIAEoCRIxCgZsZXZlbHMYCCADKAsyIS5taWxsc3RyZWFtLnYxLlBhcnNlci5MZXZlbHNFbnRyeRotCgtMZXZlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIo0BCgxTdG9yZWRQYXJzZXISJQoGcGFyc2VyGAEgASgLMhUubWlsbHN0cmVhbS52MS5QYXJzZXISEgoKdXBkYXRlZF9ieRgCIAEoCRISCgp1cGRhdGVkX21zGAMgASgDEhAKCGVkaXRhYmxlGAQgASgIEg4KBmZpZWxkcxgFIAMoCRIMCgRydWxlGAYgASgJImkKE0FwcGx5UGFyc2Vyc1JlcXVlc3QSJgoHcGFyc2VycxgBIAMoCzIVLm1pbGxzdHJlYW0udjEuUGFyc2VyEhMKC2NyZWF0ZV9vbmx5GAIgASgIEhUKDXZhbGlkYXRlX29ubHkYAyABKAgiOAoUQXBwbHlQYXJzZXJzUmVzcG9uc2USDwoHY3JlYXRlZBgBIAMoCRIPCgd1cGRhdGVkGAIgAygJIiMKE0RlbGV0ZVBhcnNlclJlcXVlc3QSDAoEbmFtZRgBIAEoCSIWChREZWxldGVQYXJzZXJSZXNwb25zZSIjChJMaXN0UGFyc2Vyc1JlcXVlc3QSDQoFdG9waWMYASABKAkiQwoTTGlzdFBhcnNlcnNSZXNwb25zZRIsCgdwYXJzZXJzGAEgAygLMhsubWlsbHN0cmVhbS52MS5TdG9yZWRQYXJzZXIiZwoRVGVzdFBhcnNlclJlcXVlc3QSJQoGcGFyc2VyGAEgASgLMhUubWlsbHN0cmVhbS52MS5QYXJzZXISDQoFc2luY2UYAiABKAkSDQoFdW50aWwYAyABKAkSDQoFbGluZXMYBCADKAkisQEKElRlc3RQYXJzZXJSZXNwb25zZRIUCgx0ZXN0ZWRfbGluZXMYASABKA0SFQoNbWF0Y2hlZF9saW5lcxgCIAEoDRIsCgdzYW1wbGVzGAMgAygLMhsubWlsbHN0cmVhbS52MS5QYXJzZXJTYW1wbGUSEAoId2FybmluZ3MYBCADKAkSLgoIZmFpbHVyZXMYBSADKAsyHC5taWxsc3RyZWFtLnYxLlNlYXJjaEZhaWx1cmUimQEKDFBhcnNlclNhbXBsZRIMCgR0ZXh0GAEgASgJEg8KB21hdGNoZWQYAiABKAgSKgoGZmllbGRzGAMgAygLMhoubWlsbHN0cmVhbS52MS5QYXJzZWRGaWVsZBISCgVsZXZlbBgEIAEoCUgAiAEBEhQKB3RpbWVfbXMYBSABKANIAYgBAUIICgZfbGV2ZWxCCgoIX3RpbWVfbXMiKgoLUGFyc2VkRmllbGQSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSqvAQoMUGFyc2VyU3ludGF4Eh0KGVBBUlNFUl9TWU5UQVhfVU5TUEVDSUZJRUQQABIZChVQQVJTRVJfU1lOVEFYX1BBVFRFUk4QARIXChNQQVJTRVJfU1lOVEFYX1JFR0VYEAISFwoTUEFSU0VSX1NZTlRBWF9OR0lOWBADEhgKFFBBUlNFUl9TWU5UQVhfUFlUSE9OEAQSGQoVUEFSU0VSX1NZTlRBWF9MT0dCQUNLEAUy9AIKDVBhcnNlclNlcnZpY2USVwoMQXBwbHlQYXJzZXJzEiIubWlsbHN0cmVhbS52MS5BcHBseVBhcnNlcnNSZXF1ZXN0GiMubWlsbHN0cmVhbS52MS5BcHBseVBhcnNlcnNSZXNwb25zZRJXCgxEZWxldGVQYXJzZXISIi5taWxsc3RyZWFtLnYxLkRlbGV0ZVBhcnNlclJlcXVlc3QaIy5taWxsc3RyZWFtLnYxLkRlbGV0ZVBhcnNlclJlc3BvbnNlElkKC0xpc3RQYXJzZXJzEiEubWlsbHN0cmVhbS52MS5MaXN0UGFyc2Vyc1JlcXVlc3QaIi5taWxsc3RyZWFtLnYxLkxpc3RQYXJzZXJzUmVzcG9uc2UiA5ACARJWCgpUZXN0UGFyc2VyEiAubWlsbHN0cmVhbS52MS5UZXN0UGFyc2VyUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuVGVzdFBhcnNlclJlc3BvbnNlIgOQAgFCRwoRZGV2Lm1pbGxzdHJlYW0udjFQAVowbWlsbHN0cmVhbS5kZXYvc2RrL2dvL21pbGxzdHJlYW0vdjE7bWlsbHN0cmVhbXYxYgZwcm90bzM", [file_millstream_v1_search_service]);
+  fileDesc("CiJtaWxsc3RyZWFtL3YxL3BhcnNlcl9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxIvwBCgZQYXJzZXISDAoEbmFtZRgBIAEoCRIOCgZ0b3BpY3MYAiADKAkSDQoFd2hlcmUYAyABKAkSKwoGc3ludGF4GAQgASgOMhsubWlsbHN0cmVhbS52MS5QYXJzZXJTeW50YXgSDgoGZm9ybWF0GAUgASgJEhMKC3RpbWVfbGF5b3V0GAYgASgJEhEKCXRpbWVfem9uZRgHIAEoCRIxCgZsZXZlbHMYCCADKAsyIS5taWxsc3RyZWFtLnYxLlBhcnNlci5MZXZlbHNFbnRyeRotCgtMZXZlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIo0BCgxTdG9yZWRQYXJzZXISJQoGcGFyc2VyGAEgASgLMhUubWlsbHN0cmVhbS52MS5QYXJzZXISEgoKdXBkYXRlZF9ieRgCIAEoCRISCgp1cGRhdGVkX21zGAMgASgDEhAKCGVkaXRhYmxlGAQgASgIEg4KBmZpZWxkcxgFIAMoCRIMCgRydWxlGAYgASgJImkKE0FwcGx5UGFyc2Vyc1JlcXVlc3QSJgoHcGFyc2VycxgBIAMoCzIVLm1pbGxzdHJlYW0udjEuUGFyc2VyEhMKC2NyZWF0ZV9vbmx5GAIgASgIEhUKDXZhbGlkYXRlX29ubHkYAyABKAgibQoUQXBwbHlQYXJzZXJzUmVzcG9uc2USDwoHY3JlYXRlZBgBIAMoCRIPCgd1cGRhdGVkGAIgAygJEjMKDnBvbGljeV9lZmZlY3RzGAMgAygLMhsubWlsbHN0cmVhbS52MS5Qb2xpY3lFZmZlY3QiYAoMUG9saWN5RWZmZWN0Eg4KBnBvbGljeRgBIAEoCRIUCgx0ZXN0ZWRfbGluZXMYAiABKA0SEwoLYWRkZWRfbGluZXMYAyABKA0SFQoNcmVtb3ZlZF9saW5lcxgEIAEoDSI6ChNEZWxldGVQYXJzZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSFQoNdmFsaWRhdGVfb25seRgCIAEoCCJLChREZWxldGVQYXJzZXJSZXNwb25zZRIzCg5wb2xpY3lfZWZmZWN0cxgBIAMoCzIbLm1pbGxzdHJlYW0udjEuUG9saWN5RWZmZWN0IiMKEkxpc3RQYXJzZXJzUmVxdWVzdBINCgV0b3BpYxgBIAEoCSJDChNMaXN0UGFyc2Vyc1Jlc3BvbnNlEiwKB3BhcnNlcnMYASADKAsyGy5taWxsc3RyZWFtLnYxLlN0b3JlZFBhcnNlciJnChFUZXN0UGFyc2VyUmVxdWVzdBIlCgZwYXJzZXIYASABKAsyFS5taWxsc3RyZWFtLnYxLlBhcnNlchINCgVzaW5jZRgCIAEoCRINCgV1bnRpbBgDIAEoCRINCgVsaW5lcxgEIAMoCSKxAQoSVGVzdFBhcnNlclJlc3BvbnNlEhQKDHRlc3RlZF9saW5lcxgBIAEoDRIVCg1tYXRjaGVkX2xpbmVzGAIgASgNEiwKB3NhbXBsZXMYAyADKAsyGy5taWxsc3RyZWFtLnYxLlBhcnNlclNhbXBsZRIQCgh3YXJuaW5ncxgEIAMoCRIuCghmYWlsdXJlcxgFIAMoCzIcLm1pbGxzdHJlYW0udjEuU2VhcmNoRmFpbHVyZSKZAQoMUGFyc2VyU2FtcGxlEgwKBHRleHQYASABKAkSDwoHbWF0Y2hlZBgCIAEoCBIqCgZmaWVsZHMYAyADKAsyGi5taWxsc3RyZWFtLnYxLlBhcnNlZEZpZWxkEhIKBWxldmVsGAQgASgJSACIAQESFAoHdGltZV9tcxgFIAEoA0gBiAEBQggKBl9sZXZlbEIKCghfdGltZV9tcyIqCgtQYXJzZWRGaWVsZBIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJKq8BCgxQYXJzZXJTeW50YXgSHQoZUEFSU0VSX1NZTlRBWF9VTlNQRUNJRklFRBAAEhkKFVBBUlNFUl9TWU5UQVhfUEFUVEVSThABEhcKE1BBUlNFUl9TWU5UQVhfUkVHRVgQAhIXChNQQVJTRVJfU1lOVEFYX05HSU5YEAMSGAoUUEFSU0VSX1NZTlRBWF9QWVRIT04QBBIZChVQQVJTRVJfU1lOVEFYX0xPR0JBQ0sQBTL0AgoNUGFyc2VyU2VydmljZRJXCgxBcHBseVBhcnNlcnMSIi5taWxsc3RyZWFtLnYxLkFwcGx5UGFyc2Vyc1JlcXVlc3QaIy5taWxsc3RyZWFtLnYxLkFwcGx5UGFyc2Vyc1Jlc3BvbnNlElcKDERlbGV0ZVBhcnNlchIiLm1pbGxzdHJlYW0udjEuRGVsZXRlUGFyc2VyUmVxdWVzdBojLm1pbGxzdHJlYW0udjEuRGVsZXRlUGFyc2VyUmVzcG9uc2USWQoLTGlzdFBhcnNlcnMSIS5taWxsc3RyZWFtLnYxLkxpc3RQYXJzZXJzUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuTGlzdFBhcnNlcnNSZXNwb25zZSIDkAIBElYKClRlc3RQYXJzZXISIC5taWxsc3RyZWFtLnYxLlRlc3RQYXJzZXJSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5UZXN0UGFyc2VyUmVzcG9uc2UiA5ACAUJHChFkZXYubWlsbHN0cmVhbS52MVABWjBtaWxsc3RyZWFtLmRldi9zZGsvZ28vbWlsbHN0cmVhbS92MTttaWxsc3RyZWFtdjFiBnByb3RvMw", [file_millstream_v1_search_service]);
 
 /**
  * The definition of a parser. If several parsers match a line, the first by name applies.
@@ -197,6 +197,13 @@ export type ApplyParsersResponse = Message<"millstream.v1.ApplyParsersResponse">
    * @generated from field: repeated string updated = 2;
    */
   updated: string[];
+
+  /**
+   * The policies whose result the changes alter on recent lines. Set only with `validate_only`.
+   *
+   * @generated from field: repeated millstream.v1.PolicyEffect policy_effects = 3;
+   */
+  policyEffects: PolicyEffect[];
 };
 
 /**
@@ -205,6 +212,48 @@ export type ApplyParsersResponse = Message<"millstream.v1.ApplyParsersResponse">
  */
 export const ApplyParsersResponseSchema: GenMessage<ApplyParsersResponse> = /*@__PURE__*/
   messageDesc(file_millstream_v1_parser_service, 3);
+
+/**
+ * The effect of a change of parsers on a policy that reads their fields.
+ *
+ * @generated from message millstream.v1.PolicyEffect
+ */
+export type PolicyEffect = Message<"millstream.v1.PolicyEffect"> & {
+  /**
+   * Name of the policy.
+   *
+   * @generated from field: string policy = 1;
+   */
+  policy: string;
+
+  /**
+   * The number of recent lines that were tried.
+   *
+   * @generated from field: uint32 tested_lines = 2;
+   */
+  testedLines: number;
+
+  /**
+   * The number of those lines that the policy affects only with the change.
+   *
+   * @generated from field: uint32 added_lines = 3;
+   */
+  addedLines: number;
+
+  /**
+   * The number of those lines that the policy affects only without the change.
+   *
+   * @generated from field: uint32 removed_lines = 4;
+   */
+  removedLines: number;
+};
+
+/**
+ * Describes the message millstream.v1.PolicyEffect.
+ * Use `create(PolicyEffectSchema)` to create a new message.
+ */
+export const PolicyEffectSchema: GenMessage<PolicyEffect> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_parser_service, 4);
 
 /**
  * A parser to delete.
@@ -218,6 +267,13 @@ export type DeleteParserRequest = Message<"millstream.v1.DeleteParserRequest"> &
    * @generated from field: string name = 1;
    */
   name: string;
+
+  /**
+   * Report the effects without deleting the parser.
+   *
+   * @generated from field: bool validate_only = 2;
+   */
+  validateOnly: boolean;
 };
 
 /**
@@ -225,7 +281,7 @@ export type DeleteParserRequest = Message<"millstream.v1.DeleteParserRequest"> &
  * Use `create(DeleteParserRequestSchema)` to create a new message.
  */
 export const DeleteParserRequestSchema: GenMessage<DeleteParserRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_parser_service, 4);
+  messageDesc(file_millstream_v1_parser_service, 5);
 
 /**
  * The parser has been deleted.
@@ -233,6 +289,12 @@ export const DeleteParserRequestSchema: GenMessage<DeleteParserRequest> = /*@__P
  * @generated from message millstream.v1.DeleteParserResponse
  */
 export type DeleteParserResponse = Message<"millstream.v1.DeleteParserResponse"> & {
+  /**
+   * As in `ApplyParsersResponse`.
+   *
+   * @generated from field: repeated millstream.v1.PolicyEffect policy_effects = 1;
+   */
+  policyEffects: PolicyEffect[];
 };
 
 /**
@@ -240,7 +302,7 @@ export type DeleteParserResponse = Message<"millstream.v1.DeleteParserResponse">
  * Use `create(DeleteParserResponseSchema)` to create a new message.
  */
 export const DeleteParserResponseSchema: GenMessage<DeleteParserResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_parser_service, 5);
+  messageDesc(file_millstream_v1_parser_service, 6);
 
 /**
  * Selects parsers.
@@ -261,7 +323,7 @@ export type ListParsersRequest = Message<"millstream.v1.ListParsersRequest"> & {
  * Use `create(ListParsersRequestSchema)` to create a new message.
  */
 export const ListParsersRequestSchema: GenMessage<ListParsersRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_parser_service, 6);
+  messageDesc(file_millstream_v1_parser_service, 7);
 
 /**
  * The selected parsers.
@@ -282,7 +344,7 @@ export type ListParsersResponse = Message<"millstream.v1.ListParsersResponse"> &
  * Use `create(ListParsersResponseSchema)` to create a new message.
  */
 export const ListParsersResponseSchema: GenMessage<ListParsersResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_parser_service, 7);
+  messageDesc(file_millstream_v1_parser_service, 8);
 
 /**
  * A definition to try.
@@ -324,7 +386,7 @@ export type TestParserRequest = Message<"millstream.v1.TestParserRequest"> & {
  * Use `create(TestParserRequestSchema)` to create a new message.
  */
 export const TestParserRequestSchema: GenMessage<TestParserRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_parser_service, 8);
+  messageDesc(file_millstream_v1_parser_service, 9);
 
 /**
  * The result of a parser on up to 1,000 lines.
@@ -373,7 +435,7 @@ export type TestParserResponse = Message<"millstream.v1.TestParserResponse"> & {
  * Use `create(TestParserResponseSchema)` to create a new message.
  */
 export const TestParserResponseSchema: GenMessage<TestParserResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_parser_service, 9);
+  messageDesc(file_millstream_v1_parser_service, 10);
 
 /**
  * One line that a parser was tried on.
@@ -422,7 +484,7 @@ export type ParserSample = Message<"millstream.v1.ParserSample"> & {
  * Use `create(ParserSampleSchema)` to create a new message.
  */
 export const ParserSampleSchema: GenMessage<ParserSample> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_parser_service, 10);
+  messageDesc(file_millstream_v1_parser_service, 11);
 
 /**
  * A field that a parser has found.
@@ -450,7 +512,7 @@ export type ParsedField = Message<"millstream.v1.ParsedField"> & {
  * Use `create(ParsedFieldSchema)` to create a new message.
  */
 export const ParsedFieldSchema: GenMessage<ParsedField> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_parser_service, 11);
+  messageDesc(file_millstream_v1_parser_service, 12);
 
 /**
  * The notation in which a parser describes its lines.
@@ -510,7 +572,8 @@ export const ParserSyntaxSchema: GenEnum<ParserSyntax> = /*@__PURE__*/
 /**
  * Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
  *
- * A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select.
+ * A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
+ * its fields, the change also needs the permission to change that policy.
  *
  * @generated from service millstream.v1.ParserService
  */

@@ -1,0 +1,1 @@
+"""Finds secrets in records, and replaces them. No I/O."""
