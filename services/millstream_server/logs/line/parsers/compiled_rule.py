@@ -30,6 +30,7 @@ STATUS_RANKS = {
 }
 #: The expression with which the notations match a message at the end of a format.
 ANY_REST = "(?s:.*)"
+_ABSENT_BYTES = [value.encode() for value in ABSENT_VALUES if value is not None]
 _REQUEST_FIELDS = ("path", "request", "uri", "url")
 
 
@@ -52,6 +53,15 @@ class CompiledRule:
     def fields_in(self, text: str) -> dict[str, str] | None:
         """Return the fields of a text, including its message, or None if it does not match."""
         data = text.encode("utf-8", "surrogatepass")
+        spans = self.spans_in(data)
+        if spans is None:
+            return None
+        return {
+            name: data[start:end].decode("utf-8", "replace") for name, (start, end) in spans.items()
+        }
+
+    def spans_in(self, data: bytes) -> dict[str, tuple[int, int]] | None:
+        """Like ``fields_in``, but return the position of each field in an encoded text."""
         first_line, line_break, _ = data.partition(b"\n")
         found = self._regex.search(first_line.removesuffix(b"\r"))
         is_continued = bool(line_break) and found is not None
@@ -59,15 +69,14 @@ class CompiledRule:
             found = self._regex.search(data)
         if found is None:
             return None
-        fields = {}
+        spans = {}
         for number, name in self._numbered_groups:
             start, end = found.span(number)
             if name == MESSAGE and is_continued and start < end:
                 end = len(data)
-            value = data[start:end].decode("utf-8", "replace")
-            if value not in ABSENT_VALUES:
-                fields[name] = value
-        return fields
+            if data[start:end] not in _ABSENT_BYTES:
+                spans[name] = (start, end)
+        return spans
 
     def layer_of(self, text: str) -> Layer | None:
         """Return the layer of a text that matches. Without a message, it shows the whole text."""

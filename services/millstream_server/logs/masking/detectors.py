@@ -1,0 +1,296 @@
+"""The built-in detectors.
+
+A detector finds a secret by its shape, by the name in front of it, or in both ways. Every pattern
+begins at a boundary or has a bounded length, which keeps the time of ``re`` linear.
+"""
+
+import re
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache
+from ipaddress import IPv6Address
+from typing import NamedTuple
+
+from millstream_server.logs.masking.expressions import Span
+
+
+class SecretNames(NamedTuple):
+    """The names of members, pairs and headers whose values are secrets."""
+
+    #: Matches the end of a name, in any letter case. It is valid in ``re`` and in RE2.
+    ending: str
+    #: Tests the value, given the matched end of its name.
+    accepts: Callable[[bytes, bytes], bool]
+
+
+class Detector(NamedTuple):
+    """Finds one kind of secret."""
+
+    description: str
+    #: An RE2 expression with a match that starts in each text in which ``find`` finds anything. It
+    #: must also match with backslashes before quotes, and with ``\t`` or ``\n`` for whitespace.
+    hint: str
+    find: Callable[[bytes], Iterator[Span]]
+    names: SecretNames | None = None
+    #: True if punctuation ends the secret, so that its escaped punctuation must not be decoded.
+    is_delimited: bool = False
+
+
+@cache  # Compiling on first use keeps the start of a node fast.
+def _compiled(pattern: str) -> re.Pattern[bytes]:
+    return re.compile(pattern.encode())
+
+
+def _spans(pattern: str, text: bytes) -> Iterator[Span]:
+    """Yield the last group of each match, or else the whole match."""
+    return (found.span(found.lastindex or 0) for found in _compiled(pattern).finditer(text))
+
+
+# Latin letters with accents, Greek and Cyrillic. Scripts without spaces would join their sentence.
+_LETTER = r"[\xc3-\xd4][\x80-\xbf]"
+_DOMAIN = (
+    rf"@(?:(?:[A-Za-z0-9-]|{_LETTER}){{1,63}}+\.){{1,8}}"
+    rf"(?P<top>xn--[a-z0-9-]{{2,59}}|(?:[A-Za-z]|{_LETTER}){{2,24}}+)(?![0-9])"
+)
+# This is matched backwards from the @.
+_REVERSED_MAILBOX = r"(?:[\w.+-]|[\x80-\xbf][\xc3-\xd4]|(?<=\w)'(?=[A-Za-z](?!\w)))++"
+_MAILBOX_BYTES_MAX = 256
+# Units of systemd, images for dense screens, and the names of SSH's algorithms.
+_NOT_DOMAINS = (
+    r"@(?:.*\.(?:service|socket|slice|scope|timer|mount|target|device|png|jpe?g|gif|svg|webp|avif"
+    r"|js|css|json|log|conf|jar)|openssh\.com|libssh\.org)"
+)
+# The password in a URL is no mailbox.
+_URL_USER = r"://[^\s/@:]*:[^\s/\"]*\Z"
+
+
+def _find_emails(text: bytes) -> Iterator[Span]:
+    for domain in _compiled(_DOMAIN).finditer(text):
+        at = domain.start()
+        before = text[max(at - _MAILBOX_BYTES_MAX, 0) : at]
+        mailbox = _compiled(_REVERSED_MAILBOX).match(before[::-1])
+        size_bytes = len(mailbox[0].rstrip(b".+-")) if mailbox else 0
+        if not size_bytes or _compiled(_NOT_DOMAINS).fullmatch(domain[0]):
+            continue
+        if b"://" not in before or not _compiled(_URL_USER).search(before):
+            yield at - size_bytes, domain.end()
+
+
+def is_email(value: bytes) -> bool:
+    """True if a whole value is an e-mail address."""
+    return b"@" in value and next(_find_emails(value), None) == (0, len(value))
+
+
+# Digits that continue a word, a fraction or a UUID are no card number.
+_CARD = (
+    r"[2-6](?<![A-Za-z0-9].)(?<![0-9]\..)(?<![0-9a-fA-F]{4}-.)[0-9]{3}"
+    r"(?:[0-9]{9,15}|([ +.-])(?:[0-9]{6}\1[0-9]{4,5}|[0-9]{4}\1[0-9]{4}\1[0-9]{4}))"
+    r"(?![A-Za-z0-9]|\.[0-9]|-[0-9a-fA-F]{4})"
+)
+# The prefixes and lengths of Visa, Mastercard, Mir, American Express, Diners Club, JCB, Discover,
+# UnionPay and Maestro. Times since 1970 begin with 1, and dates with 19 or 20. Numbers with 19
+# digits are far more often 64-bit ids than cards.
+_ISSUED = r"4[0-9]{15}|(?:5[0-8]|2[2-7]|35|6[0-57])[0-9]{14}|3[47][0-9]{13}"
+    r"|3(?:0[0-5]|[689][0-9])[0-9]{11}"
+# A span id has 16 hexadecimal digits, and one in 2,000 has no letter.
+_ID_NAME = (
+    r"(?i)(?:(?:span|trace|parent|request|correlation)[\w.-]{0,4}id|span|trace)[\"']?\s?[=:]\s?"
+    r"[\"']?\Z|\bblk_-?\Z"
+)
+_ID_NAME_BYTES_MAX = 24
+_DOUBLED_DIGITS = bytes.maketrans(b"0123456789", b"0246813579")
+
+
+def card_digits(value: bytes) -> bytes | None:
+    """Return the digits of a value that is a card number, with the checksum of ISO/IEC 7812."""
+    digits = value.translate(None, b" +.-")
+    if not _compiled(_ISSUED).fullmatch(digits):
+        return None
+    total = sum(digits[::-2]) + sum(digits[-2::-2].translate(_DOUBLED_DIGITS))
+    return digits if (total - len(digits) * ord("0")) % 10 == 0 else None
+
+
+def _names_id(before: bytes) -> bool:
+    """True if a text ends with the name of an id, such as ``span_id=``."""
+    return _compiled(_ID_NAME).search(before[-_ID_NAME_BYTES_MAX:]) is not None
+
+
+def _find_cards(text: bytes) -> Iterator[Span]:
+    position = 0
+    while found := _compiled(_CARD).search(text, position):
+        start, end = found.span()
+        position = start + 1
+        if card_digits(found[0]) and not _names_id(
+            text[max(start - _ID_NAME_BYTES_MAX, 0) : start]
+        ):
+            position = end
+            yield start, end
+
+
+_BEARER = r"(?i)bearer(?<![a-z]{7})[ \t+]{1,8}+([\w.~+/|:-]*[\w~+/-]=*+)"
+_BASIC = r"(?i)authorization[\"']?[ :=>]{1,4}[\"']?(?:basic|token)[ +]([\w+/-]{8,}+=*+)"
+
+
+def _is_token(value: bytes) -> bool:
+    """False for a word in a sentence, such as ``expired``, and for a short number."""
+    if len(value) < 8 or not _compiled(r"[\w.~+/=%|:$!@#-]++").fullmatch(value):
+        return False
+    return len(value) >= 20 or not _compiled(r"[A-Z]?[a-z_.:-]++|[A-Z_]++").fullmatch(value)
+
+
+def _find_bearer_tokens(text: bytes) -> Iterator[Span]:
+    for start, end in _spans(_BEARER, text):
+        token = text[start:end]
+        if _is_token(token) or (len(token) > 3 and _compiled("[0-9]").search(token)):
+            yield start, end
+    yield from _spans(_BASIC, text)
+
+
+_JWT = (
+    r"eyJ(?<![A-Za-z0-9]eyJ)[\w-]{7,}+={0,2}"
+    r"(?P<rest>(?:\.[\w-]*+={0,2}){1,3}\.[\w-]++|\.[\w-]{8,}+)?"
+)
+
+
+def _find_jwts(text: bytes) -> Iterator[Span]:
+    # The pattern also consumes a first part without a rest, so that no text is read twice.
+    return (found.span() for found in _compiled(_JWT).finditer(text) if found["rest"])
+
+
+# Each shape is valid in ``re`` and in RE2.
+_API_KEYS = "|".join(
+    (
+        r"(?:AKIA|ASIA)[A-Z0-9]{16}",  # AWS
+        r"gh[pousr]_[A-Za-z0-9]{30,}|github_pat_\w{30,}",
+        r"gl(?:pat|rt|dt|ptt)-[\w-]{20,}",  # GitLab
+        r"xox[abeprs]-[A-Za-z0-9-]{10,}|xapp-[0-9]-[A-Za-z0-9-]{10,}",  # Slack
+        r"[sr]k_(?:live|test)_[A-Za-z0-9]{16,}|whsec_[A-Za-z0-9]{24,}",  # Stripe
+        r"AIza[\w-]{35}|ya29\.[\w-]{20,}|GOCSPX-[\w-]{20,}",  # Google
+        r"sk-(?:proj|ant|svcacct|admin)-[\w-]{20,}|sk-[A-Za-z0-9]{32,}",  # OpenAI and Anthropic
+        r"SG\.[\w-]{22}\.[\w-]{43}",  # SendGrid
+        r"npm_[A-Za-z0-9]{36}|pypi-AgE[\w-]{20,}|hf_[A-Za-z0-9]{30,}|dckr_pat_[\w-]{20,}",
+        r"shp(?:at|ca|pa|ss)_[0-9a-f]{32}|do[opr]_v1_[0-9a-f]{64}",  # Shopify and DigitalOcean
+        r"hv[sb]\.[\w-]{24,}|glsa_\w{32,}",  # Vault and Grafana
+    )
+)
+_WEBHOOK = r"hooks\.slack\.com/services/([A-Za-z0-9/]{20,})"
+_PRIVATE_KEY_START = r"PRIVATE KEY-----"
+_PRIVATE_KEY = rf"{_PRIVATE_KEY_START}\s*+([A-Za-z0-9+/=]{{16,}}+(?:\s++[A-Za-z0-9+/=]++)*+)"
+
+
+def _find_api_keys(text: bytes) -> Iterator[Span]:
+    yield from _spans(f"(?<![A-Za-z0-9])(?:{_API_KEYS})", text)
+    yield from _spans(_WEBHOOK, text)
+    yield from _spans(_PRIVATE_KEY, text)
+
+
+_URL_PASSWORD = r"://[^\s/:\"<>]{0,256}+:([^\s/\"<>]{1,256})@(?=[\w\[/])"
+_STATED_PASSWORD = (
+    r"(?i)(?:password|identified by) '((?:[^'\n]|'')++)'|--password ++(?!-)([^\s\"'\\]++)"
+)
+_NOT_PASSWORDS = (b"yes", b"no", b"true", b"false", b"null", b"none", b"nil", b"undefined")
+
+
+def _find_passwords(text: bytes) -> Iterator[Span]:
+    yield from _spans(_URL_PASSWORD, text)
+    yield from _spans(_STATED_PASSWORD, text)
+
+
+def _is_password(name: bytes, value: bytes) -> bool:
+    is_folder = name.lower() in (b"pwd", b"passwd") and value.startswith(b"/")
+    return not is_folder and value.lower() not in _NOT_PASSWORDS
+
+
+_OCTET = r"(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
+# A fifth number is a port in the notation of tcpdump if it is large, and else part of a version.
+_IPV4 = (
+    rf"(?<![A-Za-z0-9])(?<![0-9]\.){_OCTET}(?:\.{_OCTET}){{3}}"
+    r"(?![A-Za-z0-9]|\.[0-9]{1,3}(?![0-9:]| >))"
+)
+# The text before a version, such as ``Chrome/`` or ``version=``, and the text after one.
+_BEFORE_VERSION = (
+    r"(?:(?i:version|\bver|\bbuild|\brelease|firmware|\brv|\bv)[\"']?[ :=/(_-]{1,3}[\"']?"
+    r"|(?<![\w/.-])[A-Z][A-Za-z]{1,24}/|==)\Z"
+)
+_BEFORE_VERSION_BYTES_MAX = 32
+_AFTER_VERSION = r"\.(?:RELEASE|Final|GA|jar|el[0-9])|-(?:SNAPSHOT|alpha|beta|rc|[0-9]+\.el[0-9])"
+_IPV6 = (
+    r"(?<![A-Za-z0-9])(?<![0-9a-fA-F:]:)(?:[0-9a-fA-F]{0,4}:){2,8}"
+    r"(?:[0-9]{1,3}(?:\.[0-9]{1,3}){3}|[0-9a-fA-F]{1,5})?+(?![A-Za-z0-9_]|:[0-9a-fA-F:])"
+)
+_IPV6_HINT = r"[0-9a-fA-F]::|::[0-9a-fA-F]|(?:[0-9a-fA-F]{1,4}:){6}[0-9a-fA-F]"
+
+
+def _names_version(before: bytes) -> bool:
+    """True if a text ends with the name of a version or of a product."""
+    return _compiled(_BEFORE_VERSION).search(before[-_BEFORE_VERSION_BYTES_MAX:]) is not None
+
+
+def _find_ip_addresses(text: bytes) -> Iterator[Span]:
+    for start, end in _spans(_IPV4, text):
+        before = text[max(start - _BEFORE_VERSION_BYTES_MAX, 0) : start]
+        if not _names_version(before) and not _compiled(_AFTER_VERSION).match(text, end):
+            yield start, end
+    if b"::" in text or text.count(b":") >= 6:
+        for start, end in _spans(_IPV6, text):
+            address = text[start:end]
+            # Java writes a port after an address without brackets.
+            for part in (address, address.rpartition(b":")[0]):
+                if _is_ipv6(part):
+                    yield start, start + len(part)
+                    break
+
+
+def _is_ipv6(text: bytes) -> bool:
+    """False for ``Face::add`` of C++, and for eight pairs of digits, which identify hardware."""
+    if b"::" not in text and (text.count(b":") < 6 or len(text) == len("00:" * 8) - 1):
+        return False
+    try:
+        IPv6Address(text.decode())
+    except ValueError:
+        return False
+    return _compiled("[0-9]").search(text) is not None
+
+
+DETECTORS: Mapping[str, Detector] = {
+    "email": Detector(
+        "e-mail addresses",
+        r"[\w.+\x80-\xbf-]@[\w.\x80-\xff-]+\.[A-Za-z\xc3-\xd4]",
+        _find_emails,
+    ),
+    "card-number": Detector(
+        "payment card numbers with a valid checksum",
+        r"(?:\b|_|\\[bfnrt])[2-6][0-9]{3}(?:[0-9]{10,12}(?:\b|_)|[ +.-][0-9]{4,6}[ +.-][0-9]{4})",
+        _find_cards,
+    ),
+    "bearer-token": Detector(
+        "tokens after Bearer or Basic, and in fields such as access_token",
+        r"(?i:bearer[ \t+\\]|(?:basic|token)[ +][\w+/-]{8})",
+        _find_bearer_tokens,
+        SecretNames("token", lambda _, value: _is_token(value)),
+    ),
+    "jwt": Detector("JSON Web Tokens", r"eyJ[\w-]{7}", _find_jwts),
+    "api-key": Detector(
+        "private keys, the API keys of well-known services, and fields such as api_key",
+        f"{_API_KEYS}|{_WEBHOOK}|{_PRIVATE_KEY_START}",
+        _find_api_keys,
+        SecretNames(
+            "(?:api|secret|access|private)[_-]?key|(?:client|api|app)[_-]?secret",
+            lambda _, value: _is_token(value),
+        ),
+    ),
+    "password": Detector(
+        "passwords in URLs, in SQL, and in fields such as password",
+        r"""://[^\s/:"<>]*:[^\s/"<>]+@|(?i:(?:password|identified by) \\*'|--password )""",
+        _find_passwords,
+        SecretNames(
+            "pass(?:word|wd|phrase)(?:[12]|_?confirm(?:ation)?)?|pwd|(?:db|smtp|admin|user)_pass",
+            _is_password,
+        ),
+        is_delimited=True,
+    ),
+    "ip-address": Detector(
+        "IPv4 and IPv6 addresses",
+        rf"[0-9]\.[0-9]{{1,3}}\.[0-9]{{1,3}}\.[0-9]|{_IPV6_HINT}",
+        _find_ip_addresses,
+    ),
+}

@@ -1,0 +1,44 @@
+"""Compiles RE2 expressions, whose time is linear in the size of a text."""
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+Span = tuple[int, int]
+
+_MEMORY_BYTES = 8 << 20
+_TOKEN = re.compile(
+    r"\\Q.*?(?:\\E|\Z)|(?P<anchor>[$^]|\\[AbBz])|\\[pP]\{[^}]*\}|\\."
+    r"|\[\^?\]?(?:\[:\^?[a-z]+:\]|\\.|[^\]\\])*+\]",
+    re.DOTALL,
+)
+
+
+def compile_expression(expression: str, *, is_hint: bool = False, is_ascii: bool = False) -> Any:
+    """Return an expression for bytes. A hint has no groups. Raises ValueError."""
+    import re2  # type: ignore[import-untyped]  # on first use, since it slows the start
+
+    options = re2.Options()
+    options.log_errors = False
+    options.max_mem = _MEMORY_BYTES
+    options.never_capture = is_hint
+    if is_ascii:
+        options.encoding = re2.Options.Encoding.LATIN1
+    try:
+        return re2.compile(expression.encode(errors="replace"), options)
+    except re2.error as error:
+        raise ValueError(error.args[0].decode(errors="replace")) from None
+
+
+def without_anchors(expression: str) -> str:
+    """Return an expression that also finds the matches in each part of a text."""
+    return _TOKEN.sub(lambda token: "(?:)" if token["anchor"] else token[0], expression)
+
+
+def replaced_spans(regex: Any, text: bytes) -> Iterator[tuple[int, Span]]:
+    """Yield the groups of each match, or else the whole match, with the start of the match."""
+    groups = range(1, regex.groups + 1) or range(1)
+    for found in regex.finditer(text):
+        for start, end in map(found.span, groups):
+            if start < end:
+                yield found.start(), (start, end)

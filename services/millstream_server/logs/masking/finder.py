@@ -1,0 +1,255 @@
+r"""Finds the secrets of one mask in a text, within any wrappers and escapes.
+
+Take Docker's ``{"log":"GET /?to=ann%40example.com {\"pin\":1234}\n"}``. The text is JSON, so each
+string in it is decoded and searched as a text of its own. That text has a plain part and another
+object. The plain part is searched again without its percent-encoding, which shows the address. In
+the object, the field ``pin`` has a number, whose replacement needs quotes. On the way back, each
+level maps the positions to its own source, and escapes those quotes. No replacement thus crosses a
+token or an escape of JSON, and all other bytes stay.
+
+Shapes, such as that of an address, are searched only in the text without any escapes, because
+``\nann@example.com`` would otherwise lose its line break. Pairs and regular expressions are
+searched at every level, because ``pin=a%26b&c=d`` shows the end of its value only while encoded.
+
+Each level reads every byte a fixed number of times, and the levels are limited.
+"""
+
+import re
+from bisect import bisect_right
+from collections.abc import Iterator
+from functools import lru_cache
+from operator import itemgetter
+from typing import Any
+
+from millstream_server.logs.line.layers import BYTES_KEY
+from millstream_server.logs.masking import json_text
+from millstream_server.logs.masking.byte_arrays import ByteArray
+from millstream_server.logs.masking.detectors import DETECTORS
+from millstream_server.logs.masking.escapes import (
+    BACKSLASH_START,
+    BACKSLASHES,
+    HIDING_ESCAPE,
+    LEVELS_MAX,
+    Unescaped,
+    unescaped,
+    without_controls,
+)
+from millstream_server.logs.masking.expressions import (
+    Span,
+    compile_expression,
+    replaced_spans,
+    without_anchors,
+)
+from millstream_server.logs.masking.findings import Finding, findings_at, in_source, shifted
+from millstream_server.logs.masking.json_text import QUOTE
+from millstream_server.logs.masking.names import MaskedNames
+from millstream_server.logs.masking.pair_values import value_after
+
+_BYTES_KEY = BYTES_KEY.encode()
+_EMPTY_VALUE = re.compile(rb'null|None|nil|""|\[\s*\]|\{\s*\}')
+_NUMERIC = re.compile(rb"[0-9.]++")
+_NAME_BYTES_MAX = 32
+
+
+class SecretFinder:
+    """The compiled detectors, fields and regular expressions of a mask."""
+
+    def __init__(
+        self, detectors: tuple[str, ...], fields: tuple[str, ...], regexes: tuple[str, ...]
+    ) -> None:
+        chosen = [DETECTORS[name] for name in detectors]
+        self._shapes = [each.find for each in chosen if not each.is_delimited]
+        self._delimited = [each.find for each in chosen if each.is_delimited]
+        self._regexes = list(map(compile_expression, regexes))
+        self.names = MaskedNames(fields, [each.names for each in chosen if each.names])
+        built_in = [HIDING_ESCAPE, self.names.hint, *(each.hint for each in chosen)]
+        if regexes:
+            built_in.append(BACKSLASH_START)
+        #: RE2 expressions, of which one matches each text with a secret, and any text around it.
+        self.hints: list[Any] = [
+            compile_expression("|".join(filter(None, built_in)), is_hint=True, is_ascii=True),
+            *(compile_expression(without_anchors(each), is_hint=True) for each in regexes),
+        ]
+
+    def may_find(self, text: bytes) -> bool:
+        """False if a text certainly has no secret."""
+        return any(hint.search(text) for hint in self.hints)
+
+    def find(self, text: bytes, depth: int = 0) -> list[Finding]:
+        """Return the secrets in a text. They may overlap."""
+        may_descend = depth < LEVELS_MAX
+        if may_descend and (visible := without_controls(text)):
+            return in_source(self.find(visible.text, depth + 1), visible)
+        objects = json_text.json_spans(text) if may_descend else []
+        if objects == [(0, len(text))]:
+            return self._in_json(text, depth)
+        findings = self._delimited_in(text, objects, depth)
+        position = 0
+        for start, end in objects:
+            findings += shifted(self._in_plain(text[position:start], depth), position)
+            findings += shifted(self._in_json(text[start:end], depth), start)
+            position = end
+        return findings + shifted(self._in_plain(text[position:], depth), position)
+
+    def _in_plain(self, text: bytes, depth: int) -> list[Finding]:
+        level = unescaped(text) if depth < LEVELS_MAX else None
+        if level is None:
+            return findings_at(text, [span for find in self._shapes for span in find(text)])
+        if not self.may_find(level.text):
+            return []
+        return in_source(self.find(level.text, depth + 1), level)
+
+    def _delimited_in(self, text: bytes, objects: list[Span], depth: int) -> list[Finding]:
+        """Return the values of pairs and the matches of expressions that begin outside of JSON."""
+        matches = [(span[0], span) for find in self._delimited for span in find(text)]
+        for regex in self._regexes:
+            matches += replaced_spans(regex, text)
+        spans = []
+        findings = []
+        for match_start, (start, end) in matches:
+            if _span_at(objects, match_start) is None:
+                # A secret that reaches into JSON takes all of it, since a part would be invalid.
+                first = _span_at(objects, start) or (start, end)
+                last = _span_at(objects, end - 1) or (start, end)
+                spans.append((first[0], last[1]))
+        position = 0
+        while self.names.hint and (name := self.names.pair.search(text, position)):
+            if around := _span_at(objects, name.start()):
+                position = around[1]
+                continue
+            value = value_after(name)
+            position = name.end()
+            if value is None:
+                continue
+            content = text[value.start : value.end]
+            if not value.is_quoted and _EMPTY_VALUE.fullmatch(content):
+                continue
+            if not self.names.masks(name, content):
+                findings += shifted(self._in_parent(name, content, depth), value.start)
+            elif (
+                name["quote"] and not value.is_quoted and findings_at(content, [(0, len(content))])
+            ):
+                findings.append(Finding(value.start, value.end, content, name["quote"]))
+            else:
+                spans.append((value.start, value.end))
+            position = value.end
+        return findings + findings_at(text, spans)
+
+    def _in_parent(self, name: re.Match[bytes], value: bytes, depth: int) -> list[Finding]:
+        """Search the value of a name that is not masked as a whole."""
+        if depth >= LEVELS_MAX:
+            return []
+        fields = self.names.inner_fields(name)
+        return finder_for((), fields, ()).find(value, depth + 1) if fields else []
+
+    def _in_json(self, text: bytes, depth: int) -> list[Finding]:
+        hits = sorted(found.span() for hint in self.hints for found in hint.finditer(text))
+        findings = list(self._across_tokens(text)) if self._regexes and hits else []
+        member_end = 0
+        for start, end in json_text.tokens_at(text, hits):
+            if text[start] != QUOTE:
+                findings += self._in_number(text, start, end)
+                continue
+            findings += self._in_string(text, start, end, depth)
+            value_start = json_text.member_value_start(text, end)
+            if value_start is not None and start >= member_end:
+                member = self._in_member(text, text[start + 1 : end - 1], value_start, depth)
+                findings += member
+                member_end = max((each.end for each in member), default=0)
+        return findings
+
+    def _in_string(self, text: bytes, start: int, end: int, depth: int) -> list[Finding]:
+        content = text[start + 1 : end - 1]
+        if _NUMERIC.fullmatch(content):
+            spans = self._in_numeric(text, start + 1, end - 1)
+            return shifted(findings_at(content, spans), start + 1)
+        if b"\\" not in content:
+            return shifted(self.find(content, depth + 1), start + 1)
+        level = Unescaped(content, BACKSLASHES)
+        findings = self.find(level.text, depth + 1)
+        return shifted(in_source(findings, level, _json_escaped), start + 1)
+
+    def _in_number(self, text: bytes, start: int, end: int) -> list[Finding]:
+        is_secret = self._in_numeric(text, start, end)
+        return [Finding(start, end, text[start:end], b'"')] if is_secret else []
+
+    def _in_numeric(self, text: bytes, start: int, end: int) -> list[Span]:
+        """Search a number, whose name may show that it is an id or a version. The spans are
+        relative to the number."""
+        offset = max(start - _NAME_BYTES_MAX, 0)
+        with_name = text[offset:end]
+        spans = [
+            (first + offset - start, last + offset - start)
+            for find in self._shapes
+            for first, last in find(with_name)
+            if first + offset >= start
+        ]
+        for regex in self._regexes:
+            spans += (span for _, span in replaced_spans(regex, text[start:end]))
+        return spans
+
+    def _in_member(self, text: bytes, key: bytes, start: int, depth: int) -> list[Finding]:
+        """Search the value of a member, given its name."""
+        name = self.names.match(Unescaped(key, BACKSLASHES).text if b"\\" in key else key)
+        if name is None and key != _BYTES_KEY:
+            return []
+        end = json_text.value_end(text, start)
+        if end is None or _EMPTY_VALUE.fullmatch(text, start, end):
+            return []
+        value = text[start:end]
+        if name is None:
+            array = ByteArray.of(value)
+            return (
+                shifted(array.in_source(self.find(array.text, depth + 1)), start) if array else []
+            )
+        if value[0] != QUOTE:
+            if self.names.masks(name, value):
+                return [Finding(start, end, value, b'"')]
+            return shifted(self._in_parent(name, value, depth), start)
+        level = Unescaped(value[1:-1], BACKSLASHES)
+        if not self.names.masks(name, level.text):
+            return shifted(self._in_parent(name, value, depth), start)
+        return shifted(in_source(findings_at(level.text, [(0, len(level.text))]), level), start + 1)
+
+    def _across_tokens(self, text: bytes) -> Iterator[Finding]:
+        """Apply expressions such as ``"pin":(\\d+)``, which begin before a value. Each match masks
+        the first value that it reaches."""
+        matches = [each for regex in self._regexes for each in replaced_spans(regex, text)]
+        if not matches:
+            return
+        tokens = json_text.all_tokens(text)
+        values = [each for each in tokens if json_text.member_value_start(text, each[1]) is None]
+        spans = []
+        for match_start, (start, end) in matches:
+            around = _span_at(values, match_start)
+            index = bisect_right(values, start, key=itemgetter(1))
+            if (around and around[0] < match_start) or index == len(values):
+                continue
+            first, last = values[index]
+            if first >= end:
+                continue
+            if text[first] != QUOTE:
+                yield Finding(first, last, text[first:last], b'"')
+            elif text.find(b"\\", first, last) < 0:
+                spans.append((max(start, first + 1), min(end, last - 1)))
+            else:
+                spans.append((first + 1, last - 1))
+        yield from findings_at(text, spans)
+
+
+@lru_cache(maxsize=256)
+def finder_for(
+    detectors: tuple[str, ...], fields: tuple[str, ...], regexes: tuple[str, ...]
+) -> SecretFinder:
+    """Return the finder for the parts of a valid ``MaskRule``."""
+    return SecretFinder(detectors, fields, regexes)
+
+
+def _span_at(spans: list[Span], position: int) -> Span | None:
+    """Return the one of some ascending spans that contains a position."""
+    index = bisect_right(spans, position, key=itemgetter(1))
+    return spans[index] if index < len(spans) and spans[index][0] <= position else None
+
+
+def _json_escaped(text: bytes) -> bytes:
+    return text.replace(b"\\", b"\\\\").replace(b'"', b'\\"')

@@ -1,0 +1,118 @@
+"""Finds the fields that a line has without spelling their names, such as nginx's ``client``.
+
+The parser says which format each layer has. That format's pattern then gives the position of the
+field in the layer's text, and that text is looked up in the record, level by level of escapes.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from functools import cache
+from typing import Any
+
+from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.line.formats.rows import PATTERN_FLAGS, ParserFormat, TextFormat
+from millstream_server.logs.line.formats.table import TEXT_FORMATS
+from millstream_server.logs.line.formats.text import visible_text
+from millstream_server.logs.line.layers import ABSENT_VALUES, BYTES_KEY, MESSAGE, Layer
+from millstream_server.logs.line.parsers.parser_set import ParserSet
+from millstream_server.logs.line.streams import Headers
+from millstream_server.logs.masking.byte_arrays import ByteArray
+from millstream_server.logs.masking.escapes import (
+    BACKSLASHES,
+    COLOURS,
+    LEVELS_MAX,
+    Unescaped,
+)
+from millstream_server.logs.masking.expressions import Span, compile_expression
+from millstream_server.logs.masking.findings import Finding, findings_at, in_source, shifted
+
+_BYTE_ARRAY = re.compile(rb'"%s"\s*+:\s*+(\[[0-9,\s]*+\])' % BYTES_KEY.encode())
+_ANY_TEXT = "(?s:.)"
+
+
+class FormatFields:
+    """The named fields of a mask that some built-in format or some parser of a topic supplies."""
+
+    def __init__(self, fields: Sequence[str], parsers: ParserSet) -> None:
+        self._names = {field.lower() for field in fields}
+        self._parsers = parsers
+        literals = {row.literal for row in TEXT_FORMATS if self._names & set(row.groups.values())}
+        if MESSAGE in self._names or self._names & set(map(str.lower, parsers.field_names)):
+            literals.add("")
+        #: An RE2 expression that matches each value with such a field. None if there are none.
+        self.hint: Any = _hint_for(literals) if literals else None
+
+    def find(self, value: bytes, headers: Headers) -> list[Finding]:
+        """Return the fields in a record's value."""
+        # One character for each invalid byte keeps the positions.
+        valid = value.decode(errors="surrogateescape").encode(errors="replace")
+        line = ParsedLine("", None, valid, headers, self._parsers)
+        findings = []
+        text = line.text
+        for layer in line.layers:
+            for start, end in self._spans_in(layer, text):
+                findings += _located(valid, _encoded(text[:end]), len(_encoded(text[:start])))
+            text = visible_text(layer.inner or "")
+        if MESSAGE in self._names and text and not (line.layers and line.layers[-1].inner_key):
+            findings += _located(valid, _encoded(text), 0)
+        return findings
+
+    def _spans_in(self, layer: Layer, text: str) -> Iterator[Span]:
+        """Yield the positions of the fields in the text of a layer."""
+        names = [name for name in layer.fields if name.lower() in self._names]
+        if not names:
+            return
+        if isinstance(layer.format, ParserFormat):
+            [rule] = (each for each in self._parsers.compiled if each.format == layer.format)
+            data = _encoded(text)
+            for name, (start, end) in (rule.spans_in(data) or {}).items():
+                if name in names:
+                    yield _characters(data[:start]), _characters(data[:end])
+        elif isinstance(layer.format, TextFormat):
+            pattern, groups = _compiled(layer.format.name)
+            found = pattern.match(text)
+            for group, name in groups:
+                if found and name in names and found[group] not in ABSENT_VALUES:
+                    yield found.span(group)
+
+
+@cache
+def _compiled(format_name: str) -> tuple[re.Pattern[str], list[tuple[str, str]]]:
+    [row] = (row for row in TEXT_FORMATS if row.name == format_name)
+    return re.compile(row.pattern, PATTERN_FLAGS), list(row.groups.items())
+
+
+def _hint_for(literals: set[str]) -> Any:
+    """A literal is in lower case, and has a 0 for any digit. Escapes may hide it."""
+    expressions = [
+        "".join("[0-9]" if byte == ord("0") else rf"\x{byte:02x}" for byte in literal.encode())
+        or _ANY_TEXT
+        for literal in sorted(literals)
+    ]
+    hidden = rf"\\u00|\\t|\x1b|#033|{BYTES_KEY}"
+    return compile_expression(f"(?i:{'|'.join(expressions)})|{hidden}", is_hint=True, is_ascii=True)
+
+
+def _located(text: bytes, needle: bytes, start: int, depth: int = 0) -> list[Finding]:
+    """Return the finding for the end of a needle, from ``start`` on, wherever a text spells it."""
+    position = text.find(needle)
+    if position >= 0:
+        return findings_at(text, [(position + start, position + len(needle))])
+    if depth == LEVELS_MAX:
+        return []
+    if (found := _BYTE_ARRAY.search(text)) and (array := ByteArray.of(found[1])):
+        findings = _located(array.text, needle, start, depth + 1)
+        return shifted(array.in_source(findings), found.start(1))
+    for notation in (COLOURS, BACKSLASHES):
+        if notation.escape.search(text):
+            level = Unescaped(text, notation)
+            return in_source(_located(level.text, needle, start, depth + 1), level)
+    return []
+
+
+def _encoded(text: str) -> bytes:
+    return text.encode(errors="replace")
+
+
+def _characters(data: bytes) -> int:
+    return len(data.decode(errors="replace"))

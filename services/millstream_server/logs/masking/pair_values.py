@@ -1,0 +1,84 @@
+r"""Finds the value after a name in a text that is not JSON.
+
+The notations are those of logfmt, URLs, HTTP headers, XML, and the printed objects of Python, Ruby
+and Java: ``name=value``, ``name: value``, ``'name': 'value'``, ``"name"=>[1, 2]`` and
+``<name>value</name>``. A value without quotes ends at an escape such as ``\n``. The text is
+searched again without its escapes, which finds the rest of the value if there is any.
+"""
+
+import re
+from typing import NamedTuple
+
+from millstream_server.logs.masking.escapes import BACKSLASH_START
+
+#: Follows a name. A space after ``=`` means an empty value, unless there is also one before it.
+SEPARATOR = (
+    r"""(?P<quote>["']?)\]?(?: ?=> ?|=(?!=)|[ \t]{1,8}=[ \t]{1,8}| ?:(?!:|//)[ \t]{0,8}"""
+    r"|>(?P<element>)(?=[^<]{1,1024}+</))"
+)
+#: An RE2 expression for ``SEPARATOR`` and for JSON's colon, also with escaped quotes.
+SEPARATOR_HINT = r"""(?:\\*["'])?\]?(?:\s|\\+[nrt])*[=:>]"""
+
+_QUOTED = re.compile(
+    rb"""[bu]?(?:"((?:[^"\\]++|\\.)*+)("?)|'((?:[^'\\]++|\\.)*+)('?))""", re.DOTALL
+)
+_BARE = re.compile(
+    rb"(?:(?i:bearer|basic|digest|token) (?![\w.-]{1,64}=[^=\s]))?"
+    rb"""(?:[^\s&;,"'\\)\]}>]++"""
+    # Punctuation belongs to the value unless another pair or the end of a word follows.
+    rb"""|[&;,](?![\w.\[\]%-]{1,64}+[=:]|[\s"'\\]|\Z)"""
+    rb"""|[)\]}>"']++(?=[^\s&;,:./\\<])"""
+    rb"|(?!" + BACKSLASH_START.encode() + rb")\\)++"
+)
+_NEXT_BRACKET = re.compile(
+    rb"""(?:[^"'()\[\]{}]++|"(?:[^"\\]++|\\.)*+"?|(?<=\w\w)'|'(?:[^'\\]++|\\.)*+'?)*+(.)?""",
+    re.DOTALL,
+)
+_WORD = re.compile(rb"\w")
+_AFTER_TEXT = re.compile(rb"[\s,;)\]}]|\Z")
+
+
+class PairValue(NamedTuple):
+    """The position of a value, without its quotes."""
+
+    start: int
+    end: int
+    is_quoted: bool = False
+
+
+def value_after(name: re.Match[bytes]) -> PairValue | None:
+    """Return the value after a match that ends with ``SEPARATOR``, unless it is empty."""
+    text = name.string
+    start = name.end()
+    if name["element"] is not None:
+        return PairValue(start, text.index(b"<", start), is_quoted=True)
+    if quoted := _QUOTED.match(text, start):
+        return _quoted_value(quoted)
+    if text[start : start + 1] in (b"{", b"[", b"("):
+        end = _closing(text, start)
+        rest = None if name["quote"] else _BARE.match(text, end)
+        return PairValue(start, rest.end() if rest else end) if rest or end > start + 2 else None
+    bare = _BARE.match(text, start)
+    return PairValue(start, bare.end()) if bare else None
+
+
+def _quoted_value(quoted: re.Match[bytes]) -> PairValue | None:
+    text = quoted.string
+    closing = quoted.lastindex or 0
+    start, end = quoted.span(closing - 1)
+    # In msg="enter password:" user="ann", the quote after the name ends an enclosing text.
+    is_well_closed = quoted[closing] and not _WORD.match(text, quoted.end())
+    if start == end or (not is_well_closed and _AFTER_TEXT.match(text, start)):
+        return None
+    return PairValue(start, end, is_quoted=True)
+
+
+def _closing(text: bytes, start: int) -> int:
+    """Return the end of the brackets that open at a position, or else the end of the text."""
+    depth = 0
+    while (found := _NEXT_BRACKET.match(text, start)) and found[1]:
+        start = found.end()
+        depth += 1 if found[1] in b"[{(" else -1
+        if not depth:
+            return start
+    return len(text)

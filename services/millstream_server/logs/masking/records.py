@@ -1,0 +1,109 @@
+"""Masks the parts of one record: its key, its value and its headers."""
+
+import re
+from collections.abc import Iterator
+from functools import lru_cache
+
+from millstream_server.logs.line.fields import STREAM_HEADER
+from millstream_server.logs.line.parsers.parser_set import ParserSet
+from millstream_server.logs.line.split_lines import SPLIT_HEADER
+from millstream_server.logs.line.streams import Headers
+from millstream_server.logs.masking.finder import finder_for
+from millstream_server.logs.masking.findings import Finding, findings_at, replaced
+from millstream_server.logs.masking.format_fields import FormatFields
+from millstream_server.logs.masking.rule import MaskRule
+
+# The headers that Millstream writes, with the form of their values.
+_RESERVED_HEADERS = {
+    STREAM_HEADER.encode(): re.compile(rb"[0-9]{1,6},[0-9],[0-9]{1,6}"),
+    SPLIT_HEADER.encode(): re.compile(rb"[0-9a-f]{16}"),
+}
+# In a query, these names stand for the record's key and for its headers.
+_KEY_FIELD = "key"
+_HEADER_PREFIX = b"headers."
+# A replacement can turn its neighbour into a secret, as in 4111111111111111ann@example.com.
+_PASSES_MAX = 8
+
+
+class RecordMask:
+    """A mask that is ready for the records of one topic."""
+
+    def __init__(self, rule: MaskRule, parsers: ParserSet) -> None:
+        self._rule = rule
+        self.finder = finder_for(rule.detectors, rule.fields, rule.regexes)
+        self.format_fields = FormatFields(rule.fields, parsers)
+        self.masks_whole_key = _KEY_FIELD in rule.fields
+
+    def masked_text(self, text: bytes, *, may_grow: bool) -> bytes:
+        """Return a text without secrets, apart from the fields that only a format supplies."""
+        for _ in range(_PASSES_MAX):
+            findings = self.finder.find(text)
+            if not findings:
+                break
+            text = replaced(self._rule, text, findings, may_grow=may_grow)
+            if not self.finder.may_find(text):
+                break
+        return text
+
+    def without_format_fields(self, value: bytes, headers: Headers, *, may_grow: bool) -> bytes:
+        """Return a value without the fields that only a format supplies."""
+        findings = self.format_fields.find(value, headers)
+        return replaced(self._rule, value, findings, may_grow=may_grow)
+
+    def masked_key(self, key: bytes, *, may_grow: bool) -> bytes:
+        """Return a record's key without secrets."""
+        if self.masks_whole_key:
+            return replaced(self._rule, key, _whole(key), may_grow=may_grow)
+        return self.masked_text(key, may_grow=may_grow)
+
+    def masked_header(self, name: bytes, value: bytes, *, may_grow: bool) -> tuple[bytes, bytes]:
+        """Return the name and the value of a header without secrets."""
+        if _is_reserved(name, value):
+            return name, value
+        masked_name = self.masked_text(name, may_grow=may_grow)
+        if self._masks_whole(name, value):
+            return masked_name, replaced(self._rule, value, _whole(value), may_grow=may_grow)
+        return masked_name, self.masked_text(value, may_grow=may_grow)
+
+    def header_name_match(self, name: bytes) -> re.Match[bytes] | None:
+        """Return a match if the values of a header may be masked because of its name."""
+        return self.finder.names.match(_HEADER_PREFIX + name)
+
+    def secrets_in(self, key: bytes | None, value: bytes, headers: Headers) -> Iterator[bytes]:
+        """Yield the values that masking would replace in a record."""
+        yield from (finding.value for finding in self._findings(key or b"", value, headers))
+
+    def _findings(self, key: bytes, value: bytes, headers: Headers) -> Iterator[Finding]:
+        yield from self._in_text(value)
+        if self.format_fields.hint is not None and self.format_fields.hint.search(value):
+            yield from self.format_fields.find(value, headers)
+        yield from _whole(key) if self.masks_whole_key else self._in_text(key)
+        for text, own_value in headers:
+            name = text.encode(errors="replace")
+            content = own_value or b""
+            if not _is_reserved(name, content):
+                yield from self._in_text(name)
+                is_whole = self._masks_whole(name, content)
+                yield from _whole(content) if is_whole else self._in_text(content)
+
+    def _in_text(self, text: bytes) -> list[Finding]:
+        return self.finder.find(text) if text and self.finder.may_find(text) else []
+
+    def _masks_whole(self, name: bytes, value: bytes) -> bool:
+        found = self.header_name_match(name)
+        return found is not None and self.finder.names.masks(found, value)
+
+
+@lru_cache(maxsize=256)
+def record_mask(rule: MaskRule, parsers: ParserSet) -> RecordMask:
+    """Return the compiled form of a valid rule."""
+    return RecordMask(rule, parsers)
+
+
+def _whole(text: bytes) -> list[Finding]:
+    return findings_at(text, [(0, len(text))])
+
+
+def _is_reserved(name: bytes, value: bytes) -> bool:
+    form = _RESERVED_HEADERS.get(name)
+    return form is not None and form.fullmatch(value) is not None
