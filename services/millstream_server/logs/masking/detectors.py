@@ -89,8 +89,10 @@ _CARD = (
 # The prefixes and lengths of Visa, Mastercard, Mir, American Express, Diners Club, JCB, Discover,
 # UnionPay and Maestro. Times since 1970 begin with 1, and dates with 19 or 20. Numbers with 19
 # digits are far more often 64-bit ids than cards.
-_ISSUED = r"4[0-9]{15}|(?:5[0-8]|2[2-7]|35|6[0-57])[0-9]{14}|3[47][0-9]{13}"
+_ISSUED = (
+    r"4[0-9]{15}|(?:5[0-8]|2[2-7]|35|6[0-57])[0-9]{14}|3[47][0-9]{13}"
     r"|3(?:0[0-5]|[689][0-9])[0-9]{11}"
+)
 # A span id has 16 hexadecimal digits, and one in 2,000 has no letter.
 _ID_NAME = (
     r"(?i)(?:(?:span|trace|parent|request|correlation)[\w.-]{0,4}id|span|trace)[\"']?\s?[=:]\s?"
