@@ -52,6 +52,13 @@ if TYPE_CHECKING:
         TrafficSample,
     )
     from millstream._admin.parsers.types import Parser, ParserInfo, ParserSample, ParserTrial
+    from millstream._admin.policies.types import (
+        Policy,
+        PolicyChanges,
+        PolicyExample,
+        PolicyInfo,
+        PolicyTrial,
+    )
     from millstream._admin.security_types import (
         AccessDecision,
         Acl,
@@ -143,6 +150,13 @@ _MODULES = {
         "SavedSearch",
     ),
     "_admin.parsers.types": ("Parser", "ParserInfo", "ParserSample", "ParserTrial"),
+    "_admin.policies.types": (
+        "Policy",
+        "PolicyChanges",
+        "PolicyExample",
+        "PolicyInfo",
+        "PolicyTrial",
+    ),
     "_admin.types": (
         "BrokerInfo",
         "ClusterDescription",
@@ -313,6 +327,11 @@ __all__ = [
     "PatternExample",
     "PatternList",
     "PendingRetention",
+    "Policy",
+    "PolicyChanges",
+    "PolicyExample",
+    "PolicyInfo",
+    "PolicyTrial",
     "Producer",
     "ProducerConfig",
     "QuorumDescription",

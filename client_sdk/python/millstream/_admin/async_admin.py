@@ -11,6 +11,7 @@ from millstream._admin import log_dirs as _log_dirs
 from millstream._admin import monitoring as _monitoring
 from millstream._admin import offsets as _offsets
 from millstream._admin import parser_calls as _parsers
+from millstream._admin import policy_calls as _policies
 from millstream._admin import quorum as _quorum
 from millstream._admin import replicas as _replicas
 from millstream._admin import security as _security
@@ -35,6 +36,7 @@ from millstream._admin.monitoring_types import (
 )
 from millstream._admin.operation import Operation, RequestSession
 from millstream._admin.parsers.types import Parser, ParserInfo, ParserTrial
+from millstream._admin.policies.types import Policy, PolicyChanges, PolicyInfo, PolicyTrial
 from millstream._admin.security_types import (
     AccessDecision,
     Acl,
@@ -761,3 +763,68 @@ class AsyncAdmin:
     async def delete_parser(self, name: str) -> None:
         """Delete a parser. Raises UnknownResourceError."""
         await _parsers.delete_parser(self._operation(), name)
+
+    async def create_policy(
+        self, policy: Policy, *, validate_only: bool = False, timeout: float | None = None
+    ) -> PolicyChanges:
+        """Create a policy, which applies to every line that is sent after this returns.
+
+        It needs ALTER on all topics that it can select. Raises ResourceAlreadyExistsError.
+
+        The call waits up to 20 seconds for a silent broker, so ``timeout``, in seconds, should be
+        longer. After a TimedOutError, the policy may exist, and ``apply_policies`` waits again.
+        """
+        return await _policies.apply_policies(
+            self._operation(timeout), [policy], create_only=True, validate_only=validate_only
+        )
+
+    async def apply_policies(
+        self,
+        policies: Iterable[Policy],
+        *,
+        validate_only: bool = False,
+        timeout: float | None = None,
+    ) -> PolicyChanges:
+        """Create and replace policies atomically, and wait for the brokers like ``create_policy``."""
+        return await _policies.apply_policies(
+            self._operation(timeout), policies, create_only=False, validate_only=validate_only
+        )
+
+    async def list_policies(self) -> list[PolicyInfo]:
+        """Return the policies that you may see with their counts, sorted by name."""
+        return await _policies.list_policies(self._operation())
+
+    async def describe_policy(self, name: str) -> PolicyInfo:
+        """Return a stored policy with its counts. Raises UnknownResourceError."""
+        return await _policies.describe_policy(self._operation(), name)
+
+    async def test_policy(
+        self,
+        policy: Policy | str,
+        *,
+        since: Time | None = None,
+        until: Time | None = None,
+        lines: Iterable[str] | None = None,
+        timeout: float | None = None,
+    ) -> PolicyTrial:
+        """Preview a definition, or the stored policy with this name, on all stored lines of a time
+        range, or else on up to 1,000 ``lines``. Nothing is changed.
+
+        A preview takes as long as a search. ``timeout`` is in seconds, and defaults to
+        default.api.timeout.ms. The hashes in the examples differ from those of a stored policy.
+        """
+        return await _policies.test_policy(self._operation(timeout), policy, since, until, lines)
+
+    async def delete_policy(self, name: str, *, timeout: float | None = None) -> None:
+        """Delete a policy and the key of its hashes, and wait for the brokers like
+        ``create_policy``. Raises UnknownResourceError."""
+        await _policies.delete_policy(self._operation(timeout), name)
+
+    async def list_detectors(self) -> dict[str, str]:
+        """Return the names that ``Policy.mask`` accepts, each with a description."""
+        return await _policies.list_detectors(self._operation())
+
+    async def hash_value(self, name: str, value: str) -> str:
+        """Return the text with which a policy with ``hash`` replaces a value, to search for it. It
+        needs READ on all topics that the policy can select. Raises UnknownResourceError."""
+        return await _policies.hash_value(self._operation(), name, value)

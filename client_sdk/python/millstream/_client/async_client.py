@@ -254,10 +254,13 @@ class AsyncClient:
         to any broker. ``timeout_ms`` (default.api.timeout.ms by default) includes all retries.
         """
         attempts, restores = self.attempts(timeout_ms), self.cluster.restores
+        attempt_ms_max = self.config.request_timeout_ms
+        if method.slow:
+            attempt_ms_max = attempts.deadline_ms - self.now_ms()
         while True:
             self.check_usable()
             target = address or (address_of or self.addresses.current)()
-            limit_ms = attempts.timeout_ms(self.now_ms(), self.config.request_timeout_ms)
+            limit_ms = attempts.timeout_ms(self.now_ms(), attempt_ms_max)
             try:
                 self._check_history(method, restores)
                 return await self._call_once(method, request, target, limit_ms)

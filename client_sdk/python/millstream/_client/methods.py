@@ -34,12 +34,16 @@ class Method(Generic[Q, R]):
 
     Reads are ``idempotent``, and so are writes with a request id or a target state. They may be
     retried even if it is unknown whether the first attempt took effect.
+
+    One attempt of a ``slow`` call may use the call's whole time limit. A retry after
+    request.timeout.ms would only begin the same work again.
     """
 
     path: str
     request: type[Q]
     response: type[R]
     idempotent: bool = True
+    slow: bool = False
 
     @property
     def needs_history(self) -> bool:
@@ -48,11 +52,13 @@ class Method(Generic[Q, R]):
         return "request_id" in fields or self.request in _WITH_HISTORY
 
 
-def method_of(request: type[Q], response: type[R], *, idempotent: bool = True) -> Method[Q, R]:
+def method_of(
+    request: type[Q], response: type[R], *, idempotent: bool = True, slow: bool = False
+) -> Method[Q, R]:
     """Describe the RPC that is named after its request, in a file with one service."""
     (service,) = request.DESCRIPTOR.file.services_by_name.values()  # type: ignore[attr-defined]
     path = f"/{service.full_name}/{request.__name__.removesuffix('Request')}"
-    return Method(path, request, response, idempotent)
+    return Method(path, request, response, idempotent, slow)
 
 
 def _broker(name: str) -> str:
