@@ -5,15 +5,19 @@ from collections.abc import Iterable
 
 _QUOTED = re.compile(r"""(?<![^\s(=<>~])(?:"(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+')""")
 _EXACT_TERM = re.compile(r"(?<![^\s(])(?:@pattern\s*+!?=|[\w@][\w.@/-]*+\s*+===)")
-_ROUTE_TERM = re.compile(r"(?<![^\s(])@route(?:\s*+(?:[=<>~]|![=~])|\s++(?:in|IN)\s*+\()")
+_DERIVED_TERM = re.compile(
+    r"(?<![^\s(])@(?:route|bytes)(?:\s*+(?:[=<>~]|![=~])|\s++(?:in|IN)\s*+\()"
+)
 _PATTERN_GROUP = re.compile(r'@pattern==="(?:[^"\\]|\\.)*?…\[[0-9a-f]{16}\]…')
-_DERIVED_NAME = re.compile(r'@(?:route|pattern)|[^(]*+\(\s*+"?@(?:route|pattern)"?\s*+\)')
+_DERIVED_NAME = re.compile(
+    r'@(?:route|pattern|bytes)|[^(]*+\(\s*+"?@(?:route|pattern|bytes)"?\s*+\)'
+)
 
 
 def has_derived_fields(query: str, names: Iterable[str]) -> bool:
-    """True if a query, or a field or statistic of its count, has ``@route`` or a group by
-    ``@pattern``. Version 0.4.0 misreads these, but rejects an extraction."""
-    has_term = _ROUTE_TERM.search(_unquoted(query)) or _PATTERN_GROUP.search(query)
+    """True if a query, or a field or statistic of its count, has ``@route``, ``@bytes`` or a group
+    by ``@pattern``. Version 0.4.0 misreads these, but rejects an extraction."""
+    has_term = _DERIVED_TERM.search(_unquoted(query)) or _PATTERN_GROUP.search(query)
     return bool(has_term) or any(map(_DERIVED_NAME.fullmatch, names))
 
 
@@ -24,5 +28,5 @@ def has_exact_terms(query: str) -> bool:
 
 def _unquoted(query: str) -> str:
     """Replace each quoted text with one character, unless it is the name of a derived field."""
-    names = ("@pattern", "@route")
+    names = ("@bytes", "@pattern", "@route")
     return _QUOTED.sub(lambda text: text[0][1:-1] if text[0][1:-1] in names else "_", query)

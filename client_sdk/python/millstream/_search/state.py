@@ -57,7 +57,9 @@ class SearchState:
     def _note_derived_fields(self, query: str, names: Iterable[str]) -> None:
         if has_derived_fields(query, names):
             self._needs_derived_fields = True
-            self.unsupported = "cannot use @route or group by @pattern up to version 0.4.0"
+            self.unsupported = (
+                "cannot use @route or @bytes, or group by @pattern, up to version 0.4.0"
+            )
 
     @property
     def has_fields(self) -> bool:

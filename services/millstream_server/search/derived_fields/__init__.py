@@ -1,1 +1,2 @@
-"""Fields that a search computes: those of its extractions, ``@route`` and ``@pattern``. No I/O."""
+"""Fields that a search computes: those of its extractions, ``@route``, ``@pattern`` and
+``@bytes``. No I/O."""

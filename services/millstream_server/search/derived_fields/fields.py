@@ -25,6 +25,7 @@ from millstream_server.search.derived_fields.routes import (
 
 ROUTE = "@route"
 PATTERN = "@pattern"
+BYTES = "@bytes"
 INTERNAL_PREFIX = "\0derived:"
 _SEPARATOR = "\0"
 
@@ -108,6 +109,20 @@ class PatternField(DerivedField):
         return ""
 
 
+class SizeField(DerivedField):
+    """``@bytes``, the size of the record's value. Every block of a scan has its cells among the
+    stored fields, so they are never derived from parsed lines."""
+
+    def first_text(self, line: ParsedLine) -> str:
+        return str(len(line.value))
+
+    def spelled_part(self, text: str) -> str:
+        return ""
+
+
+SIZE_FIELD = SizeField(BYTES)
+
+
 @lru_cache(maxsize=2048)
 def field_for(name: str, extractions: tuple[Extraction, ...]) -> LineField:
     """Return the field that a name stands for in a search with these extractions."""
@@ -115,6 +130,8 @@ def field_for(name: str, extractions: tuple[Extraction, ...]) -> LineField:
         return RouteField(extractions)
     if name == PATTERN:
         return PatternField(PATTERN)
+    if name == BYTES:
+        return SIZE_FIELD
     return _own_or_extracted(name, extractions)
 
 

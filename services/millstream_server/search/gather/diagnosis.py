@@ -19,6 +19,7 @@ from millstream_server.search.derived_fields.fields import (
     ROUTE,
     ExtractedField,
     PatternField,
+    SizeField,
     derived_field,
     field_for,
 )
@@ -192,7 +193,7 @@ class FieldDiagnosis:
 
 
 def _is_worth_probing(need: Need) -> bool:
-    is_in_every_line = isinstance(derived_field(need.name), PatternField)
+    is_in_every_line = isinstance(derived_field(need.name), PatternField | SizeField)
     return len(need.shown_name) <= _NAME_LENGTH_MAX and not is_in_every_line
 
 

@@ -22,6 +22,7 @@ from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.line.parsers.parser_set import ParserSet
+from millstream_server.search.derived_fields.fields import SIZE_FIELD
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.block_cache import BlockMemory, ExtractedCells, ParsedRows
 from millstream_server.search.scan.filtering.derived_cells import table_of
@@ -186,6 +187,26 @@ class RecordBlock(ABC):
             table = table_of(parsed.lines, missing)
             extracted |= {name: ExtractedCells(parsed.rows, table.cells(name)) for name in missing}
         return FieldTable(len(rows), {name: _cells_at(extracted[name], rows) for name in names})
+
+    def _with_sizes(
+        self, table: FieldTable, names: Collection[str], as_numbers: Collection[str]
+    ) -> FieldTable:
+        """Add ``@bytes`` to a table of stored fields, if it is among the names."""
+        name = SIZE_FIELD.name
+        if name not in names:
+            return table
+        if name not in as_numbers:
+            return table._replace(columns={**table.columns, name: self._size_cells})
+        no_cells = Cells(np.zeros(self.row_count, np.uint8), [None])
+        return table._replace(
+            columns={**table.columns, name: no_cells},
+            numbers={**table.numbers, name: self.value_sizes.astype(np.float64)},
+        )
+
+    @cached_property
+    def _size_cells(self) -> Cells:
+        sizes, codes = np.unique(self.value_sizes, return_inverse=True)
+        return Cells(codes, list(map(str, sizes.tolist())))
 
     def _first_verdict(self, term: Term) -> MatchVerdict:
         certain, possible = term.decide(self.stored_fields(fields_named_by(term)))

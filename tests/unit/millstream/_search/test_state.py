@@ -62,6 +62,8 @@ def test_a_tail_warns_once_each_time_that_a_partition_fails(caplog):
         {"query": '@pattern==="paid…[0123456789abcdef]…"'},
         {"count": {"fields": ["@pattern"]}},
         {"count": {"statistics": ["distinct(@route)"]}},
+        {"query": "@bytes>10000"},
+        {"count": {"statistics": ["sum(@bytes)"]}},
         {"fields": ["status"]},
     ],
 )

@@ -50,13 +50,14 @@ class UnsealedBlock(RecordBlock):
     """Records that have no stored field columns."""
 
     def stored_fields(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
-        """Return the fields that were extracted from all rows, and the labels of the headers."""
+        """Return the fields that were extracted from all rows, the labels of the headers, and the
+        sizes."""
         columns = {}
         for name in (*names, *line_fields(names)):
             extracted = self._memory.extracted.get(name)
             if extracted is not None and len(extracted.rows) == self.row_count:
                 columns[name] = extracted.cells
-        table = FieldTable(self.row_count, columns)
+        table = self._with_sizes(FieldTable(self.row_count, columns), names, as_numbers)
         labels = [name for name in label_fields(names) if name not in columns]
         return with_labels(table, labels, self.origins.cells) if labels else table
 

@@ -133,14 +133,14 @@ class SealedBlock(RecordBlock):
         return numbers_of(self._array(schema.LENGTH))
 
     def stored_fields(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
-        """Return the field columns and the labels. One read serves later calls for its fields."""
+        """Return the field columns, the labels and the sizes. One read serves later calls for its
+        fields."""
         table = self._columns.known_fields(names, as_numbers)
-        if table is not None:
-            return table
-        table = self._segment.fields(self.numbers, names, as_numbers)
-        self._columns.fields.append(_ReadFields(frozenset(names), table))
-        self._columns.column_bytes += table_bytes(table)
-        return table
+        if table is None:
+            table = self._segment.fields(self.numbers, names, as_numbers)
+            self._columns.fields.append(_ReadFields(frozenset(names), table))
+            self._columns.column_bytes += table_bytes(table)
+        return self._with_sizes(table, names, as_numbers)
 
     def stored_row(self, row: int, names: Collection[str]) -> FieldTable:
         """Read at most the first row group for a row that lies in it."""

@@ -10,6 +10,7 @@ from itertools import groupby
 import numpy as np
 
 from millstream_server.logs.columns.origins import line_fields
+from millstream_server.search.derived_fields.fields import SIZE_FIELD
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.counting.counter import GroupCounts
@@ -185,6 +186,7 @@ class SealedRecordSource:
         assert selection.counting is not None
         filtered = fields_named_by(compiled(selection.filter).term)
         names = stored_sources(line_fields([*filtered, *counted_fields(selection.counting).names]))
+        names.discard(SIZE_FIELD.name)  # Every file has the lengths of its values.
         return len(self._segment.columns_for(names)) == len(names)
 
     def _read_counted_fields(self, block: SealedBlock, selection: Selection) -> bool:

@@ -66,7 +66,7 @@ def test_a_scan_filters_and_counts_derived_fields_as_the_line_parser_does(seed, 
     records = random_records(random)
     lines = [ParsedLine("t", None, *record) for record in records]
     extraction = EXTRACTIONS[seed % len(EXTRACTIONS)]
-    for name in ("x", "level", "@route", "@pattern"):
+    for name in ("x", "level", "@route", "@pattern", "@bytes"):
         field = field_for(name, extractions_in(extraction))
         labels = Counter(label for line in lines for label in labels_of(field, line))
         assert counted(records, extraction, name) == labels, name

@@ -7,15 +7,18 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, as_readings, counted_cell
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.search.derived_fields.fields import DerivedField
+from millstream_server.search.derived_fields.fields import SIZE_FIELD, DerivedField
 from millstream_server.search.scan.filtering.derived_cells import table_of
 
 
 def derived_values(lines: ParsedLines, fields: Collection[DerivedField]) -> dict[str, Counter[str]]:
     """Return the number of lines with each value, for those fields that any line has."""
-    table = table_of(lines, [field.name for field in fields])
+    parsed_fields = [field for field in fields if field is not SIZE_FIELD]
+    table = table_of(lines, [field.name for field in parsed_fields])
     found = {}
-    for field in fields:
+    if SIZE_FIELD in fields and len(lines):
+        found[SIZE_FIELD.shown_name] = Counter(map(str, lines.raw.sizes.tolist()))
+    for field in parsed_fields:
         column = table.cells(field.name)
         cells = Counter(column.at(np.arange(len(lines))))
         for row in np.flatnonzero(column.irregular()).tolist():

@@ -10,4 +10,4 @@ OPEN_KEYS = (*NESTED, MESSAGE)
 PREFIXES = tuple(f"{key}." for key in OPEN_KEYS)
 TOPIC = "@topic"
 #: A query cannot refer to a line's own field of such a name.
-RESERVED_NAMES = frozenset(("", TOPIC, "@pattern", "@route"))
+RESERVED_NAMES = frozenset(("", TOPIC, "@bytes", "@pattern", "@route"))
