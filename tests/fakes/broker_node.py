@@ -18,6 +18,7 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.broker.state.partition import Role
 from millstream_server.logs.ingestion.otlp.receiver import OtlpReceiver
+from millstream_server.policies.rewriting.messages import RewriteWorkers
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.rpc.callers import Callers
 from millstream_server.runtime.rpc.table import CallTable
@@ -47,6 +48,7 @@ class BrokerNode:
         files: Files | None = None,
         callers: Callers | None = None,
         archive_store: ObjectStore | None = None,
+        policy_workers: RewriteWorkers | None = None,
     ) -> None:
         self.metadata = metadata
         self.view = metadata.view(node_id)
@@ -62,6 +64,7 @@ class BrokerNode:
             random=Random(node_id),
             metrics=self.registry,
             archive_store=archive_store,
+            policy_workers=policy_workers,
             sealed_jobs=lambda: InProcessJobs(
                 disk, ThreadExecutor("sealed-jobs", asyncio.get_running_loop())
             ),

@@ -31,6 +31,8 @@ from millstream_server.logs.ingestion.loki.receiver import LOKI_PUSH_SERVICE
 from millstream_server.logs.ingestion.text.receiver import TEXT_UPLOAD_SERVICE
 from millstream_server.metadata.servicer import CONTROLLER_SERVICE, RAFT_SERVICE
 from millstream_server.parsers.servicer import PARSER_SERVICE
+from millstream_server.policies.broker.brokers import BROKER_POLICY_SERVICE
+from millstream_server.policies.servicer import POLICY_SERVICE
 from millstream_server.runtime.rpc.rows import ServiceRows
 from millstream_server.search.broker.servicer import (
     PARTITION_SEARCH_SERVICE,
@@ -51,6 +53,7 @@ PUBLIC_SERVICES = (
     METADATA_SERVICE,
     MONITORING_SERVICE,
     PARSER_SERVICE,
+    POLICY_SERVICE,
     RESTORE_SERVICE,
     SAVED_SEARCH_SERVICE,
     SEARCH_SERVICE,
@@ -70,6 +73,7 @@ INTERNAL_SERVICES = (
     CONTINUOUS_BACKUP_SERVICE,
     DISK_SERVICE,
     BROKER_ERASURE_SERVICE,
+    BROKER_POLICY_SERVICE,
     ALERT_EVALUATOR_SERVICE,
 )
 

@@ -73,6 +73,7 @@ from millstream_server.logs.ingestion.otlp import worker as conversion_worker
 from millstream_server.logs.ingestion.writer import LineStore
 from millstream_server.parsers.servicer import PARSER_SERVICE, ParserServicer
 from millstream_server.parsers.trials import Trials, trial_workers
+from millstream_server.policies.broker.feature import BrokerPolicies
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.rpc.table import CallTable
@@ -90,6 +91,7 @@ from millstream_server.storage.writer import DirectoryWriter
 
 if TYPE_CHECKING:
     from millstream_server.archive.store.interface import ObjectStore
+    from millstream_server.policies.rewriting.messages import RewriteWorkers
     from millstream_server.search.workers import Workers
 
 _log = structlog.get_logger()
@@ -118,6 +120,7 @@ class BrokerApp:
         executor: ExecutorFactory | None = None,
         sealed_jobs: Callable[[], SealedJobs] | None = None,
         search_workers: "Workers | None" = None,
+        policy_workers: "RewriteWorkers | None" = None,
         archive_store: "ObjectStore | None" = None,
         dial: Dial = dial_plaintext,
     ) -> None:
@@ -168,6 +171,7 @@ class BrokerApp:
         self.archive = BrokerArchive(config.archive, files, random, archive_store)
         self.backup = BrokerBackup(random)
         self._erasure = BrokerErasure(random)
+        self.policies = BrokerPolicies(policy_workers)
         self._disk: Disk | None = None
         # Each stage of startup adds the step that undoes it. Unlike an exit stack, ``stop`` skips
         # the remaining steps after a failure, because such a shutdown must not be marked as clean.
@@ -261,7 +265,7 @@ class BrokerApp:
         self.replicas = Replicas(context)
         coordinators = TransactionCoordinators(cluster, self._dial)
         self._joins = TransactionJoiner(context, coordinators)
-        self.appender = Appender(self.replicas, self._joins)
+        self.appender = Appender(self.replicas, self._joins, self.policies)
         self._followed = FollowedPartitions(
             context,
             self._identity.cluster_id,
@@ -312,6 +316,8 @@ class BrokerApp:
         )
         self.search.attach(self.replicas, routing, self._peers, streams)
         self._attach_alerts(authorizer)
+        self.policies.attach(context, self._peers, self._catalog, self.search.searches)
+        self._registry.register(self.policies.counters)
         self._erasure.attach(
             self.replicas,
             log=InternalLog(ERASURES_TOPIC, self.replicas, self.appender),
@@ -406,6 +412,7 @@ class BrokerApp:
         self.search.register(table)
         self.backup.register(table)
         self._erasure.register(table)
+        self.policies.register(table)
         ReplicationServicer(self._leader, self.replicas.context).register(table)
         table.add(
             MONITORING_SERVICE,
@@ -425,6 +432,7 @@ class BrokerApp:
         self._unsubscribe = [
             self._cluster.subscribe(subscriber)
             for subscriber in (
+                self.policies.image_changed,
                 self._notice_restore,
                 self._reconciler.image_changed,
                 self._leader.image_changed,
@@ -521,6 +529,7 @@ class BrokerApp:
         """Stop the threads and the worker processes, which may perform disk I/O."""
         await self.search.close()
         await self._trial_workers.close()
+        await self.policies.close()
         await self._conversion_workers.close()
         await self.sealing.close()
         await self.archive.close()
@@ -547,6 +556,7 @@ class BrokerApp:
         self._leader.stop()
         for unsubscribe in self._unsubscribe:
             unsubscribe()
+        await self.policies.close()
         await self._erasure.close()
         await self._evaluation.close()
         for task in self._tasks:

@@ -16,6 +16,9 @@ PARSERS_MAX = 200
 PARSER_TOPICS_MAX = 20
 #: For all definitions and their compiled rules.
 PARSER_BYTES_MAX = 512 * 1024
+#: Leaders apply policies to each record of their topics.
+POLICIES_MAX = 100
+POLICY_TOPICS_MAX = 20
 #: A user who is no administrator may use one of this many parts of each limit.
 USER_SHARES = 4
 # A change must fit into one entry of the Raft log.
@@ -58,9 +61,13 @@ def _usage(catalog: Catalog, owner: str | None) -> Iterator[tuple[str, int, int]
         for record in catalog.parsers.values()
         if owner in (None, record.updated_by)
     ]
+    policies = [
+        record for record in catalog.policies.values() if owner in (None, record.updated_by)
+    ]
     yield "alert rules", len(rules), ITEMS_MAX
     yield "saved searches", len(searches), ITEMS_MAX
     yield "destinations", len(urls), ITEMS_MAX
     yield "bytes of alerts and saved searches", sum(rules + searches + urls), CATALOG_BYTES_MAX
     yield "parsers", len(parsers), PARSERS_MAX
     yield "bytes of compiled parsers", sum(parsers), PARSER_BYTES_MAX
+    yield "policies", len(policies), POLICIES_MAX

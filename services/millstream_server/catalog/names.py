@@ -23,7 +23,7 @@ def printable_name(name: str) -> str:
 
 
 def check_name(noun: str, name: str) -> None:
-    """Check the name of a rule, a destination or a parser. The error does not quote it."""
+    """Check the name of a rule, a destination, a parser or a policy. No error quotes it."""
     if not re.fullmatch(_NAME, name):
         raise invalid(
             f"the name of a {noun} must begin with a letter or a digit, and can have up to "

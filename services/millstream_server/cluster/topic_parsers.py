@@ -33,7 +33,7 @@ def records_for(image: Image, topic_name: str, log_topics: LogTopics) -> list[Pa
     return [
         record
         for _, record in sorted(image.catalog.parsers.items())
-        if _selects(tuple(record.parser.topics), topic_name, log_topics)
+        if selects(tuple(record.parser.topics), topic_name, log_topics)
     ]
 
 
@@ -49,7 +49,8 @@ def decode_rule(encoded: bytes) -> ParserRule:
 
 
 @lru_cache(maxsize=4096)
-def _selects(entries: tuple[str, ...], topic_name: str, log_topics: LogTopics) -> bool:
+def selects(entries: tuple[str, ...], topic_name: str, log_topics: LogTopics) -> bool:
+    """True if one of some names, patterns and ``@logs`` stands for a topic."""
     if LOG_TOPICS in entries and log_topics.includes(topic_name):
         return True
     return any(matching(entry, [topic_name]) for entry in entries)

@@ -13,8 +13,8 @@ from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog, ParserRec
 from millstream_server.catalog.limits import PARSER_TOPICS_MAX, PARSERS_MAX
 from millstream_server.catalog.names import check_name, invalid, printable_name
 from millstream_server.catalog.store import CatalogStore
+from millstream_server.catalog.topic_permissions import TopicItemPermissions
 from millstream_server.cluster.topic_parsers import decode_rule, records_for
-from millstream_server.parsers.permissions import ParserPermissions
 from millstream_server.parsers.trials import Trials
 from millstream_server.parsers.validation import record_of
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, Resource, always, topics
@@ -44,7 +44,7 @@ class ParserServicer:
 
         async def plan(image: Image, change: ChangeCatalog) -> pb.ApplyParsersResponse:
             check_parsers_allowed(image.metadata_version)
-            permissions = ParserPermissions(self._store, caller)
+            permissions = TopicItemPermissions(self._store, caller)
             response = pb.ApplyParsersResponse()
             for record in records:
                 name = record.parser.name
@@ -74,7 +74,7 @@ class ParserServicer:
 
         async def plan(image: Image, change: ChangeCatalog) -> pb.DeleteParserResponse:
             check_parsers_allowed(image.metadata_version)
-            permissions = ParserPermissions(self._store, caller)
+            permissions = TopicItemPermissions(self._store, caller)
             old = image.catalog.parsers.get(request.name)
             if old is None or not permissions.visible_entries(old.parser):
                 raise ServiceError(
@@ -96,7 +96,7 @@ class ParserServicer:
             records = records_for(image, request.topic, self._store.log_topics)
         else:
             records = [record for _, record in sorted(image.catalog.parsers.items())]
-        permissions = ParserPermissions(self._store, caller, request.topic)
+        permissions = TopicItemPermissions(self._store, caller, request.topic)
         response = pb.ListParsersResponse()
         for record in records:
             if entries := permissions.visible_entries(record.parser):
@@ -126,7 +126,7 @@ class ParserServicer:
         if len(parsers) > PARSERS_MAX:
             raise invalid(f"a cluster can have at most {PARSERS_MAX} parsers")
         await self._store.newest_image()  # An ACL may have just been created through another node.
-        permissions = ParserPermissions(self._store, caller)
+        permissions = TopicItemPermissions(self._store, caller)
         records: dict[str, ParserRecord] = {}
         for parser in parsers:
             check_name("parser", parser.name)

@@ -17,9 +17,9 @@ from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord
 from millstream_server.catalog.names import invalid
 from millstream_server.catalog.store import CatalogStore
+from millstream_server.catalog.topic_permissions import TopicItemPermissions
 from millstream_server.cluster.topic_parsers import decode_rule, rules_for
 from millstream_server.logs.line.parsers.rule import ParserRule
-from millstream_server.parsers.permissions import ParserPermissions
 from millstream_server.parsers.trial.task import LINES_MAX, TrialLine, TrialTask
 from millstream_server.runtime.rpc.account import SEARCH_TIME
 from millstream_server.runtime.rpc.callers import Caller
@@ -107,7 +107,7 @@ class Trials:
         """Try a parser on lines that are assumed to be in its topics, and to meet its condition."""
         if len(texts) > LINES_MAX:
             raise invalid(f"lines: at most {LINES_MAX} lines can be tested")
-        permissions = ParserPermissions(self._store, caller)
+        permissions = TopicItemPermissions(self._store, caller)
         stored_rules = tuple(
             _unconditional(other)
             for other in self._plane.image.catalog.parsers.values()

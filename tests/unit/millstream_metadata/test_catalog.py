@@ -68,3 +68,21 @@ def test_parsers_are_stored_from_metadata_version_11():
     assert list(restored.catalog.parsers) == ["shop"]
     assert encode_image(restored) == encode_image(image)
     assert not alter(restored, 2, removed_parsers=["shop"])[0].catalog.parsers
+
+
+def test_policies_are_stored_from_metadata_version_12():
+    policy = {"name": "secrets", "topics": ["@logs"], "mask": {"detectors": ["email"]}}
+    policies = [{"policy": policy, "hash_key": b"key"}]
+    image = images.image_with(1)
+    image = images.after(image, images.raise_version(image, 11))
+    with pytest.raises(ServiceError, match="policies need metadata version 12"):
+        alter(image, 1, policies=policies)
+    image, _ = alter(upgraded(image), 1, policies=policies)
+    restored = decode_image(encode_image(image))
+    assert restored.catalog.policies["secrets"].hash_key == b"key"
+    assert encode_image(restored) == encode_image(image)
+    ended = [{"policy": {"name": "health", "drop": {}}, "start_ms": 5, "end_ms": 9}]
+    image, _ = alter(restored, 2, removed_policies=["secrets"], ended_policies=ended)
+    catalog = decode_image(encode_image(image)).catalog
+    assert not catalog.policies
+    assert [(one.policy.name, one.end_ms) for one in catalog.ended_policies] == [("health", 9)]

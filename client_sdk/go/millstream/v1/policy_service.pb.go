@@ -1245,14 +1245,14 @@ const file_millstream_v1_policy_service_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"5\n" +
 	"\x11HashValueResponse\x12 \n" +
-	"\vreplacement\x18\x01 \x01(\tR\vreplacement2\xcf\x03\n" +
+	"\vreplacement\x18\x01 \x01(\tR\vreplacement2\xca\x03\n" +
 	"\rPolicyService\x12Z\n" +
 	"\rApplyPolicies\x12#.millstream.v1.ApplyPoliciesRequest\x1a$.millstream.v1.ApplyPoliciesResponse\x12W\n" +
 	"\fDeletePolicy\x12\".millstream.v1.DeletePolicyRequest\x1a#.millstream.v1.DeletePolicyResponse\x12\\\n" +
 	"\fListPolicies\x12\".millstream.v1.ListPoliciesRequest\x1a#.millstream.v1.ListPoliciesResponse\"\x03\x90\x02\x01\x12V\n" +
 	"\n" +
-	"TestPolicy\x12 .millstream.v1.TestPolicyRequest\x1a!.millstream.v1.TestPolicyResponse\"\x03\x90\x02\x01\x12S\n" +
-	"\tHashValue\x12\x1f.millstream.v1.HashValueRequest\x1a .millstream.v1.HashValueResponse\"\x03\x90\x02\x01BG\n" +
+	"TestPolicy\x12 .millstream.v1.TestPolicyRequest\x1a!.millstream.v1.TestPolicyResponse\"\x03\x90\x02\x01\x12N\n" +
+	"\tHashValue\x12\x1f.millstream.v1.HashValueRequest\x1a .millstream.v1.HashValueResponseBG\n" +
 	"\x11dev.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3"
 
 var (

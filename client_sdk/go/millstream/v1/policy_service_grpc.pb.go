@@ -47,7 +47,7 @@ type PolicyServiceClient interface {
 	// Previews a definition on stored lines, with the permissions of the caller. It changes nothing.
 	TestPolicy(ctx context.Context, in *TestPolicyRequest, opts ...grpc.CallOption) (*TestPolicyResponse, error)
 	// Returns the text with which a policy replaces a value, so that a search can find the lines that had the value. It needs READ on
-	// every topic that the policy can select, because the call reveals whether a guess is right.
+	// every topic that the policy can select, because the call reveals whether a guess is right. Each call is audited.
 	HashValue(ctx context.Context, in *HashValueRequest, opts ...grpc.CallOption) (*HashValueResponse, error)
 }
 
@@ -128,7 +128,7 @@ type PolicyServiceServer interface {
 	// Previews a definition on stored lines, with the permissions of the caller. It changes nothing.
 	TestPolicy(context.Context, *TestPolicyRequest) (*TestPolicyResponse, error)
 	// Returns the text with which a policy replaces a value, so that a search can find the lines that had the value. It needs READ on
-	// every topic that the policy can select, because the call reveals whether a guess is right.
+	// every topic that the policy can select, because the call reveals whether a guess is right. Each call is audited.
 	HashValue(context.Context, *HashValueRequest) (*HashValueResponse, error)
 	mustEmbedUnimplementedPolicyServiceServer()
 }

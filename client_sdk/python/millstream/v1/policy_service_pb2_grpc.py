@@ -103,7 +103,7 @@ class PolicyServiceServicer(object):
 
     def HashValue(self, request, context):
         """Returns the text with which a policy replaces a value, so that a search can find the lines that had the value. It needs READ on
-        every topic that the policy can select, because the call reveals whether a guess is right.
+        every topic that the policy can select, because the call reveals whether a guess is right. Each call is audited.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -49,7 +49,7 @@ class PolicyServiceStub:
     """Previews a definition on stored lines, with the permissions of the caller. It changes nothing."""
     HashValue: _grpc.UnaryUnaryMultiCallable[_policy_service_pb2.HashValueRequest, _policy_service_pb2.HashValueResponse]
     """Returns the text with which a policy replaces a value, so that a search can find the lines that had the value. It needs READ on
-    every topic that the policy can select, because the call reveals whether a guess is right.
+    every topic that the policy can select, because the call reveals whether a guess is right. Each call is audited.
     """
 
 @_typing.type_check_only
@@ -73,7 +73,7 @@ class PolicyServiceAsyncStub(PolicyServiceStub):
     """Previews a definition on stored lines, with the permissions of the caller. It changes nothing."""
     HashValue: _aio.UnaryUnaryMultiCallable[_policy_service_pb2.HashValueRequest, _policy_service_pb2.HashValueResponse]  # type: ignore[assignment]
     """Returns the text with which a policy replaces a value, so that a search can find the lines that had the value. It needs READ on
-    every topic that the policy can select, because the call reveals whether a guess is right.
+    every topic that the policy can select, because the call reveals whether a guess is right. Each call is audited.
     """
 
 class PolicyServiceServicer(metaclass=_abc_1.ABCMeta):
@@ -124,7 +124,7 @@ class PolicyServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_policy_service_pb2.HashValueResponse, _abc.Awaitable[_policy_service_pb2.HashValueResponse]]:
         """Returns the text with which a policy replaces a value, so that a search can find the lines that had the value. It needs READ on
-        every topic that the policy can select, because the call reveals whether a guess is right.
+        every topic that the policy can select, because the call reveals whether a guess is right. Each call is audited.
         """
 
 def add_PolicyServiceServicer_to_server(servicer: PolicyServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -7,6 +7,7 @@ from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import alert_evaluator_service_pb2_grpc as alert_pb_grpc
 from millstream_protocol.v1 import broker_erasure_service_pb2_grpc as erasure_pb_grpc
+from millstream_protocol.v1 import broker_policy_service_pb2_grpc as policy_pb_grpc
 from millstream_protocol.v1 import capture_service_pb2_grpc as capture_pb_grpc
 from millstream_protocol.v1 import continuous_backup_service_pb2_grpc as continuous_pb_grpc
 from millstream_protocol.v1 import disk_service_pb2_grpc as disk_pb_grpc
@@ -51,6 +52,13 @@ class Peers:
     def disk_stub(self, image: Image, node_id: int) -> "disk_pb_grpc.DiskServiceAsyncStub":
         """Stub of a leader that acts for this broker's disk. Raises as ``stub`` does."""
         return disk_pb_grpc.DiskServiceStub(self._channels.to(node_id, _address(image, node_id)))
+
+    def policy_stub(
+        self, image: Image, node_id: int
+    ) -> "policy_pb_grpc.BrokerPolicyServiceAsyncStub":
+        """Stub of a broker that applies policies. Raises as ``stub`` does."""
+        channel = self._channels.to(node_id, _address(image, node_id))
+        return policy_pb_grpc.BrokerPolicyServiceStub(channel)
 
     def capture_stub(self, image: Image, node_id: int) -> "capture_pb_grpc.CaptureServiceAsyncStub":
         """Stub of a leader whose logs a backup needs. Raises as ``stub`` does."""

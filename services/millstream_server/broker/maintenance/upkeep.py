@@ -155,5 +155,6 @@ class Upkeep:
 
     def _anything_waits(self) -> bool:
         return any(
-            replica.state.waiting or replica.checking for replica in self._replicas.by_key.values()
+            replica.state.waiting or replica.checking or replica.rewriting
+            for replica in self._replicas.by_key.values()
         )

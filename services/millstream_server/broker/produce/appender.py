@@ -2,7 +2,8 @@
 
 `Produce`, `Publish` and all other writes go through ``Appender.submit``. Payloads that are slow to
 validate are validated on a thread. Later appends to the same partition then queue behind them,
-which preserves their order (invariant 20, offsets).
+which preserves their order (invariant 20, offsets). In the same way, the appends of a topic with
+policies then queue for the worker that rewrites them.
 """
 
 from collections.abc import Sequence
@@ -14,6 +15,7 @@ from millstream.record.compression import NONE
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC, ERASURES_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.features.policies import PolicyFeature
 from millstream_server.broker.produce import kafka_intake
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.validation import (
@@ -49,7 +51,10 @@ def _passes_quickly(append: Append, record_bytes_max: int, codec: int | None) ->
 class Appender:
     """Validates and appends batches. Only slow payload validation runs off the event loop."""
 
-    def __init__(self, replicas: Replicas, joins: TransactionJoiner) -> None:
+    def __init__(
+        self, replicas: Replicas, joins: TransactionJoiner, policies: PolicyFeature
+    ) -> None:
+        self._policies = policies
         self._admission = Admission(joins, self._append)
         self._replicas = replicas
         self._context = replicas.context
@@ -86,7 +91,9 @@ class Appender:
             bounds = replica.settings.timestamp_bounds
             is_next = replica.checking == 0
             if is_next and bounds is None and _passes_quickly(append, record_bytes_max, codec):
-                if append.transactional_id:
+                if replica.rewriting or append.topic_id in self._policies.topic_ids:
+                    self._rewrite(replica, append)
+                elif append.transactional_id:
                     self._admission.admit(replica, append)
                 else:
                     self._append(replica, append)
@@ -182,19 +189,31 @@ class Appender:
         error: BaseException | None,
     ) -> None:
         replica.checking -= 1
-        try:
-            if isinstance(error, ServiceError):
-                raise error
-            if error is not None:
-                raise ServiceError(
-                    Reason.INTERNAL, f"{type(error).__name__}: {error}", indeterminate=False
-                )
+        if error is not None and not isinstance(error, ServiceError):
+            message = f"{type(error).__name__}: {error}"
+            error = ServiceError(Reason.INTERNAL, message, indeterminate=False)
+        if error is None:
             assert batches is not None
             append.batches = batches
+            if replica.rewriting or append.topic_id in self._policies.topic_ids:
+                self._rewrite(replica, append)
+                return
+        self._resume(replica, append, error)
+
+    def _rewrite(self, replica: Replica, append: Append) -> None:
+        if append.transactional_id:
+            self._admission.prepare(replica, append)
+        self._policies.rewrite(replica, append, partial(self._resume, replica, append))
+
+    def _resume(self, replica: Replica, append: Append, error: ServiceError | None) -> None:
+        """Continue with an append that has waited for its validation or its policies."""
+        try:
+            if error is not None:
+                raise error
             if append.transactional_id:
                 self._admission.admit(replica, append)
                 return
-            replica.check_append(append)  # the partition may have changed during the validation
+            replica.check_append(append)  # the partition may have changed during the wait
             self._append(replica, append)
         except ServiceError as append_error:
             append.done(append, without_tracebacks(append_error))

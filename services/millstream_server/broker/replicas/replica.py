@@ -10,7 +10,8 @@ from typing import Protocol
 
 import structlog
 
-from millstream.record import parse_header
+from millstream.record import BatchHeader, parse_header
+from millstream.record.batch import ATTRIBUTE_KAFKA
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.errors import Reason, ServiceError
@@ -85,6 +86,11 @@ def service_error(error: BaseException) -> ServiceError:
     return ServiceError(Reason.INTERNAL, f"{type(error).__name__}: {error}", indeterminate=True)
 
 
+def _as_from_kafka(header: BatchHeader) -> BatchHeader:
+    """Let Kafka's rules for sequence numbers apply to a batch that a policy has converted."""
+    return header._replace(attributes=header.attributes | ATTRIBUTE_KAFKA)
+
+
 class Replica:
     """A partition hosted here."""
 
@@ -116,6 +122,9 @@ class Replica:
         # The number of appends whose payloads are being checked on a thread. Later appends queue
         # behind them.
         self.checking = 0
+        # The number of validated appends that wait for their policies. Later appends queue behind
+        # them too, even if the policies have been deleted meanwhile.
+        self.rewriting = 0
         # True once a warning about odd timestamps was logged.
         self._warned_of_times = False
         self._published = (-1, -1)
@@ -163,6 +172,8 @@ class Replica:
             size += len(batch.data)
             idempotent = idempotent or batch.header.producer_id != 0
         if idempotent:
+            if append.was_converted:
+                headers = list(map(_as_from_kafka, headers))
             verdicts = self.log.check_producers(headers, now_ms)
             if verdicts.count(APPEND) < new:
                 new = self._find_duplicates(append, verdicts)

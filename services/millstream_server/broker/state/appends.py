@@ -59,6 +59,8 @@ class Append(Struct, eq=False):
 
     # The broker sets the remaining fields.
     batches: Sequence[IncomingBatch] = ()
+    # True if a policy has replaced the batches of a Kafka producer with columnar ones.
+    was_converted: bool = False
     # True if every replica in the ISR must have the records.
     acks_all: bool = True
     # Set if the append would open a transaction in the partition.

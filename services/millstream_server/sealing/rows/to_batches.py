@@ -71,7 +71,7 @@ class BatchBuilder:
             raise missing_rows(header.base_offset)
         header = header._replace(attributes=header.attributes & ~CODEC_MASK | placeholder.encoding)
         if not (is_joined(header) and placeholder.can_merge):
-            yield self._batch(header, start, end)
+            yield self.batch(header, start, end)
             return
         end_offset = min(end_offset, header.next_offset)
         end = int(self._offsets.searchsorted(end_offset))
@@ -93,7 +93,7 @@ class BatchBuilder:
                 max_timestamp_ms=max_ms,
                 append_timestamp_ms=append_ms,
             )
-            yield self._batch(part, low, high)
+            yield self.batch(part, low, high)
 
     def _cuts(self, start: int, end: int) -> Numbers:
         """Return the rows at which batches begin. An original batch began at each of them."""
@@ -104,7 +104,8 @@ class BatchBuilder:
         periods = self._append_ms[start:end] // precision_ms
         return start + np.flatnonzero(np.append(True, periods[1:] != periods[:-1]))
 
-    def _batch(self, header: BatchHeader, start: int, end: int) -> bytes:
+    def batch(self, header: BatchHeader, start: int, end: int) -> bytes:
+        """Return a stored batch with this header, and with a range of the rows."""
         deltas_ms = self._create_ms[start:end] - header.base_timestamp_ms
         pieces = _strings(Records.KEY_ENDS_FIELD_NUMBER, self._keys, start, end)
         pieces += _strings(Records.VALUE_ENDS_FIELD_NUMBER, self._values, start, end)

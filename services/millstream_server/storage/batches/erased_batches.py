@@ -19,8 +19,8 @@ from millstream_server.storage.batches.payloads import compressed
 from millstream_server.storage.batches.settled_batches import emptied
 from millstream_server.storage.batches.trimmed_batches import header_for
 
-# A former Kafka batch is uncompressed up to this size, because an SDK may lack its codec.
-_PLAIN_BYTES_MAX = 2 * 1024 * 1024
+#: A former Kafka batch is uncompressed up to this size, because an SDK may lack its codec.
+PLAIN_BYTES_MAX = 2 * 1024 * 1024
 
 
 def erased_offsets(header: BatchHeader, erased: ErasedOffsets) -> set[int]:
@@ -52,7 +52,7 @@ def without_erased(batch: bytes, header: BatchHeader, erased: ErasedOffsets) -> 
         payload = columnar_payload(rows, header, header.next_offset)
         if len(payload) <= PAYLOAD_BYTES_MAX:
             attributes = header.attributes & ~ATTRIBUTE_KAFKA
-            if header.is_kafka and len(payload) <= _PLAIN_BYTES_MAX:
+            if header.is_kafka and len(payload) <= PLAIN_BYTES_MAX:
                 attributes &= ~CODEC_MASK
             return [_build(payload, header._replace(attributes=attributes), rows)]
     return list(divided(header, rows))

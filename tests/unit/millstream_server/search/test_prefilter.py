@@ -13,6 +13,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.formats.table import FORMATS
 from millstream_server.sealing.rows.decoding import decode_batch
+from millstream_server.sealing.rows.from_batches import rows_from
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.scan.batches.block import BatchBlock, BatchColumns
 from millstream_server.search.scan.batches.source import BatchSource
@@ -56,7 +57,9 @@ def whole(text):
 
 def passes_as_row(prefilter, key, value, headers):
     batch = stored_batches.stored_batch([(0, NOW_MS, key, value, list(headers))])
-    columns = BatchColumns([decode_batch(batch, parse_header(batch))], log_append_time=False)
+    columns = BatchColumns(
+        rows_from([decode_batch(batch, parse_header(batch))], log_append_time=False)
+    )
     block = BatchBlock(columns, BlockMemory())
     return len(rows_with_literals(prefilter, block, block.all_rows())) == 1
 

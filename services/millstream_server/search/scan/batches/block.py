@@ -1,6 +1,6 @@
 """Decoded batches as a block of columns. No I/O."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from functools import cached_property
 
 import pyarrow as pa
@@ -15,8 +15,7 @@ from millstream_server.logs.columns.origins import (
 )
 from millstream_server.logs.columns.table import FieldTable, Integers
 from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.decoding import DecodedBatch
-from millstream_server.sealing.rows.from_batches import rows_from
+from millstream_server.sealing.rows.schema import Rows
 from millstream_server.search.scan.block_cache import BlockMemory
 from millstream_server.search.scan.record_block import RecordBlock
 
@@ -28,8 +27,7 @@ _HEADER_GROWTH = 8
 class BatchColumns:
     """The columns that sealing would store for some batches."""
 
-    def __init__(self, batches: Sequence[DecodedBatch], *, log_append_time: bool) -> None:
-        rows = rows_from(batches, log_append_time=log_append_time)
+    def __init__(self, rows: Rows) -> None:
         self.numbers = {name: numbers_of(rows[name]) for name in _NUMBERS}
         keys = rows[schema.KEY]
         self.keys = None if keys.null_count == len(keys) else strings_of(keys)

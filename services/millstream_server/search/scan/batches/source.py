@@ -17,6 +17,7 @@ from functools import cache
 from millstream.record import BatchHeader
 from millstream_server.sealing.format.manifest import UndecodableBatch
 from millstream_server.sealing.rows.decoding import DecodedBatch, decode_batch
+from millstream_server.sealing.rows.from_batches import rows_from
 from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.batches.block import BatchBlock, BatchColumns
 from millstream_server.search.scan.batches.few_records import (
@@ -320,8 +321,10 @@ class BatchSource:
         self, decoded: Mapping[int, DecodedBatch], undecodable: Sequence[UndecodableBatch]
     ) -> _DecodedBatches:
         batches = list(map(decoded.__getitem__, sorted(decoded)))
-        columns = BatchColumns(batches, log_append_time=self._log_append_time) if batches else None
-        return _DecodedBatches(columns, undecodable)
+        if not batches:
+            return _DecodedBatches(None, undecodable)
+        rows = rows_from(batches, log_append_time=self._log_append_time)
+        return _DecodedBatches(BatchColumns(rows), undecodable)
 
     def _decoded_step(self, batches: range, decoded: _DecodedBatches) -> SourceStep:
         block = None if decoded.columns is None else BatchBlock(decoded.columns, decoded)

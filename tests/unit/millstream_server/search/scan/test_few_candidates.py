@@ -13,6 +13,7 @@ from millstream_server.logs.columns.parsing import parsed_lines
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.sealing.rows.decoding import decode_batch
+from millstream_server.sealing.rows.from_batches import rows_from
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.language.requirements import FormatLiteral
 from millstream_server.search.scan import screened_steps, selected_rows
@@ -73,7 +74,7 @@ def test_copied_records_equal_the_rows_of_their_batch(kind, by_append, monkeypat
     header = parse_header(batch)._replace(max_timestamp_ms=NOW_MS + 20)
     payload = uncompressed(batch, header)
     monkeypatch.setattr(payload_layout, "_LOCATED_BYTES_MIN", 0)
-    columns = BatchColumns([decode_batch(batch, header)], log_append_time=by_append)
+    columns = BatchColumns(rows_from([decode_batch(batch, header)], log_append_time=by_append))
     expected = rows_of(BatchBlock(columns, BlockMemory()))
 
     def copied(positions):

@@ -1,14 +1,15 @@
-"""Decides which parsers a caller may see and change.
+"""Decides which parsers and policies a caller may see and change.
 
-A parser also applies to topics that are created later. Changing a parser for ``logs.*`` therefore
-needs ALTER on that whole prefix, and not only on the topics that exist. Seeing a parser needs only
-DESCRIBE on one of its topics, because it explains the fields of that topic.
+Such an *item* also applies to topics that are created later. Changing an item for ``logs.*``
+therefore needs ALTER on that whole prefix, and not only on the topics that exist. Seeing an item
+needs only DESCRIBE on one of its topics, because it explains the lines of that topic.
 """
 
 from collections.abc import Iterable
 from functools import cached_property
 
-from millstream.v1 import parser_service_pb2 as pb
+from millstream.v1.parser_service_pb2 import Parser
+from millstream.v1.policy_service_pb2 import Policy
 from millstream.v1.security_service_pb2 import ACL_RESOURCE_TYPE_TOPIC
 from millstream_metadata.security.acl_index import allows
 from millstream_metadata.security.acls import resource_text
@@ -20,7 +21,7 @@ from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.search.gather.scope import Scope, names_topic
 
 
-class ParserPermissions:
+class TopicItemPermissions:
     """The permissions of one call. An *entry* is a topic's name, a pattern or ``@logs``."""
 
     def __init__(self, store: CatalogStore, caller: Caller, topic: str = "") -> None:
@@ -32,15 +33,15 @@ class ParserPermissions:
         self._topic = topic
         self._visible: dict[str, bool] = {}
 
-    def may_change(self, parser: pb.Parser) -> bool:
+    def may_change(self, item: Parser | Policy) -> bool:
         """True if the caller may create, replace and delete this definition."""
-        return not self._caller.access.enforced or not self._unalterable(parser.topics)
+        return not self._caller.access.enforced or not self._unalterable(item.topics)
 
-    def check_change(self, parser: pb.Parser, action: str, *, is_stored: bool) -> None:
+    def check_change(self, item: Parser | Policy, action: str, *, is_stored: bool) -> None:
         """Raise ServiceError PERMISSION_DENIED unless ``may_change``, and write the denial to the
-        audit log. The error does not reveal the topics of a stored parser."""
+        audit log. The error does not reveal the topics of a stored item."""
         access = self._caller.access
-        denied = self._unalterable(parser.topics) if access.restricted else []
+        denied = self._unalterable(item.topics) if access.restricted else []
         if not denied:
             return
         resource = resource_text(ACL_RESOURCE_TYPE_TOPIC, denied[0])
@@ -49,22 +50,29 @@ class ParserPermissions:
         )
         if not access.enforced:
             return
+        noun = item.DESCRIPTOR.name.lower()
         if is_stored:
-            missing = f"the existing parser {parser.name}"
+            missing = f"the existing {noun} {item.name}"
         else:
-            missing = f"{', '.join(denied)}; limit the parser {parser.name} to your own topics"
+            missing = f"{', '.join(denied)}; limit the {noun} {item.name} to your own topics"
         raise ServiceError(
             Reason.PERMISSION_DENIED,
             f"{self.principal} does not have the permission ALTER on all topics of {missing}",
         )
 
-    def visible_entries(self, parser: pb.Parser) -> list[str]:
-        """Return the entries that the caller may see. A parser without any is hidden."""
-        if self.may_change(parser):
-            return list(parser.topics)
-        for entry in set(parser.topics) - self._visible.keys():
+    def may_read_all(self, item: Parser | Policy) -> bool:
+        """True if the caller may read every topic that an item can select."""
+        if not self._caller.access.enforced:
+            return True
+        return all(self._allows(Operation.READ, entry) for entry in item.topics)
+
+    def visible_entries(self, item: Parser | Policy) -> list[str]:
+        """Return the entries that the caller may see. An item without any is hidden."""
+        if self.may_change(item):
+            return list(item.topics)
+        for entry in set(item.topics) - self._visible.keys():
             self._visible[entry] = self._is_visible(entry)
-        return [entry for entry in parser.topics if self._visible[entry]]
+        return [entry for entry in item.topics if self._visible[entry]]
 
     def _is_visible(self, entry: str) -> bool:
         if self._allows(Operation.DESCRIBE, entry):

@@ -1,0 +1,23 @@
+"""The interface of policies."""
+
+from collections.abc import Callable, Container
+from typing import TYPE_CHECKING, Protocol
+
+from millstream_protocol.errors import ServiceError
+from millstream_server.broker.state.appends import Append
+
+if TYPE_CHECKING:
+    from millstream_server.broker.replicas.replica import Replica
+
+
+class PolicyFeature(Protocol):
+    """Masks, drops and samples the records of appends."""
+
+    #: The topics that have policies. This is an attribute, so that other topics pay for no call.
+    topic_ids: Container[bytes]
+
+    def rewrite(
+        self, replica: "Replica", append: Append, done: Callable[[ServiceError | None], None]
+    ) -> None:
+        """Replace the validated batches of an append, and then call ``done``. The appends are
+        completed in the order of these calls. ``replica.rewriting`` counts the waiting ones."""

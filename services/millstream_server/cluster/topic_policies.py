@@ -1,0 +1,29 @@
+"""Finds the policies that apply to a topic. No I/O."""
+
+from millstream.v1.policy_service_pb2 import Policy
+from millstream_metadata.image import Image, TopicState
+from millstream_metadata.topics.topic_config import settings
+from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
+from millstream_server.cluster.topic_parsers import selects
+from millstream_server.runtime.text.log_topics import LogTopics
+
+
+def policies_of(image: Image, topic: TopicState, log_topics: LogTopics) -> list[PolicyRecord]:
+    """Return the policies that a topic's leaders apply, sorted by name."""
+    records = [
+        record
+        for _, record in sorted(image.catalog.policies.items())
+        if names_topic_of(record.policy, topic, log_topics)
+    ]
+    return [] if not records or is_compacted(topic) else records
+
+
+def names_topic_of(policy: Policy, topic: TopicState, log_topics: LogTopics) -> bool:
+    """True if a policy names a topic that is not internal. It still skips a compacted topic."""
+    return not topic.internal and selects(tuple(policy.topics), topic.name, log_topics)
+
+
+def is_compacted(topic: TopicState) -> bool:
+    """True for a topic that holds state. A masked key would merge the values of different keys, and
+    a dropped record would leave an old value in force."""
+    return settings(topic.configs, {}).cleanup_compact

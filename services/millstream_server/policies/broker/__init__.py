@@ -1,0 +1,1 @@
+"""The part of policies that runs on a broker."""

@@ -1,0 +1,71 @@
+"""Counts the records that the policies have affected on this broker."""
+
+from collections import Counter
+from collections.abc import Container, Iterable, Iterator
+
+from prometheus_client.core import CounterMetricFamily, Metric
+from prometheus_client.registry import Collector
+
+from millstream.v1.policy_service_pb2 import PolicyCounts
+from millstream_protocol.v1.broker_policy_service_pb2 import TopicPolicyCounts
+from millstream_server.policies.rewriting.messages import RuleCount
+
+
+class PolicyCounters(Collector):
+    """The counts since the broker's start, by the names of the policy and the topic."""
+
+    def __init__(self) -> None:
+        self._lines: Counter[tuple[str, str]] = Counter()
+        self._bytes: Counter[tuple[str, str]] = Counter()
+        #: The appends that were rejected because their policies could not be applied.
+        self.failed_appends = 0
+
+    def add(self, topic_name: str, counts: Iterable[RuleCount]) -> None:
+        """Count the records of one append."""
+        for count in counts:
+            self._lines[count.name, topic_name] += count.line_count
+            self._bytes[count.name, topic_name] += count.size_bytes
+
+    def keep_only(self, policy_names: Container[str], topic_names: Container[str]) -> None:
+        """Forget the policies and the topics that have been deleted."""
+        for policy, topic in list(self._lines):
+            if policy not in policy_names or topic not in topic_names:
+                del self._lines[policy, topic], self._bytes[policy, topic]
+
+    def messages(self) -> Iterator[TopicPolicyCounts]:
+        """Yield the counts of each policy and topic."""
+        for (policy, topic), line_count in self._lines.items():
+            counts = PolicyCounts(lines=line_count, size_bytes=self._bytes[policy, topic])
+            yield TopicPolicyCounts(policy=policy, topic=topic, counts=counts)
+
+    def describe(self) -> Iterable[Metric]:
+        """Declare no metrics in advance, since no other collector uses these names."""
+        return ()
+
+    def collect(self) -> Iterator[Metric]:
+        """Yield all series."""
+        yield _by_policy(
+            "millstream_policy_records",
+            "Records that a policy has masked, dropped or left out of its sample on this leader.",
+            self._lines,
+        )
+        yield _by_policy(
+            "millstream_policy_bytes",
+            "The size of the values of `millstream_policy_records_total`, as they were sent.",
+            self._bytes,
+        )
+        yield CounterMetricFamily(
+            "millstream_policy_failed_appends",
+            "Appends that senders must retry, because their policies could not be applied.",
+            self.failed_appends,
+        )
+
+
+def _by_policy(name: str, description: str, counts: Counter[tuple[str, str]]) -> Metric:
+    totals: Counter[str] = Counter()
+    for (policy, _), count in counts.copy().items():  # A scrape runs on another thread.
+        totals[policy] += count
+    family = CounterMetricFamily(name, description, labels=["policy"])
+    for policy, total in sorted(totals.items()):
+        family.add_metric([policy], total)
+    return family

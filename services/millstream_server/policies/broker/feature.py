@@ -1,0 +1,98 @@
+"""Connects policies to a broker."""
+
+from collections.abc import Callable, Container
+
+from millstream_metadata.delta import Delta
+from millstream_protocol.errors import ServiceError
+from millstream_server.broker.forwarding.peers import Peers
+from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.state.appends import Append
+from millstream_server.catalog.store import CatalogStore
+from millstream_server.cluster.topic_policies import policies_of
+from millstream_server.policies.broker.brokers import BROKER_POLICY_SERVICE, PolicyBrokers
+from millstream_server.policies.broker.counts import PolicyCounters
+from millstream_server.policies.broker.rewrite_queue import RewriteQueue
+from millstream_server.policies.definitions import current_rules
+from millstream_server.policies.previews import PolicyPreviews
+from millstream_server.policies.rewriting.messages import (
+    WORKER_MODULE,
+    RewriteWorkers,
+    TopicRules,
+)
+from millstream_server.policies.servicer import POLICY_SERVICE, PolicyServicer
+from millstream_server.runtime.rpc.table import CallTable
+from millstream_server.runtime.system.worker_pool import WorkerPool
+from millstream_server.search.service import Searches
+
+_PREVIEW_NICENESS = 10
+_PREVIEW_IDLE_S = 60
+
+
+class BrokerPolicies:
+    """Implements ``PolicyFeature``."""
+
+    def __init__(self, workers: RewriteWorkers | None) -> None:
+        """``workers`` replaces the worker processes."""
+        self._workers = workers or WorkerPool("policy", WORKER_MODULE, 1, niceness=0)
+        # Any reader may preview a slow expression, which must not delay writes.
+        self._preview_workers = workers or WorkerPool(
+            "policy-preview", WORKER_MODULE, 1, _PREVIEW_NICENESS, idle_s=_PREVIEW_IDLE_S
+        )
+        self.counters = PolicyCounters()
+        self._queue = RewriteQueue(self._workers, self.counters)
+        self._topic_ids: set[bytes] = set()
+        self.topic_ids: Container[bytes] = self._topic_ids
+        # The rules of the topics that have had an append since their last change.
+        self._rules: dict[bytes, TopicRules] = {}
+
+    def attach(
+        self, context: BrokerContext, peers: Peers, catalog: CatalogStore, searches: Searches
+    ) -> None:
+        """Create the servicers."""
+        self._cluster = context.cluster
+        self._log_topics = context.config.log_topics
+        self._brokers = PolicyBrokers(context.node_id, context.cluster, peers, self.counters)
+        self.previews = PolicyPreviews(catalog, searches, self._preview_workers, context.clock)
+        self._servicer = PolicyServicer(catalog, self._brokers, self.previews, context.clock)
+
+    def register(self, table: CallTable) -> None:
+        """Add the services for policies to a table of calls."""
+        table.add(POLICY_SERVICE, self._servicer)
+        table.add(BROKER_POLICY_SERVICE, self._brokers)
+
+    def image_changed(self, delta: Delta) -> None:
+        """Note the topics that have policies, before any of their partitions can be led here."""
+        image = delta.image
+        if not (image.catalog.policies or delta.previous.catalog.policies):
+            return
+        changed_ids = set(image.topics if delta.catalog_changed else delta.changed_topic_ids)
+        for topic_id in changed_ids.union(topic.topic_id for topic in delta.removed_topics):
+            topic = image.topics.get(topic_id)
+            self._rules.pop(topic_id, None)
+            if topic is not None and policies_of(image, topic, self._log_topics):
+                self._topic_ids.add(topic_id)
+            else:
+                self._topic_ids.discard(topic_id)
+        if delta.catalog_changed or delta.removed_topics:
+            self.counters.keep_only(image.catalog.policies, image.topic_ids)
+
+    def rewrite(
+        self, replica: Replica, append: Append, done: Callable[[ServiceError | None], None]
+    ) -> None:
+        """Queue an append for the worker, with the policies that the topic has now."""
+        self._queue.add(replica, append, self._rules_of(append.topic_id), done)
+
+    async def close(self) -> None:
+        """Reject the appends that still wait, and stop the workers."""
+        await self._queue.close()
+        await self._workers.close()
+        await self._preview_workers.close()
+
+    def _rules_of(self, topic_id: bytes) -> TopicRules:
+        if topic_id not in self._topic_ids:
+            return TopicRules("", ())
+        if topic_id not in self._rules:
+            image = self._cluster.image
+            self._rules[topic_id] = current_rules(image, image.topics[topic_id], self._log_topics)
+        return self._rules[topic_id]

@@ -1,0 +1,152 @@
+"""Holds back appends until a worker has applied their policies.
+
+There is one queue and one worker, so the appends of a partition keep their order. The appends that
+arrive while the worker is busy go to it together, and share the fixed cost of the bulk parser.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextvars import Context
+from functools import partial
+
+import structlog
+from msgspec import Struct
+
+from millstream.record import parse_header
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.state.appends import Append, AppendDone
+from millstream_server.policies.broker.counts import PolicyCounters
+from millstream_server.policies.records import failure_of
+from millstream_server.policies.rewriting.messages import (
+    RewriteRequest,
+    RewriteResult,
+    RewriteWorkers,
+    RuleCount,
+    TopicRules,
+    rewrite_in,
+)
+from millstream_server.storage.model.appends import IncomingBatch
+
+# These limit the worker's memory. The batches may be compressed, so their records count too.
+_TASK_BYTES_MAX = 1024 * 1024
+_TASK_RECORDS_MAX = 8192
+# A worker that takes longer is replaced, and the senders retry.
+_TASK_TIMEOUT_S = 60
+_log = structlog.get_logger()
+
+
+class _WaitingAppend(Struct):
+    replica: Replica
+    append: Append
+    rules: TopicRules
+    done: Callable[[ServiceError | None], None]
+
+
+class RewriteQueue:
+    """Runs on the event loop. The budget for bytes in flight bounds its length."""
+
+    def __init__(self, workers: RewriteWorkers, counters: PolicyCounters) -> None:
+        self._workers = workers
+        self._counters = counters
+        self._waiting: deque[_WaitingAppend] = deque()
+        self._task: asyncio.Task[None] | None = None
+        self._logged_problem = ""
+
+    def add(
+        self,
+        replica: Replica,
+        append: Append,
+        rules: TopicRules,
+        done: Callable[[ServiceError | None], None],
+    ) -> None:
+        """Queue an append. ``done`` is called once its batches may be stored, or with an error."""
+        replica.rewriting += 1
+        self._waiting.append(_WaitingAppend(replica, append, rules, done))
+        if self._task is None or self._task.done():
+            # The work is for all senders, so it must not count as that of the first.
+            self._task = asyncio.create_task(
+                self._run(), name="broker-applies-policies", context=Context()
+            )
+
+    async def close(self) -> None:
+        """Reject the appends that still wait."""
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.gather(self._task, return_exceptions=True)
+        while self._waiting:
+            self._finish(ServiceError(Reason.NODE_SHUTTING_DOWN, "the broker is stopping"))
+
+    async def _run(self) -> None:
+        while self._waiting:
+            for result in await self._results(self._next_requests()):
+                self._finish(self._take(self._waiting[0], result))
+
+    def _next_requests(self) -> list[RewriteRequest]:
+        """Return the requests for the first appends. These stay in the queue until they finish."""
+        requests = []
+        size_bytes = 0
+        record_count = 0
+        for waiting in self._waiting:
+            batches = waiting.append.batches
+            requests.append(RewriteRequest(waiting.rules, [batch.data for batch in batches]))
+            size_bytes += sum(batch.header.size for batch in batches)
+            record_count += sum(batch.header.record_count for batch in batches)
+            if size_bytes >= _TASK_BYTES_MAX or record_count >= _TASK_RECORDS_MAX:
+                break
+        return requests
+
+    async def _results(self, requests: Sequence[RewriteRequest]) -> list[RewriteResult]:
+        try:
+            async with asyncio.timeout(_TASK_TIMEOUT_S):
+                return await rewrite_in(self._workers, requests)
+        except ServiceError as error:
+            problem = error.message
+        except TimeoutError:
+            problem = f"the worker took more than {_TASK_TIMEOUT_S} seconds"
+        return [RewriteResult(problem=problem)] * len(requests)
+
+    def _take(self, waiting: _WaitingAppend, result: RewriteResult) -> ServiceError | None:
+        """Give an append its new batches, or return the error that rejects it."""
+        if result.problem:
+            if not result.is_invalid:
+                self._note_failure(waiting.rules.topic, result.problem)
+            return failure_of(result)
+        append = waiting.append
+        if result.batches is not None:
+            append.batches = [IncomingBatch(data, parse_header(data)) for data in result.batches]
+            append.was_converted = append.from_kafka
+            append.done = partial(self._count, waiting.rules.topic, result.counts, append.done)
+        return None
+
+    def _finish(self, error: ServiceError | None) -> None:
+        waiting = self._waiting.popleft()
+        waiting.replica.rewriting -= 1
+        try:
+            waiting.done(error)
+        except Exception:  # noqa: BLE001 - the other appends must not wait forever
+            _log.exception("cannot complete an append", topic=waiting.rules.topic)
+
+    def _count(
+        self,
+        topic_name: str,
+        counts: Sequence[RuleCount],
+        done: AppendDone,
+        append: Append,
+        error: ServiceError | None,
+    ) -> None:
+        """Count only the records that were appended, so that a retry does not count again."""
+        if append.appended_at_s:
+            self._counters.add(topic_name, counts)
+        done(append, error)
+
+    def _note_failure(self, topic_name: str, problem: str) -> None:
+        self._counters.failed_appends += 1
+        if problem != self._logged_problem:
+            self._logged_problem = problem
+            _log.error(
+                "rejecting writes, because their policies cannot be applied",
+                topic=topic_name,
+                reason=problem,
+            )

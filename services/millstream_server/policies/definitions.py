@@ -1,0 +1,99 @@
+"""Checks the definitions of policies, and converts them to rules for a worker. No I/O."""
+
+from collections.abc import Iterable
+from copy import deepcopy
+
+from millstream.v1 import policy_service_pb2 as pb
+from millstream_metadata.image import INTERNAL_TOPICS, Image, TopicState
+from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
+from millstream_server.catalog.limits import ITEM_BYTES_MAX, POLICY_TOPICS_MAX
+from millstream_server.catalog.names import check_topics, invalid
+from millstream_server.cluster.topic_parsers import rules_for
+from millstream_server.cluster.topic_policies import is_compacted, policies_of
+from millstream_server.logs.line.parsers.parser_set import ParserSet
+from millstream_server.logs.line.parsers.rule import ParserRule
+from millstream_server.logs.masking.rule import MaskRule, check_rule
+from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
+from millstream_server.runtime.text.log_topics import LogTopics
+from millstream_server.search.gather.request import check_query
+from millstream_server.search.language.secret_terms import query_of_mask
+
+
+def checked_policy(requested: pb.Policy, image: Image) -> pb.Policy:
+    """Check a definition except for its name, and return it without repeated entries. Raises
+    ServiceError INVALID_REQUEST."""
+    if requested.ByteSize() > ITEM_BYTES_MAX:
+        raise invalid(f"a policy can have at most {ITEM_BYTES_MAX} bytes")
+    policy = deepcopy(requested)
+    policy.topics[:] = list(dict.fromkeys(policy.topics))
+    _check_topics(policy, image)
+    check_query(policy.where)
+    action = policy.WhichOneof("action")
+    if action is None:
+        raise invalid("a policy needs an action: mask, drop or sample")
+    if action == "sample" and not 0 < policy.sample.kept_share < 1:
+        raise invalid("a sample must keep more than 0% and less than 100% of the lines")
+    if action == "mask":
+        try:
+            check_rule(mask_rule(policy, b""))
+        except ValueError as error:
+            raise invalid(str(error)) from None
+    return policy
+
+
+def _check_topics(policy: pb.Policy, image: Image) -> None:
+    if len(policy.topics) > POLICY_TOPICS_MAX:
+        raise invalid(f"topics: at most {POLICY_TOPICS_MAX} entries; use a pattern such as logs.*")
+    check_topics(policy.topics)
+    for entry in policy.topics:
+        if entry in INTERNAL_TOPICS:
+            raise invalid(f"topics: {entry} is internal")
+        topic = image.topic(entry)
+        if topic is not None and is_compacted(topic):
+            raise invalid(f"topics: {entry} is compacted, and policies skip such topics")
+
+
+def removes_lines(policy: pb.Policy) -> bool:
+    """True for a drop or a sample."""
+    return not policy.HasField("mask")
+
+
+def mask_rule(policy: pb.Policy, hash_key: bytes) -> MaskRule:
+    """Return the rule of a policy whose action is a mask."""
+    mask = policy.mask
+    return MaskRule(
+        policy.name,
+        tuple(mask.detectors),
+        tuple(mask.fields),
+        tuple(mask.regexes),
+        hash_key if mask.hash else b"",
+    )
+
+
+def rule_of(record: PolicyRecord) -> PolicyRule:
+    """Return a policy in the form that workers apply."""
+    policy = record.policy
+    if removes_lines(policy):
+        return PolicyRule(policy.name, policy.where, policy.sample.kept_share)
+    return PolicyRule(policy.name, policy.where, 1.0, mask_rule(policy, record.hash_key))
+
+
+def query_of(policy: pb.Policy) -> str:
+    """Return a query for the lines that a policy selects, or in which its mask finds a value."""
+    if removes_lines(policy):
+        return policy.where
+    values = query_of_mask(mask_rule(policy, b""))
+    return f"({policy.where}) ({values})" if policy.where.strip() else values
+
+
+def topic_rules(
+    topic_name: str, records: Iterable[PolicyRecord], parsers: Iterable[ParserRule]
+) -> TopicRules:
+    """Return the rules for a topic with these policies and parsers."""
+    return TopicRules(topic_name, tuple(map(rule_of, records)), ParserSet(parsers).encoded)
+
+
+def current_rules(image: Image, topic: TopicState, log_topics: LogTopics) -> TopicRules:
+    """Return the rules that the leaders of a topic apply."""
+    parsers = rules_for(image, topic.name, log_topics)
+    return topic_rules(topic.name, policies_of(image, topic, log_topics), parsers)

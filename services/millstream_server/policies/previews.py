@@ -1,0 +1,215 @@
+"""Shows what a policy would have done to stored lines.
+
+Two counting searches give the numbers, so a preview covers its whole time range. A third search
+finds a few lines, to which a worker applies the policy.
+"""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import aclosing
+from itertools import groupby
+from operator import attrgetter
+
+from millstream.v1 import policy_service_pb2 as pb
+from millstream.v1 import search_service_pb2 as search_pb
+from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
+from millstream_server.catalog.names import invalid
+from millstream_server.catalog.store import CatalogStore
+from millstream_server.cluster.topic_parsers import rules_for
+from millstream_server.cluster.topic_policies import is_compacted
+from millstream_server.policies.definitions import query_of, topic_rules
+from millstream_server.policies.records import PlainRecord, rewritten_records
+from millstream_server.policies.rewriting.messages import RewriteWorkers, TopicRules
+from millstream_server.runtime.rpc.account import SEARCH_TIME
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.system.interfaces import Clock
+from millstream_server.search.gather.scope import ENTRIES_MAX, Scope, names_topic
+from millstream_server.search.service import Searches
+
+GIVEN_LINES_MAX = 1000
+_EXAMPLES_MAX = 5
+# A sample keeps some of the lines that it selects, so more are fetched than shown.
+_FETCHED_LINES_MAX = 50
+_FETCHED_BYTES_MAX = 2 * 1024 * 1024
+_TEXT_LENGTH_MAX = 2000
+# A shortened example begins this far before its first masked value.
+_CONTEXT_LENGTH = 200
+_WORKER_S = 30
+
+
+class PolicyPreviews:
+    """The previews of one broker. Each counts as a search. The methods raise ServiceError."""
+
+    def __init__(
+        self, store: CatalogStore, searches: Searches, workers: RewriteWorkers, clock: Clock
+    ) -> None:
+        self._plane = store.authorizer.plane
+        self._log_topics = store.log_topics
+        self._searches = searches
+        self._workers = workers
+        self._clock = clock
+
+    async def on_stored_lines(
+        self, record: PolicyRecord, since: str, until: str, caller: Caller
+    ) -> pb.TestPolicyResponse:
+        """Count the lines that a policy would have affected, and show the newest."""
+        policy = record.policy
+        response = pb.TestPolicyResponse(query=query_of(policy))
+        request = search_pb.SearchRequest(
+            topics=self._searched_entries(policy, caller), since=since, until=until
+        )
+        if not request.topics:
+            readable = " that you may read" if caller.access.enforced else ""
+            response.warnings.append(f"No topic{readable} matches {', '.join(policy.topics)} yet.")
+            return response
+        with self._searches.admitted():
+            response.tested_lines, _ = await self._count(request, caller)
+            request.query = response.query
+            selected_count, progress = await self._count(request, caller)
+            hits = await self._newest(request, caller) if selected_count else []
+            for topic, own in groupby(hits, attrgetter("topic")):
+                records = list(map(_plain_record, own))
+                stored = await self.rewritten(self._rules(record, topic), records, caller)
+                response.examples.extend(_examples(topic, records, stored))
+        del response.examples[_EXAMPLES_MAX:]
+        # Lines may have arrived between the two counts.
+        response.tested_lines = max(response.tested_lines, selected_count)
+        response.affected_lines = round(selected_count * (1 - policy.sample.kept_share))
+        response.warnings.extend(progress.warnings)
+        response.failures.extend(progress.failures)
+        return response
+
+    async def on_given_lines(
+        self, record: PolicyRecord, texts: Sequence[str], caller: Caller
+    ) -> pb.TestPolicyResponse:
+        """Apply a policy to lines without headers, with the parsers of its first topic."""
+        if len(texts) > GIVEN_LINES_MAX:
+            raise invalid(f"lines: at most {GIVEN_LINES_MAX} lines can be tested")
+        scope = Scope(record.policy.topics, self._log_topics, caller.access)
+        names = [topic.name for topic in scope.topics(self._plane.image)]
+        records = [PlainRecord(None, text.encode()) for text in texts]
+        with self._searches.admitted():
+            rules = self._rules(record, min(names, default=""))
+            examples = _examples("", records, await self.rewritten(rules, records, caller))
+        return pb.TestPolicyResponse(
+            tested_lines=len(records),
+            affected_lines=len(examples),
+            examples=examples[:_EXAMPLES_MAX],
+            query=query_of(record.policy),
+        )
+
+    async def rewritten(
+        self, rules: TopicRules, records: Sequence[PlainRecord], caller: Caller
+    ) -> list[PlainRecord | None]:
+        """Like ``rewritten_records``, within a time limit and at the caller's expense."""
+        started_ms = self._clock.monotonic_ms()
+        try:
+            async with asyncio.timeout(_WORKER_S):
+                return await rewritten_records(self._workers, rules, records)
+        except TimeoutError:
+            raise invalid(f"the test took more than {_WORKER_S} seconds") from None
+        finally:
+            caller.account.charge(SEARCH_TIME, (self._clock.monotonic_ms() - started_ms) / 1000)
+
+    def _rules(self, record: PolicyRecord, topic_name: str) -> TopicRules:
+        parsers = rules_for(self._plane.image, topic_name, self._log_topics) if topic_name else ()
+        return topic_rules(topic_name, [record], parsers)
+
+    def _searched_entries(self, policy: pb.Policy, caller: Caller) -> list[str]:
+        """A search rejects an entry without a topic, but a policy may precede its topics. An entry
+        that includes a compacted topic is replaced with its other topics."""
+        entries = []
+        for entry in policy.topics:
+            topics = Scope([entry], self._log_topics, caller.access).topics(self._plane.image)
+            if names_topic(entry) or any(map(is_compacted, topics)):
+                entries += [topic.name for topic in topics if not is_compacted(topic)]
+            elif topics:
+                entries.append(entry)
+        return entries[:ENTRIES_MAX]
+
+    async def _count(
+        self, request: search_pb.SearchRequest, caller: Caller
+    ) -> tuple[int, search_pb.SearchProgress]:
+        counting = search_pb.SearchRequest(count=search_pb.SearchCounting())
+        counting.MergeFrom(request)
+        line_count = 0
+        progress = search_pb.SearchProgress()
+        async with aclosing(self._searches.run(counting, caller)) as responses:
+            async for response in responses:
+                line_count += sum(group.count for group in response.counts)
+                progress = response.progress
+        return line_count, progress
+
+    async def _newest(
+        self, request: search_pb.SearchRequest, caller: Caller
+    ) -> list[search_pb.SearchHit]:
+        newest = search_pb.SearchRequest(newest_first=True, limit=_FETCHED_LINES_MAX)
+        newest.MergeFrom(request)
+        hits: list[search_pb.SearchHit] = []
+        size_bytes = 0
+        async with aclosing(self._searches.run(newest, caller)) as responses:
+            async for response in responses:
+                for hit in response.hits:
+                    size_bytes += hit.ByteSize()
+                    if hits and size_bytes > _FETCHED_BYTES_MAX:
+                        return hits
+                    hits.append(hit)
+        return hits
+
+
+def _plain_record(hit: search_pb.SearchHit) -> PlainRecord:
+    record = hit.record
+    return PlainRecord(
+        record.key if record.HasField("key") else None,
+        record.value if record.HasField("value") else None,
+        tuple(
+            (header.name, header.value if header.HasField("value") else None)
+            for header in record.headers
+        ),
+    )
+
+
+def _examples(
+    topic: str, records: Sequence[PlainRecord], stored: Sequence[PlainRecord | None]
+) -> list[pb.PolicyExample]:
+    pairs = zip(records, stored, strict=True)
+    return [_example(topic, before, after) for before, after in pairs if before != after]
+
+
+def _example(topic: str, before: PlainRecord, after: PlainRecord | None) -> pb.PolicyExample:
+    original = _text(before.value)
+    if after is None:
+        return pb.PolicyExample(topic=topic, original=_shortened(original))
+    masked = _text(after.value)
+    start = _start_of_excerpt(original, masked)
+    envelope = {
+        name: _shortened(_text(value))
+        for name, value in after.headers
+        if (name, value) not in before.headers
+    }
+    if after.key != before.key:
+        envelope["key"] = _shortened(_text(after.key))
+    return pb.PolicyExample(
+        topic=topic,
+        original=_shortened(original, start),
+        masked=_shortened(masked, start),
+        masked_envelope=envelope,
+    )
+
+
+def _start_of_excerpt(original: str, masked: str) -> int:
+    """Return a position from which a shortened text shows the first masked value."""
+    if len(masked) <= _TEXT_LENGTH_MAX or original == masked:
+        return 0
+    pairs = enumerate(zip(original, masked, strict=False))
+    same_length = next((index for index, (old, new) in pairs if old != new), 0)
+    return 0 if same_length < _TEXT_LENGTH_MAX // 2 else same_length - _CONTEXT_LENGTH
+
+
+def _text(data: bytes | None) -> str:
+    return (data or b"").decode("utf-8", "replace")
+
+
+def _shortened(text: str, start: int = 0) -> str:
+    end = start + _TEXT_LENGTH_MAX
+    return ("…" if start else "") + text[start:end] + ("…" if end < len(text) else "")

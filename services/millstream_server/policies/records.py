@@ -1,0 +1,59 @@
+"""Applies policies to single records, for callers that have no batches."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from millstream.record import build_batch, encode_records, parse_header
+from millstream.record.columns import RecordHeaders
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.policies.rewriting.messages import (
+    RewriteRequest,
+    RewriteResult,
+    RewriteWorkers,
+    TopicRules,
+    rewrite_in,
+)
+from millstream_server.storage.batches.compacted_batches import rows_of
+
+
+class PlainRecord(NamedTuple):
+    """The parts of a record that policies read and change."""
+
+    key: bytes | None
+    value: bytes | None
+    headers: RecordHeaders = ()
+
+
+async def rewritten_records(
+    workers: RewriteWorkers, rules: TopicRules, records: Sequence[PlainRecord]
+) -> list[PlainRecord | None]:
+    """Return each record as it would be stored, or None if it would be removed. The records must
+    fit into one batch. Raises ServiceError."""
+    if not records:
+        return []
+    keys, values, headers = zip(*records, strict=True)
+    batch = build_batch(
+        encode_records(values, keys, None, headers),
+        record_count=len(records),
+        base_timestamp_ms=0,
+        max_timestamp_ms=0,
+    )
+    [result] = await rewrite_in(workers, [RewriteRequest(rules, [batch])])
+    if result.problem:
+        raise failure_of(result)
+    if result.batches is None:
+        return list(records)
+    stored: list[PlainRecord | None] = [None] * len(records)
+    for data in result.batches:
+        header = parse_header(data)
+        for row in rows_of(data, header, lambda *_: True) if header.record_count else ():
+            stored[row.offset] = PlainRecord(row.key, row.value, row.headers)
+    return stored
+
+
+def failure_of(result: RewriteResult) -> ServiceError:
+    """Return the error for a result that has a problem. Senders retry unless it is invalid."""
+    if result.is_invalid:
+        return ServiceError(Reason.INVALID_REQUEST, result.problem)
+    message = f"the topic's policies could not be applied, so nothing was stored: {result.problem}"
+    return ServiceError(Reason.UNAVAILABLE, message, indeterminate=False)

@@ -1,0 +1,87 @@
+"""Applies the policies of a topic to columns of records. No I/O.
+
+Conditions use the filter of searches, so a policy selects exactly the lines that a search for its
+condition finds. All conditions test the records as they were sent.
+"""
+
+from typing import NamedTuple
+
+import numpy as np
+
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.line.parsers.parser_set import ParserSet
+from millstream_server.logs.masking.columns import RecordColumns, mask_columns
+from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
+from millstream_server.policies.rewriting.sampling import sample_positions
+from millstream_server.sealing.rows import schema
+from millstream_server.sealing.rows.schema import Rows
+from millstream_server.search.scan.batches.block import BatchBlock, BatchColumns
+from millstream_server.search.scan.block_cache import BlockMemory
+from millstream_server.search.scan.compiled import compiled
+from millstream_server.search.scan.messages import ScanFilter
+from millstream_server.search.scan.row_filter import RowFilter
+from millstream_server.search.scan.selected_rows import ScanContext, SelectedRows
+
+
+class DecidedRows(NamedTuple):
+    """The effect of a topic's policies."""
+
+    #: All rows, with their masked keys, values and headers.
+    rows: Rows
+    is_kept: Mask
+    #: The rows that each policy has changed or removed, by its name.
+    affected: dict[str, Mask]
+
+
+def decide_rows(rules: TopicRules, rows: Rows, *, may_grow: bool) -> DecidedRows:
+    """Drop, sample and mask. Unless ``may_grow``, no replacement is longer than its value."""
+    selector = _Selector(rules, rows)
+    is_kept = np.ones(len(rows[schema.VALUE]), bool)
+    affected = {}
+    for rule in rules.rules:
+        if rule.mask is None:
+            affected[rule.name] = selector.removed_by(rule, is_kept)
+            is_kept = is_kept & ~affected[rule.name]
+    columns = RecordColumns(rows[schema.KEY], rows[schema.VALUE], rows[schema.HEADERS])
+    for rule in rules.rules:
+        if rule.mask is not None:
+            is_selected = selector.selected_by(rule, is_kept)
+            columns, affected[rule.name] = mask_columns(
+                rule.mask, columns, is_selected, selector.parsers, may_grow=may_grow
+            )
+    masked = {schema.KEY: columns.keys, schema.VALUE: columns.values}
+    return DecidedRows(rows | masked | {schema.HEADERS: columns.headers}, is_kept, affected)
+
+
+class _Selector:
+    """Evaluates conditions. They share the lines that any of them has parsed."""
+
+    def __init__(self, rules: TopicRules, rows: Rows) -> None:
+        self.parsers = ParserSet.decode(rules.parsers)
+        self._rows = rows
+        self._context = ScanContext(
+            rules.topic, 0, backwards=False, is_late=lambda: False, parsers=self.parsers
+        )
+        self._block: BatchBlock | None = None
+
+    def selected_by(self, rule: PolicyRule, among: Mask) -> Mask:
+        """Return the rows that meet a rule's condition."""
+        term, prefilter = compiled(ScanFilter(rule.where, parsers=self.parsers))
+        if term is None or not among.any():
+            return among
+        is_selected = np.zeros(len(among), bool)
+        is_selected[RowFilter(term, prefilter).matches(self._selection(among)).rows.rows] = True
+        return is_selected
+
+    def removed_by(self, rule: PolicyRule, among: Mask) -> Mask:
+        """Return the rows that a drop or a sample removes."""
+        is_removed = self.selected_by(rule, among).copy()
+        if rule.kept_share and is_removed.any():
+            selected = self._selection(is_removed)
+            is_removed[selected.rows] = sample_positions(selected) >= rule.kept_share
+        return is_removed
+
+    def _selection(self, among: Mask) -> SelectedRows:
+        if self._block is None:
+            self._block = BatchBlock(BatchColumns(self._rows), BlockMemory())
+        return SelectedRows(self._block, np.flatnonzero(among), self._context)

@@ -1,0 +1,79 @@
+"""The messages between a broker and the worker that applies its policies."""
+
+from collections.abc import Sequence
+from typing import Protocol
+
+from msgspec import Struct, msgpack
+
+from millstream_server.logs.masking.rule import MaskRule
+
+WORKER_MODULE = "millstream_server.policies.rewriting.worker"
+
+
+class PolicyRule(Struct, frozen=True):
+    """A policy, as a worker needs it."""
+
+    name: str
+    where: str
+    #: The share of the selected lines that is stored. It is 0 for a drop, and 1 for a mask.
+    kept_share: float
+    mask: MaskRule | None = None
+
+
+class TopicRules(Struct, frozen=True):
+    """Everything that determines how the records of one topic are rewritten."""
+
+    topic: str
+    #: Sorted by name.
+    rules: tuple[PolicyRule, ...]
+    #: ``ParserSet.encoded``.
+    parsers: bytes = b""
+
+
+class RewriteRequest(Struct, frozen=True):
+    """The validated batches of one append."""
+
+    rules: TopicRules
+    batches: Sequence[bytes]
+
+
+class RuleCount(Struct, frozen=True):
+    """The records that one policy has changed or removed."""
+
+    name: str
+    line_count: int
+    #: The size of their values as they were sent.
+    size_bytes: int
+
+
+class RewriteResult(Struct, frozen=True):
+    """The outcome of one ``RewriteRequest``."""
+
+    #: Batches for the same offsets and sequence numbers, or None if no policy has changed anything.
+    batches: list[bytes] | None = None
+    counts: tuple[RuleCount, ...] = ()
+    #: The reason why the append must be rejected. It never quotes a record.
+    problem: str = ""
+    #: True if the problem lies in the batches, so that a retry would fail too.
+    is_invalid: bool = False
+
+
+class RewriteWorkers(Protocol):
+    """Runs ``rewriting.worker.run_task``. ``WorkerPool`` implements this."""
+
+    async def submit(self, task: bytes) -> bytes:
+        """Return the result of a task. Raises ServiceError."""
+
+    async def close(self) -> None:
+        """Stop the workers."""
+
+
+decode_requests = msgpack.Decoder(list[RewriteRequest]).decode
+_decode_results = msgpack.Decoder(list[RewriteResult]).decode
+
+
+async def rewrite_in(
+    workers: RewriteWorkers, requests: Sequence[RewriteRequest]
+) -> list[RewriteResult]:
+    """Return the result of each request. Raises ServiceError if the worker fails."""
+    return _decode_results(await workers.submit(msgpack.encode(requests)))

@@ -1,0 +1,81 @@
+"""Decides which lines a sample keeps. No I/O.
+
+Each line gets a *position* between 0 and 1, and a sample of 10 % keeps the positions below 0.1. The
+position depends only on the line's trace ID or request ID. All brokers and policies therefore agree
+about a trace, and a sample of 10 % is a part of a sample of 50 %.
+"""
+
+from zlib import crc32
+
+import numpy as np
+from numpy.typing import NDArray
+
+from millstream_server.logs.columns.buffers import listed, taken
+from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
+from millstream_server.logs.columns.lists import integers_of
+from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.line.fields import ZERO_IDS, LineField
+from millstream_server.logs.line.split_lines import SPLIT_HEADER
+from millstream_server.search.scan.selected_rows import SelectedRows
+
+#: The first of these fields that a line has identifies its group. The last one keeps the pieces of
+#: a long line together.
+GROUPING_FIELDS = (
+    "trace_id",
+    "request_id",
+    "requestId",
+    "req_id",
+    "x_request_id",
+    "http_x_request_id",
+    "correlation_id",
+    SPLIT_HEADER,
+)
+_FIELDS = tuple(map(LineField, GROUPING_FIELDS))
+_NO_IDS = frozenset((None, "", "-", "null", ZERO_IDS["trace_id"]))
+_NO_GROUP = -1
+
+
+def sample_positions(rows: SelectedRows) -> NDArray[np.float64]:
+    """Return the position of each row. Lines without an ID are independent of each other."""
+    groups = np.full(len(rows), _NO_GROUP, np.int64)
+    for field in _FIELDS:
+        is_open = groups == _NO_GROUP
+        if not is_open.any():
+            break
+        groups[is_open] = _groups_by(field, rows, is_open)
+    alone = rows.take(groups == _NO_GROUP)
+    checksums = integers_of(
+        map(crc32, listed(taken(rows.block.values, alone.rows), b"")), len(alone)
+    )
+    # Identical lines, such as those of a health check, differ in their time or their place.
+    groups[groups == _NO_GROUP] = (checksums << 20) + (alone.times_ms << 10) + alone.offsets
+    return _spread(groups)
+
+
+def _groups_by(field: LineField, rows: SelectedRows, is_wanted: NDArray[np.bool_]) -> Integers:
+    """Return a checksum of the field's value for each wanted row, or ``_NO_GROUP``."""
+    cells = rows.table([field.name]).cells(field.name)
+    groups = integers_of(map(_group_of_cell, cells.distinct), len(cells.distinct))[cells.codes]
+    for index in rows.one_by_one(cells.irregular() & is_wanted):
+        groups[index] = _group_of(field.first_text(rows.line(index)))
+    return groups[is_wanted]
+
+
+def _group_of_cell(cell: Cell) -> int:
+    return _NO_GROUP if cell is IRREGULAR else _group_of(as_readings(cell).value)
+
+
+def _group_of(text: str | None) -> int:
+    """Programs write the same ID with and without hyphens, and in either letter case."""
+    if text is None or text in _NO_IDS:
+        return _NO_GROUP
+    return crc32(text.lower().replace("-", "").encode("utf-8", "replace"))
+
+
+def _spread(numbers: Integers) -> NDArray[np.float64]:
+    """Map similar numbers to unrelated positions, with the finalizer of SplitMix64."""
+    mixed = numbers.astype(np.uint64)
+    mixed = (mixed ^ (mixed >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)
+    mixed = (mixed ^ (mixed >> np.uint64(27))) * np.uint64(0x94D049BB133111EB)
+    mixed ^= mixed >> np.uint64(31)
+    return (mixed >> np.uint64(11)) / 2.0**53

@@ -1,0 +1,138 @@
+"""A leader holds back the appends of a topic with policies until a worker has rewritten them."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from millstream.v1 import broker_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
+from millstream_server.broker.state.partition import Role
+from millstream_server.policies.rewriting.worker import run_task
+from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
+from tests.fakes.cluster import FakeMetadata
+from tests.fakes.fetch_broker import reason
+from tests.fakes.kafka_batches import read_by_sdk
+from tests.waiting import until
+
+SECRETS = {"name": "pii", "topics": ["logs*"], "mask": {"detectors": ["email"]}}
+HEALTH = {"name": "health", "topics": ["logs*"], "where": "healthz", "drop": {}}
+
+
+class HeldWorker:
+    """Runs tasks in this process, while ``is_running`` is set."""
+
+    def __init__(self):
+        self.is_running = asyncio.Event()
+        self.is_running.set()
+        self.errors = []
+        self.task_count = 0
+
+    async def submit(self, task):
+        self.task_count += 1
+        await self.is_running.wait()
+        if self.errors:
+            raise self.errors.pop()
+        return run_task(task)
+
+    async def close(self):
+        pass
+
+
+@pytest.fixture
+def worker():
+    return HeldWorker()
+
+
+@pytest.fixture
+async def node(tmp_path, worker):
+    node = BrokerNode(FakeMetadata(), tmp_path, policy_workers=worker)
+    await node.start()
+    change_catalog(node, policies=[{"policy": SECRETS}, {"policy": HEALTH}])
+    yield node
+    await node.stop()
+
+
+def change_catalog(node, **items):
+    image = node.metadata.image
+    change = ChangeCatalog(revision=image.catalog.revision + 1, **items)
+    node.metadata.change(replace(image, catalog=image.catalog.changed(change)))
+
+
+async def produce(node, topic_id, *values, **fields):
+    [response] = [
+        one
+        async for one in node.stub.Produce([produce_request(topic_id, batch_of(*values, **fields))])
+    ]
+    return response.results[0]
+
+
+async def stored(node, topic_id):
+    call = node.stub.Fetch(
+        [pb.FetchRequest(positions=[{"topic_id": topic_id}], credit_bytes=1 << 20)]
+    )
+    [partition] = (await call.read()).partitions
+    call.cancel()
+    frames = pb.FetchedPartition(batches=partition.batches).SerializeToString()
+    return [(offset, record.value) for offset, record in read_by_sdk(frames)]
+
+
+def counted(node, policy):
+    return node.scrape("millstream_policy_records_total", policy=policy)
+
+
+async def test_a_retry_is_recognized_and_not_counted_even_if_its_whole_batch_was_dropped(node):
+    topic_id = await node.lead("logs")
+    batches = {0: [b"healthz", b"healthz"], 2: [b"to ann@example.org", b"healthz"], 4: [b"last"]}
+    for _ in range(2):
+        for sequence, values in batches.items():
+            result = await produce(node, topic_id, *values, producer_id=7, base_sequence=sequence)
+            assert (result.message, result.base_offset) == ("", sequence)
+    assert await stored(node, topic_id) == [(2, b"to MASKED-pii"), (4, b"last")]
+    assert (counted(node, "health"), counted(node, "pii")) == (3, 1)
+    assert node.scrape("millstream_policy_bytes_total", policy="health") == 21
+
+
+async def test_appends_keep_their_order_when_the_policies_are_deleted(node, worker):
+    topic_id, other_id = await node.lead("logs"), await node.lead("orders")
+    worker.is_running.clear()
+    first = asyncio.create_task(produce(node, topic_id, b"ann@example.org"))
+    await until(lambda: node.replica("logs").rewriting == 1)
+    assert not (await produce(node, other_id, b"healthz")).error
+    change_catalog(node, removed_policies=["pii", "health"])
+    second = asyncio.create_task(produce(node, topic_id, b"bo@example.org"))
+    await until(lambda: node.replica("logs").rewriting == 2)
+    worker.is_running.set()
+    await asyncio.gather(first, second)
+    assert await stored(node, topic_id) == [(0, b"MASKED-pii"), (1, b"bo@example.org")]
+
+
+async def test_other_topics_and_compacted_topics_never_reach_the_worker(node, worker):
+    for topic_id in (await node.lead("orders"), await node.lead("logs", cleanup_policy="compact")):
+        name = node.metadata.image.topics[topic_id].name
+        record = {"key": b"k", "value": b"healthz ann@example.org"}
+        await node.stub.Publish(pb.PublishRequest(topic=name, records=[record]))
+        assert await stored(node, topic_id) == [(0, record["value"])]
+    assert not worker.task_count
+
+
+async def test_a_write_is_rejected_for_a_retry_if_the_worker_fails(node, worker):
+    topic_id = await node.lead("logs")
+    worker.errors.append(ServiceError(Reason.INTERNAL, "the worker has exited"))
+    assert (await produce(node, topic_id, b"ann@example.org")).error == reason("UNAVAILABLE")
+    assert node.scrape("millstream_policy_failed_appends_total") == 1
+    await produce(node, topic_id, b"ann@example.org")
+    assert await stored(node, topic_id) == [(0, b"MASKED-pii")]
+
+
+async def test_a_broker_that_loses_the_partition_during_the_wait_stores_nothing(node, worker):
+    topic_id = await node.lead("logs")
+    worker.is_running.clear()
+    waiting = asyncio.create_task(produce(node, topic_id, b"ann@example.org"))
+    await until(lambda: node.replica("logs").rewriting == 1)
+    node.metadata.change_partition("logs", 0, leader_id=None, leader_epoch=2)
+    await until(lambda: node.replica("logs").state.role is not Role.LEADING)
+    worker.is_running.set()
+    assert (await waiting).error
+    assert counted(node, "pii") is None
