@@ -6,8 +6,9 @@ are pushed.
 - ``store``: the disk use, CPU time and memory to load a day's logs with default settings, and the
   searches of a person on call, in sealed and in unsealed lines.
 - ``rate``: the highest sustained rate of pushed lines at which sealing keeps up.
+- ``policies``: the CPU time to load the logs with five masks and five drops, and without them.
 
-These variables apply to those two parts:
+These variables apply to those three parts:
 
 - CORPUS: ``fleet`` (the default) is thirty services that write nginx, Java, Python, PostgreSQL,
   logfmt, klog, syslog, Redis and JSON lines. ``json`` is uniform JSON lines, which a producer
@@ -59,7 +60,7 @@ from tools.benchmarks.search.speed import measure_speed
 from tools.benchmarks.search.timing import WrongHitsError
 from tools.figures import integer, selection
 
-_COMPARING_PARTS = ("store", "rate")
+_COMPARING_PARTS = ("store", "rate", "policies")
 # The other parts load only fractions of the size.
 _MEGABYTES_MIN = 50
 _PROGRAMS = {"store": ("grep",), "speed": ("bash", "grep", "jq")}
@@ -71,6 +72,7 @@ def _measure(megabytes: int, repeat: int, seconds: int, folder: Path) -> None:
     parts = {
         "store": partial(comparison.measure_store, repeat, report),
         "rate": partial(comparison.measure_rate, report),
+        "policies": partial(comparison.measure_policies, repeat, report),
         "parsers": partial(measure_parsers, repeat, report),
         "explore": partial(measure_explore, megabytes, repeat, report),
         "sealing": partial(measure_sealing, megabytes, repeat, seconds, report),
@@ -82,11 +84,13 @@ def _measure(megabytes: int, repeat: int, seconds: int, folder: Path) -> None:
     if os.environ.get("ONLY"):
         chosen = selection("ONLY", parts)
     else:
-        chosen = list(_COMPARING_PARTS) if comparison.is_pushed else ["store"]
+        chosen = ["store", "rate"] if comparison.is_pushed else ["store"]
     if "rate" in chosen and not comparison.is_pushed:
         sys.exit("ONLY: rate needs pushed lines, so neither CORPUS=json nor SENDER=ship")
     if megabytes < _MEGABYTES_MIN and set(chosen).difference(_COMPARING_PARTS):
-        sys.exit(f"MEGABYTES must be at least {_MEGABYTES_MIN}, except for store and rate")
+        sys.exit(
+            f"MEGABYTES must be at least {_MEGABYTES_MIN}, except for store, rate and policies"
+        )
     needed = {program for name in chosen for program in _PROGRAMS.get(name, ())}
     if missing := sorted(program for program in needed if not shutil.which(program)):
         sys.exit(f"this benchmark needs {' and '.join(missing)}")

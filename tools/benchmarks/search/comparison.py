@@ -1,4 +1,4 @@
-"""Chooses the lines and the stores of the parts ``store`` and ``rate`` from the variables."""
+"""Chooses the lines and the stores of ``store``, ``rate`` and ``policies`` from the variables."""
 
 import math
 import shutil
@@ -16,6 +16,7 @@ from tools.benchmarks.search.file_corpus import FileCorpus
 from tools.benchmarks.search.fleet.corpus import FleetCorpus
 from tools.benchmarks.search.labeled_corpus import LabeledCorpus, Sender
 from tools.benchmarks.search.lines import Lines, count_in
+from tools.benchmarks.search.policy_cost import measure_policies
 from tools.benchmarks.search.rate import measure_rate
 from tools.benchmarks.search.store import measure_store
 from tools.benchmarks.search.stores import Rivals
@@ -84,6 +85,10 @@ class Comparison:
         versions = self._rivals.versions
         assert isinstance(self._day, AgentWorkload)
         measure_rate(self._day, versions, report)
+
+    def measure_policies(self, repeat: int, report: Report) -> None:
+        """Run the part ``policies``. Raises BenchmarkError."""
+        measure_policies(self._day, repeat, report)
 
     @cached_property
     def _rivals(self) -> Rivals:

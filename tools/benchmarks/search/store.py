@@ -42,7 +42,7 @@ def measure_store(
     searcher = _Searcher(repeat, report)
     with running_stores(rivals, day, is_sealed=True) as stores:
         for store in stores:
-            _load(store, day, report)
+            load(store, day, report)
         for store in stores:
             store.restart()
         searcher.search_sealed(stores, day)
@@ -58,7 +58,8 @@ def measure_store(
         raise WrongHitsError("\n".join(searcher.wrong_answers.values()))
 
 
-def _load(store: LogStore, workload: Workload, report: Report) -> None:
+def load(store: LogStore, workload: Workload, report: Report) -> None:
+    """Send the lines, and add the cost to the store's column."""
     progress(f"writing {workload.line_count:,} lines to {store.name}")
     add = partial(report.add, column=store.name)
     before_bytes = folder_bytes(store.data_folder)
