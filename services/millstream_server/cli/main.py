@@ -92,6 +92,7 @@ def _report_usage(error: Exception, given: Sequence[str]) -> int:
         "tail",
         "fields",
         "patterns",
+        "usage",
     ):
         from millstream_server.cli.commands.logs.arguments import exclusion_advice
 

@@ -1,13 +1,13 @@
 """Shows patterns as text, or as JSON objects."""
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import asdict
-from math import ceil
 
 from millstream import LogPattern, PatternList
 from millstream_server.cli.commands.logs.rendering.levels import level_style, short_level
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time, local
+from millstream_server.cli.commands.logs.rendering.sparkline import sparkline
 from millstream_server.cli.commands.logs.rendering.terminal_text import (
     BOLD,
     CYAN,
@@ -22,7 +22,6 @@ from millstream_server.cli.commands.logs.rendering.terminal_text import (
 from millstream_server.runtime.text.control_characters import visible
 from millstream_server.runtime.text.quantities import counted
 
-_BARS = "·▁▂▃▄▅▆▇█"
 _TREND_WIDTH_MAX = 25
 _EXAMPLE_WIDTH_MIN = 20
 
@@ -70,7 +69,9 @@ def pattern_rows(
         times = f"first {_time(pattern.first_ms, now_ms)}, last {_time(pattern.last_ms, now_ms)}"
         trend = [
             label("trend"),
-            Fragment(_sparkline(pattern.trend), level_style(pattern.level or "") or CYAN),
+            Fragment(
+                sparkline(pattern.trend, _TREND_WIDTH_MAX), level_style(pattern.level or "") or CYAN
+            ),
         ]
         yield from wrapped(trend, [[Fragment("  "), Fragment(times)]], indent, width)
         line = pattern.example
@@ -91,13 +92,6 @@ def _title(pattern: LogPattern) -> Iterator[Fragment]:
     if pattern.level:
         yield Fragment(f"{short_level(pattern.level)} ", level_style(pattern.level) or PLAIN)
     yield Fragment(visible(pattern.template), BOLD)
-
-
-def _sparkline(trend: Sequence[int]) -> str:
-    step = ceil(len(trend) / _TREND_WIDTH_MAX)
-    parts = [trend[max(0, end - step) : end] for end in range(len(trend), 0, -step)]
-    rates = [sum(part) / len(part) for part in reversed(parts)]
-    return "".join(_BARS[ceil(rate / max(rates) * (len(_BARS) - 1))] for rate in rates)
 
 
 def _time(time_ms: int, now_ms: int) -> str:

@@ -1,0 +1,143 @@
+"""Shows the usage of groups as a table, or as JSON objects."""
+
+import re
+import shlex
+from collections.abc import Iterator, Sequence
+
+from millstream_server.cli.commands.logs.daily_usage import GroupUsage, UsagePeriod
+from millstream_server.cli.commands.logs.rendering.counts import value_label
+from millstream_server.cli.commands.logs.rendering.local_time import describe_time
+from millstream_server.cli.commands.logs.rendering.sparkline import sparkline
+from millstream_server.cli.commands.logs.rendering.terminal_text import (
+    BOLD,
+    CYAN,
+    DIM,
+    PLAIN,
+    YELLOW,
+    Fragment,
+    padded,
+    width_of,
+)
+from millstream_server.runtime.text.control_characters import visible
+from millstream_server.runtime.text.quantities import format_size
+
+_GAP = "  "
+_LABEL_WIDTH_MIN = 12
+_TREND_WIDTH_MAX = 15
+# From this change on, a rise is highlighted, and shown as a factor.
+_DOUBLING = 1.0
+_NAME_WORDS_MAX = 3
+_NAME_WORD = re.compile(r"[a-z0-9]{1,30}")
+
+
+def usage_object(group: GroupUsage, total: GroupUsage, by: str) -> dict[str, object]:
+    """Return a group as a JSON object. The value of a missing field is null."""
+    return {
+        "by": {by: group.value or None},
+        "lines": group.lines,
+        "bytes": group.size_bytes,
+        "share": _share(group, total),
+        "linesPerDay": group.lines_per_day,
+        "bytesPerDay": group.bytes_per_day,
+        "change": group.change,
+        "isNew": group.is_new,
+        "dailyLines": group.daily_lines,
+        "dailyBytes": group.daily_bytes,
+        "firstDayMs": group.period.first_day_ms,
+        "condition": group.condition,
+    }
+
+
+def usage_rows(
+    groups: Sequence[GroupUsage], total: GroupUsage, by: str, width: int, *, is_wide: bool
+) -> Iterator[list[Fragment]]:
+    """Yield a table with a row for each group and for the total. The wide form shortens no value,
+    and has the condition of each group."""
+    figures = [_figures(group, total) for group in (*groups, total)]
+    widths = {
+        title: max(len(title), *(len(row[title].text) for row in figures)) for title in figures[0]
+    }
+    labels = [value_label(group.value) for group in groups]
+    label_width = max(map(width_of, [by, "total", *labels]))
+    if not is_wide:
+        free_width = width - sum(widths.values()) - len(_GAP) * len(widths)
+        label_width = min(label_width, max(_LABEL_WIDTH_MIN, free_width))
+
+    def table_row(label: Fragment, cells: dict[str, Fragment]) -> list[Fragment]:
+        return [
+            Fragment(padded(label.text, label_width), label.style),
+            *(
+                Fragment(_GAP + cell.text.rjust(widths[title]), cell.style)
+                for title, cell in cells.items()
+            ),
+        ]
+
+    yield table_row(Fragment(by, BOLD), {title: Fragment(title, BOLD) for title in widths})
+    for group, label, cells in zip(groups, labels, figures, strict=False):
+        yield table_row(Fragment(label, PLAIN if group.value else DIM), cells)
+        if is_wide:
+            yield [Fragment(_GAP + visible(shlex.quote(group.condition)), DIM)]
+    yield table_row(Fragment("total", BOLD), figures[-1])
+
+
+def footnote(period: UsagePeriod) -> str:
+    """Return the sentences that explain the table."""
+    since = f"Sizes are before compression and replication, since {describe_time(period.start_ms)}."
+    if not period.whole_day_count:
+        return f"{since} That is too short for daily figures."
+    if period.whole_day_count == 1:
+        return f"{since} That is too short for a trend."
+    return f"{since} The last 24h are compared with the earlier daily average."
+
+
+def drop_command(group: GroupUsage, by: str, topics: Sequence[str], query: str) -> str:
+    """Return the command that creates a policy against the lines of a group."""
+    terms = [f"({query})"] if query.strip() else []
+    if by == "topic":
+        topics = [group.value]
+    else:
+        terms.append(group.condition)
+    words = _NAME_WORD.findall(group.value.lower())[:_NAME_WORDS_MAX]
+    name = "-".join(["drop", *(words or ["lines"])])
+    where = ["--where", " ".join(terms)] if terms else []
+    return shlex.join(["millstream", "policy", "create", name, ",".join(topics), *where, "--drop"])
+
+
+def _figures(group: GroupUsage, total: GroupUsage) -> dict[str, Fragment]:
+    """Return the cells of a row by their titles."""
+    share = _share(group, total)
+    cells = {}
+    if group.lines_per_day is None or group.bytes_per_day is None:
+        cells["lines"] = Fragment(f"{group.lines:,}")
+        cells["bytes"] = Fragment(format_size(group.size_bytes))
+    else:
+        cells["lines/day"] = Fragment(_average(group.lines_per_day))
+        cells["bytes/day"] = Fragment(format_size(round(group.bytes_per_day)))
+        cells["total"] = Fragment(format_size(group.size_bytes))
+    cells["share"] = Fragment(f"{share:.0%}" if share >= 0.01 else "<1%")
+    if group.period.whole_day_count > 1:
+        # After a partial day, steady lines would seem to rise.
+        whole_days = group.daily_bytes[-group.period.whole_day_count :]
+        cells["trend"] = Fragment(sparkline(whole_days, _TREND_WIDTH_MAX), CYAN)
+        cells["last 24h"] = _change(group)
+    return cells
+
+
+def _share(group: GroupUsage, total: GroupUsage) -> float:
+    return group.size_bytes / total.size_bytes if total.size_bytes else 0.0
+
+
+def _average(lines: float) -> str:
+    return f"{lines:,.0f}" if lines >= 1 else "<1"
+
+
+def _change(group: GroupUsage) -> Fragment:
+    if group.is_new:
+        return Fragment("new", YELLOW)
+    change = group.change
+    if change is None:
+        return Fragment("-", DIM)
+    if change >= _DOUBLING:
+        return Fragment(f"{change + 1:,.1f}x", YELLOW)
+    percent = round(100 * change)
+    return Fragment(f"{percent:+}%" if percent else "0%")
