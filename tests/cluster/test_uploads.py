@@ -93,7 +93,7 @@ def test_an_entry_has_its_own_time_and_its_stack_trace(address):
 
 
 def test_the_response_counts_rejected_and_split_entries(address):
-    body = f"2020-01-01T00:00:00Z INFO old\n{datetime.now(UTC).isoformat()} INFO {'x' * 3_000}"
+    body = f"2020-01-01T00:00:00Z INFO old\n{datetime.now(UTC).isoformat()} INFO {'x ' * 1_500}"
     status, result = post(address, "topic=strict", body.encode())
     assert "message.timestamp.before.max.ms" in result.pop("firstError")
     assert (status, result) == (200, {"stored": 2, "rejected": 1, "splits": 1})

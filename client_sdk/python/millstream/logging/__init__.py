@@ -13,7 +13,23 @@ the queue and delivers them. To use structlog, let it log to the standard librar
 pass the handler to ``logger.add``.
 """
 
-from millstream.logging.handler import MillstreamHandler
-from millstream.logging.json_formatter import JsonFormatter
+from importlib import import_module
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from millstream.logging.handler import MillstreamHandler
+    from millstream.logging.json_formatter import JsonFormatter
 
 __all__ = ["JsonFormatter", "MillstreamHandler"]
+_MODULES = {"JsonFormatter": "json_formatter", "MillstreamHandler": "handler"}
+
+
+def __getattr__(name: str) -> Any:
+    """Import a class on first use, so that a broker can use ``cut_points`` without a producer."""
+    if name not in _MODULES:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)
+
+
+def __dir__() -> list[str]:
+    return [*globals(), *__all__]

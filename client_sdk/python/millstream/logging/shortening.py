@@ -4,6 +4,7 @@ import json
 from itertools import islice
 from typing import Any
 
+from millstream.logging.cut_points import VALUE_LENGTH_MAX, cut_points
 from millstream.logging.strict_json import encode, unused_name
 
 _MARK = "[...shortened...]"
@@ -44,7 +45,9 @@ def shorten(line: bytes, bytes_max: int) -> bytes:
         fields = None
     if not isinstance(fields, dict):
         half = max(1, (bytes_max - len(_MARK)) // 2)
-        return (line[:half] + _MARK.encode() + line[-half:]).decode(errors="ignore").encode()
+        # Latin-1 has a character for each byte.
+        short = _without_middle(line.decode("latin-1"), half).encode("latin-1")
+        return short.decode(errors="ignore").encode()
     characters = bytes_max
     while True:
         characters = max(_CHARACTERS_MIN, characters // 2)
@@ -53,10 +56,27 @@ def shorten(line: bytes, bytes_max: int) -> bytes:
             return line
 
 
+def _without_middle(text: str, half: int) -> str:
+    """Keep up to ``half`` characters at each end. A mask would not recognize a part of a secret, so
+    a value at either cut is left out whole, unless it is too long to be a secret."""
+    head_end, _ = _value_around(text, half)
+    _, tail_start = _value_around(text, len(text) - half)
+    return text[:head_end] + _MARK + text[tail_start:]
+
+
+def _value_around(text: str, position: int) -> tuple[int, int]:
+    """Return the nearest cut points before and after a position, or twice the position."""
+    first = max(0, position - VALUE_LENGTH_MAX)
+    last = min(len(text), position + VALUE_LENGTH_MAX)
+    before = cut_points(text, first, position) or ([0] if first == 0 else [])
+    after = cut_points(text, position, last) or ([last] if last == len(text) else [])
+    return (before[-1], after[0]) if before and after else (position, position)
+
+
 def _shorten_value(value: Any, characters: int, depth: int) -> Any:
     if isinstance(value, str):
         half = (characters - len(_MARK)) // 2
-        return value if len(value) <= characters else value[:half] + _MARK + value[-half:]
+        return value if len(value) <= characters else _without_middle(value, half)
     if not isinstance(value, dict | list):
         return value
     if depth >= _DEPTH_MAX:

@@ -7,16 +7,19 @@ stdout and stderr may be interleaved:
     2026-01-05T10:20:30Z stderr F retrying
     2026-01-05T10:20:30Z stdout F ck"}
 
-A line that is too long to hold is released in several pieces, which share one id.
+A line that is too long to hold is released in several pieces, which share one id. A piece ends
+between values, and not where the runtime has cut the line, which may be inside a secret.
 """
 
 from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
+from millstream.logging.cut_points import VALUE_LENGTH_MAX
 from millstream_server.logs.entries.containers import UnwrappedLine
 from millstream_server.logs.entries.encodings import ends_with_invalid_byte, restore_invalid_bytes
 from millstream_server.logs.entries.split_ids import SplitIds
+from millstream_server.logs.line.split_lines import piece_length
 
 # The parts of a line are held while the source advances by up to this much.
 _HELD_BYTES_MAX = 4 * 1024 * 1024
@@ -95,13 +98,17 @@ class CutLineAssembler:
         """Return the parts that cannot be held longer, now that the source is at an offset."""
         released = []
         for line in self._open.values():
-            if not line.parts:
+            held_bytes = offset - line.parts[0].offset if line.parts else 0
+            if held_bytes <= _HELD_BYTES_MAX:
                 continue
-            is_inside_character = ends_with_invalid_byte(line.parts[-1].wrapped.text)
-            limit = 2 * _HELD_BYTES_MAX if is_inside_character else _HELD_BYTES_MAX
-            if offset - line.parts[0].offset > limit:
+            if held_bytes > 2 * _HELD_BYTES_MAX:
                 line.is_split = True
                 released.append(_release(line))
+            elif length := _releasable_length(line.parts):
+                line.is_split = True
+                line.parts, later_parts = _divided(line.parts, length)
+                released.append(_release(line))
+                line.parts = later_parts
         return released
 
     def release_all(self) -> list[ContainerLine]:
@@ -129,6 +136,30 @@ class CutLineAssembler:
     def forget_before(self, offset: int) -> None:
         """Forget the lines that end before an offset."""
         self._ended = [line for line in self._ended if line.end is None or offset <= line.end]
+
+
+def _releasable_length(parts: list[ContainerLine]) -> int:
+    """Return how many characters can be released, or 0 if the parts should wait for the next."""
+    text = "".join(part.wrapped.text for part in parts)
+    if len(text) <= VALUE_LENGTH_MAX:
+        return 0
+    length = piece_length(text, len(text) - 1)
+    return length or (0 if ends_with_invalid_byte(text) else len(text))
+
+
+def _divided(
+    parts: list[ContainerLine], length: int
+) -> tuple[list[ContainerLine], list[ContainerLine]]:
+    """Return the parts with the first ``length`` characters, and those with the rest. Both halves
+    of a part keep its offset, so a reader that resumes there repeats the first half."""
+    for index, part in enumerate(parts):
+        text = part.wrapped.text
+        if length < len(text):
+            first = part._replace(wrapped=part.wrapped._replace(text=text[:length]))
+            second = part._replace(wrapped=part.wrapped._replace(text=text[length:]))
+            return [*parts[:index], first], [second, *parts[index + 1 :]]
+        length -= len(text)
+    return parts, []
 
 
 def _release(line: CutLine) -> ContainerLine:

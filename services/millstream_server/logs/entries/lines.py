@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of, suggests_code_page
 from millstream_server.logs.entries.split_ids import SplitIds
-from millstream_server.logs.line.split_lines import SPLIT_HEADER_BYTES, split_point
+from millstream_server.logs.line.split_lines import SPLIT_HEADER_BYTES, piece_length, split_point
 
 _DETECTION_BYTES = 64
 # Concatenated files have byte-order marks inside, and a truncated file may start with zeros.
@@ -118,9 +118,10 @@ class LineSplitter:
             return split_point(bytes(self._held[: end + 1]), 0, end)
         end -= end % 4
         decoder = codecs.getincrementaldecoder(encoding)("replace")
-        decoder.decode(bytes(self._held[:end]))
+        text = decoder.decode(bytes(self._held[:end]))
         unfinished_character, _ = decoder.getstate()
-        return end - len(unfinished_character)
+        rest = text[piece_length(text, len(text) - 1) or len(text) :]
+        return end - len(unfinished_character) - len(rest.encode(encoding, "replace"))
 
     def _take(self, size: int, encoding: str, lines: NumberedLines) -> None:
         text = self._decode(bytes(self._held[:size]), self.offset, encoding)

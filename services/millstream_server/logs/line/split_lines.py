@@ -1,26 +1,42 @@
 """A line that is too large for one record is stored in pieces, which share an id. No I/O."""
 
 import re
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from secrets import token_hex
+
+from millstream.logging.cut_points import VALUE_LENGTH_MAX, cut_points
 
 SPLIT_HEADER = "split_line"
 _ID_DIGITS = 16
 #: The size of the header's name and value.
 SPLIT_HEADER_BYTES = len(SPLIT_HEADER) + _ID_DIGITS
 _ID = re.compile(b"[0-9a-f]{%d}" % _ID_DIGITS)
-_WORD_BYTES_MAX = 256
-# A searched text is least likely to contain the first of these.
-_SEPARATORS = b'\n,;\t &|">'
+# A searched text is least likely to contain the first of these, so a piece ends with it if that
+# makes the piece at most this much shorter.
+_PREFERRED_ENDINGS = "\n,;\t"
+_PREFERENCE_LENGTH = 256
 
 
 def split_point(data: bytes, start: int, end: int) -> int:
     """Return where to split UTF-8 text at or before ``end``, if possible between values."""
-    for separator in _SEPARATORS:
-        found = data.rfind(separator, max(start + 1, end - _WORD_BYTES_MAX), end - 1)
-        if found >= 0:
-            return found + 1
+    # Latin-1 has a character for each byte.
+    text = data[start : end + min(end - start, VALUE_LENGTH_MAX) + 2].decode("latin-1")
+    if length := piece_length(text, end - start):
+        return start + length
     return next((at for at in range(end, max(start, end - 4), -1) if data[at] & 0xC0 != 0x80), end)
+
+
+def piece_length(text: str, length_max: int) -> int:
+    """Return the length of a first piece that ends between values, or 0 if there is none."""
+    reach = min(length_max - 1, VALUE_LENGTH_MAX)
+    # If a value does not fit into a piece, the values inside it still may.
+    for value_length_max in (reach, reach // 4, 0):
+        if points := cut_points(text, length_max - reach, length_max, value_length_max):
+            nearby = points[bisect_left(points, points[-1] - _PREFERENCE_LENGTH) :]
+            by_ending = {text[point - 1]: point for point in nearby}
+            return next(filter(None, map(by_ending.get, _PREFERRED_ENDINGS)), points[-1])
+    return 0
 
 
 def pieces_of(line: bytes, bytes_max: int) -> Iterator[bytes]:

@@ -164,7 +164,7 @@ def test_shortening_a_line_with_too_many_fields_keeps_the_exception():
 
 
 def test_plain_text_is_shortened_between_characters():
-    short = shorten(("ERROR " + "€" * 1_000 + " end").encode(), 101)
+    short = shorten(("ERROR " + "€" * 10_000 + " end").encode(), 101)
     assert len(short) <= 101
     assert short.decode().startswith("ERROR €")
     assert short.decode().endswith("€ end")
