@@ -20,6 +20,7 @@ from msgspec import Struct
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
+from millstream_server.runtime.text.field_names import quoted_name
 
 HINTS_FROM = 1_000
 # Only these services reject unknown fields: between nodes, the older version ignores them.
@@ -48,8 +49,9 @@ def refuses_unknown_fields(method: MethodDescriptor) -> bool:
 
 def unknown_field_sentence(field: int | str, message_name: str) -> str:
     """The error message for a request with an unknown field, given by number or by name."""
+    shown = quoted_name(field) if isinstance(field, str) else field
     return (
-        f"this version of the server does not know field {field!r} of {message_name}. The field "
+        f"this version of the server does not know field {shown} of {message_name}. The field "
         "may be a precondition, so the request was not executed"
     )
 

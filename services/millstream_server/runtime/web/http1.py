@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import re
 import socket
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from contextlib import suppress
@@ -40,6 +41,8 @@ _KEEPALIVE_PROBES = 3
 _TIMER_RESOLUTION_S = 0.001
 # Writes wait while this much is unsent. With TLS, the default is eight times as much.
 _BUFFERED_BYTES_MAX = 64 * 1024
+# h11 quotes malformed input, which is a part of the body if the sender has stated a wrong length.
+_QUOTED_INPUT = re.compile(r""":? (?:bytearray\()?b["'].*""", re.DOTALL)
 
 
 class Upgrade(Protocol):
@@ -168,7 +171,7 @@ class Http1Connection(AcceptedConnection):
             try:
                 event = self._parser.next_event()
             except h11.RemoteProtocolError as error:
-                self._reject(error.error_status_hint, str(error))
+                self._reject(error.error_status_hint, _QUOTED_INPUT.sub("", str(error)))
                 return
             if event is None:
                 return

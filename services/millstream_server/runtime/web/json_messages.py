@@ -12,9 +12,11 @@ from typing import Any
 
 from google.protobuf import json_format, message_factory
 from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor
+from google.protobuf.descriptor_pb2 import FieldDescriptorProto
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.requests import refuses_unknown_fields, unknown_field_sentence
+from millstream_server.runtime.text.field_names import quoted_name
 
 # This is lower than the limit for Protobuf, because parsed JSON takes up to thirty times its size
 # in memory.
@@ -39,8 +41,9 @@ def request_from_json(method: MethodDescriptor, text: bytes) -> tuple[bytes, lis
         # JSON allows unpaired surrogates, which the Protobuf library cannot handle.
         json.dumps(document, ensure_ascii=False).encode()
         unknown = list(dict.fromkeys(_check(document, method.input_type, strict)))
-        json_format.ParseDict(document, message, ignore_unknown_fields=not strict)
-    except (ValueError, OverflowError, RecursionError, json_format.ParseError) as error:
+        if not _merges(document, message, strict):
+            raise ValueError(_invalid_field(document, method.input_type, strict))
+    except (ValueError, RecursionError) as error:
         raise ServiceError(
             Reason.INVALID_REQUEST, f"the body is not a {method.input_type.name} in JSON: {error}"
         ) from None
@@ -55,6 +58,58 @@ def response_to_json(method: MethodDescriptor, warnings: Sequence[str], data: by
         progress.warnings.extend(warnings)
         progress.hints.extend(warnings)
     return json.dumps(json_format.MessageToDict(message), ensure_ascii=False).encode()
+
+
+def _merges(document: dict[str, Any], message: Any, strict: bool) -> bool:
+    """Merge a document into a message, or return False. The library's errors quote the invalid
+    value, which may be a secret."""
+    try:
+        json_format.ParseDict(document, message, ignore_unknown_fields=not strict)
+    except (ValueError, OverflowError, json_format.ParseError):
+        return False
+    return True
+
+
+def _invalid_field(document: dict[str, Any], message_type: Any, strict: bool) -> str:
+    """Describe the first field that keeps a checked document from being merged."""
+    message = message_factory.GetMessageClass(message_type)()
+    for name, value in document.items():
+        if _merges({name: value}, message, strict):
+            continue
+        field = _fields_of(message_type).get(name)
+        if field is None:  # The library reads a name in brackets as an extension.
+            return f"the key {quoted_name(name)} is not allowed"
+        inner = field.message_type
+        if inner and inner.GetOptions().map_entry:
+            return f"{name} must be an object, in which each value is {_expected(inner.fields[1])}"
+        if field.is_repeated and not isinstance(value, list):
+            return f"{name} must be an array"
+        if not field.is_repeated:
+            if inner:
+                return f"{name}.{_invalid_field(value, inner, strict)}"
+            return f"{name} must be {_expected(field)}"
+        index = next(
+            index
+            for index, item in enumerate(value)
+            if not _merges({name: [item]}, message, strict)
+        )
+        if inner:
+            return f"{name}[{index}].{_invalid_field(value[index], inner, strict)}"
+        return f"{name}[{index}] must be {_expected(field)}"
+    clashes = (
+        [name for name in document if _fields_of(message_type).get(name) in oneof.fields]
+        for oneof in message_type.oneofs
+    )
+    names = max(clashes, key=len, default=[])
+    return f"{' and '.join(names)} exclude each other" if names[1:] else "it is nested too deeply"
+
+
+def _expected(field: Any) -> str:
+    if field.enum_type:
+        return f"one of {', '.join(value.name for value in field.enum_type.values)}"
+    if field.message_type:
+        return f"a valid {field.message_type.name}"
+    return f"a valid {FieldDescriptorProto.Type.Name(field.type).removeprefix('TYPE_').lower()}"
 
 
 def _warning(name: str, message_type: Any) -> str:

@@ -140,7 +140,7 @@ def _of_rfc_3339(text: str) -> int:
         time.FromJsonString(text)
         return time.ToNanoseconds()
     except (ValueError, OverflowError):
-        raise ValueError(f"the time {text!r:.50} is not in the format of RFC 3339") from None
+        raise ValueError("the time of an entry is not in the format of RFC 3339") from None
 
 
 def _labels(push: LokiPush, text: bytes) -> Pairs:

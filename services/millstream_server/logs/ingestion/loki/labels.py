@@ -52,13 +52,14 @@ def parse_labels(text: bytes) -> Iterable[tuple[bytes, bytes]]:
         name = found[1] or _ESCAPE.sub(_unescaped, found[2])
         pairs.append((name, _ESCAPE.sub(_unescaped, found[3])))
         at = found.end()
-    if at == len(inner) and text[:1] + text[-1:] == b"{}":
+    is_in_braces = text[:1] + text[-1:] == b"{}"
+    if at == len(inner) and is_in_braces:
         return pairs
     if text.startswith(_WINSTON_START) and text.endswith(b'"}'):
         parts = [b"level", *_WINSTON_NAME.split(text[len(_WINSTON_START) : -2])]
         return zip(parts[::2], parts[1::2], strict=True)
-    shown = text[:200].decode(errors="replace")
-    raise ValueError(f'the labels {shown!r} do not have the form {{name="value", ...}}')
+    problem = f"label {len(pairs) + 1} is malformed" if is_in_braces else "a brace is missing"
+    raise ValueError(f'the labels do not have the form {{name="value", ...}}: {problem}')
 
 
 def _unescaped(found: re.Match[bytes]) -> bytes:

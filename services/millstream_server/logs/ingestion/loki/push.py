@@ -186,7 +186,8 @@ def too_large(limit: str) -> ServiceError:
 def checked_time(time_ns: int) -> int:
     """Return the time of an entry. Raises ValueError if it is implausible."""
     if time_ns not in _TIMES_NS:
-        raise ValueError(f"the time {time_ns!s:.30} is out of range: send nanoseconds since 1970")
+        digits = len(str(abs(time_ns)))
+        raise ValueError(f"a time of {digits} digits is out of range: send nanoseconds since 1970")
     return time_ns
 
 

@@ -21,6 +21,7 @@ from millstream_server.logs.ingestion.otlp.json_to_wire import (
 )
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_RECORDS_MAX
 from millstream_server.logs.ingestion.otlp.message_views import ScopeOutline
+from millstream_server.runtime.text.field_names import quoted_name
 
 # The repeated fields that lead from the request to a log record.
 _NESTING = ("resource_logs", "scope_logs", "log_records")
@@ -108,7 +109,7 @@ class JsonExport:
                     self._messages.warning = str(UnknownField(descriptor, name))
         # Plain JSON lines are not stored, so a shipper that posts them must get an error.
         if unknown and not has_members and descriptor is otlp.ExportLogsServiceRequest.DESCRIPTOR:
-            raise ValueError(f"it has the field {unknown!r}, but no resourceLogs")
+            raise ValueError(f"it has the field {quoted_name(unknown)}, but no resourceLogs")
         if valid:
             return out, count
         self.rejected += count

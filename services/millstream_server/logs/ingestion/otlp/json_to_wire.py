@@ -15,6 +15,7 @@ from typing import Any
 from google.protobuf.descriptor import FieldDescriptor as Field
 
 from millstream.record.wire import encode_varint
+from millstream_server.runtime.text.field_names import quoted_name
 
 _VARINT = 0
 _FIXED_64 = 1
@@ -23,7 +24,6 @@ _FIXED_32 = 5
 _HEXADECIMAL = ("trace_id", "span_id")
 # JavaScript's SDK repeats this field of a `ResourceLogs` in its resource.
 _EXPECTED_UNKNOWN = "schemaUrl"
-_NAME_LENGTH_MAX = 100
 _DOUBLE = struct.Struct("<d")
 
 _Encode = Callable[[Any], bytes]
@@ -39,7 +39,7 @@ class UnknownField(Exception):
     def __init__(self, descriptor: Any, name: str) -> None:
         known = ", ".join(field.json_name for field in descriptor.fields)
         super().__init__(
-            f"the unknown field {name[:_NAME_LENGTH_MAX]!r} was ignored: "
+            f"the unknown field {quoted_name(name)} was ignored: "
             f"the fields of {descriptor.name} are {known}"
         )
 

@@ -17,6 +17,7 @@ from millstream_server.logs.ingestion.text.json_array import (
     may_be_array,
 )
 from millstream_server.logs.line.time_zones import zone_named
+from millstream_server.runtime.text.field_names import quoted_name
 
 TEXT_BYTES_MAX = 64 * 1024 * 1024
 # Every record repeats its key and headers, so a small upload could otherwise fill a disk.
@@ -45,7 +46,7 @@ def request_of(query: bytes) -> WriteLinesRequest:
     request = WriteLinesRequest()
     for name, value in pairs:
         if name not in _PARAMETERS:
-            problem = f"the parameter {name[:50]!r} is unknown: use {', '.join(_PARAMETERS)}"
+            problem = f"the parameter {quoted_name(name)} is unknown: use {', '.join(_PARAMETERS)}"
             raise ServiceError(Reason.INVALID_REQUEST, problem)
         if getattr(request, name):
             raise ServiceError(Reason.INVALID_REQUEST, f"the parameter {name} is given twice")

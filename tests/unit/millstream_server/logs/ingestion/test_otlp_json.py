@@ -228,7 +228,6 @@ async def test_an_invalid_record_is_rejected_alone(store: Any, record: bytes, pr
         (body(b'{"message": "a"}', b'{"later": 1}'), "message", "LogRecord", 2),
         (body(GOOD, b'{"body": {"string": "a"}}'), "string", "AnyValue", 2),
         (body(GOOD, scope=b'{"title": "a"}'), "title", "InstrumentationScope", 1),
-        (body(rb'{"\ud83d": 1}'), r"\ud83d", "LogRecord", 1),
         (b'{"resourceLogs": [], "a": 1}', "a", "ExportLogsServiceRequest", 0),
     ],
 )
@@ -238,6 +237,12 @@ async def test_a_warning_names_the_first_unknown_field(
     count, partial = await store(text)
     assert (count, partial.rejected_log_records) == (stored, 0)
     assert f"'{name}' was ignored: the fields of {kind} are" in partial.error_message
+
+
+async def test_a_warning_does_not_repeat_an_unusual_name(store: Any) -> None:
+    count, partial = await store(body(rb'{"ann\ud83d": 1}'))
+    assert count == 1
+    assert "<a name of 4 characters> was ignored" in partial.error_message
 
 
 def test_the_schema_urls_of_real_exporters_cause_no_warning() -> None:
