@@ -303,6 +303,7 @@ class BrokerApp:
             config.throttle_retry_ms,
             self._conversion_workers,
             lambda topic: rules_for(cluster.image, topic, config.log_topics),
+            self.policies,
         )
         streams = OpenStreams(self.counters)
         self._servicer = BrokerServicer(

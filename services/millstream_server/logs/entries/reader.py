@@ -255,6 +255,15 @@ class EntryReader:
         return self._splits + self._splitter.splits
 
     @property
+    def is_inside_split_line(self) -> bool:
+        """True if further pieces of a long line are still to be returned."""
+        return (
+            self._splitter.offset in self._splitter.split_ids
+            or any(line.is_split for line in self.cut_lines.open_lines)
+            or any(isinstance(draft, _EntryDraft) and draft.split_id for draft in self._drafts)
+        )
+
+    @property
     def suspects_code_page(self) -> bool:
         """True if some lines seem to be in an encoding that must be declared."""
         return self._splitter.suspects_code_page

@@ -29,6 +29,7 @@ from millstream_metadata.topics.topic_config import (
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders, LineHeaders
 from millstream_server.logs.ingestion.partition_lines import PartitionLines
+from millstream_server.logs.ingestion.whole_lines import LinePolicies, WholeLine
 from millstream_server.logs.line.parsers.rule import ParserRule
 from millstream_server.runtime.rpc.access import topics
 from millstream_server.runtime.rpc.callers import Caller
@@ -126,6 +127,9 @@ class LineTarget(Struct, frozen=True):
     source: LineSource
     partition: int
     settings: TopicSettings
+    topic_id: bytes
+    #: If True, a line must pass ``LineWriter.apply_policies`` before it is split.
+    has_policies: bool
 
     @property
     def line_bytes_max(self) -> int:
@@ -146,6 +150,7 @@ class LineStore(Struct, frozen=True):
     workers: WorkerPool
     #: Returns the parsers of a topic.
     parser_rules: Callable[[str], tuple[ParserRule, ...]]
+    policies: LinePolicies
 
     def writer(self, caller: Caller, size: int) -> "LineWriter":
         """Return the writer for a request of ``size`` bytes. Use it in a ``with`` statement."""
@@ -202,7 +207,21 @@ class LineWriter:
             return found
         topic, topic_settings = found
         partition = store.publisher.partition_for(topic, source.partition_key)
-        return LineTarget(source, partition, topic_settings)
+        has_policies = topic.topic_id in store.policies.topic_ids
+        return LineTarget(source, partition, topic_settings, topic.topic_id, has_policies)
+
+    async def apply_policies(self, target: LineTarget, line: WholeLine) -> WholeLine | None:
+        """Return a long line as it may be stored, or None if it is removed or rejected."""
+        try:
+            masked = await self._store.policies.apply_to_line(target.topic_id, line)
+        except ServiceError as error:
+            if error.reason not in _PERMANENT_FOR_A_RECORD:
+                raise _unavailable(error) from None
+            self.reject(1, error)
+            return None
+        # A removed line is a success, as it is if the leader removes it.
+        self._has_stored = self._has_stored or masked is None
+        return masked
 
     async def submit_to_worker(self, task: bytes) -> bytes:
         """Return a conversion worker's result for a task."""

@@ -1,22 +1,26 @@
 """Connects policies to a broker."""
 
+import asyncio
 from collections.abc import Callable, Container
 
 from millstream_metadata.delta import Delta
-from millstream_protocol.errors import ServiceError
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.appends import Append
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.cluster.topic_policies import policies_of
+from millstream_server.logs.ingestion.whole_lines import WholeLine
 from millstream_server.policies.broker.brokers import BROKER_POLICY_SERVICE, PolicyBrokers
 from millstream_server.policies.broker.counts import PolicyCounters
 from millstream_server.policies.broker.rewrite_queue import RewriteQueue
 from millstream_server.policies.definitions import current_rules
 from millstream_server.policies.previews import PolicyPreviews
+from millstream_server.policies.records import PlainRecord, failure_of, rewritten_records
 from millstream_server.policies.rewriting.messages import (
     WORKER_MODULE,
+    RewriteResult,
     RewriteWorkers,
     TopicRules,
 )
@@ -27,10 +31,13 @@ from millstream_server.search.service import Searches
 
 _PREVIEW_NICENESS = 10
 _PREVIEW_IDLE_S = 60
+# A long line travels to the worker as one batch.
+_LINE_BYTES_MAX = 15 * 1024 * 1024
+_LINE_TIMEOUT_S = 60
 
 
 class BrokerPolicies:
-    """Implements ``PolicyFeature``."""
+    """Implements ``PolicyFeature`` and ``LinePolicies``."""
 
     def __init__(self, workers: RewriteWorkers | None) -> None:
         """``workers`` replaces the worker processes."""
@@ -82,6 +89,28 @@ class BrokerPolicies:
     ) -> None:
         """Queue an append for the worker, with the policies that the topic has now."""
         self._queue.add(replica, append, self._rules_of(append.topic_id), done)
+
+    async def apply_to_line(self, topic_id: bytes, line: WholeLine) -> WholeLine | None:
+        """Apply a topic's policies to a line that will be split. Raises ServiceError."""
+        size_bytes = len(line.value) + sum(
+            len(name.encode()) + len(value or b"") for name, value in line.headers
+        )
+        if size_bytes > _LINE_BYTES_MAX:
+            raise ServiceError(
+                Reason.RECORD_TOO_LARGE,
+                f"a line has {size_bytes} bytes, but the topic's policies can be applied to at "
+                f"most {_LINE_BYTES_MAX}",
+            )
+        rules = self._rules_of(topic_id)
+        try:
+            async with asyncio.timeout(_LINE_TIMEOUT_S):
+                [stored] = await rewritten_records(self._workers, rules, [PlainRecord(*line)])
+        except TimeoutError:
+            problem = f"the worker took more than {_LINE_TIMEOUT_S} seconds"
+            raise failure_of(RewriteResult(problem=problem)) from None
+        if stored is None:
+            return None
+        return WholeLine(stored.key, stored.value or b"", stored.headers)
 
     async def close(self) -> None:
         """Reject the appends that still wait, and stop the workers."""

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders
 from millstream_server.logs.ingestion.loki.headers import Pairs
 from millstream_server.logs.ingestion.loki.push import PushEntry
+from millstream_server.logs.ingestion.whole_lines import WholeLine
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.levels import LEVEL
@@ -13,7 +14,9 @@ from millstream_server.logs.line.split_lines import SPLIT_HEADER, new_split_id, 
 from millstream_server.logs.line.streams import (
     DETECTED_LEVEL,
     UNKNOWN_LEVEL,
+    Headers,
     PushedStream,
+    split_headers,
     stream_label,
 )
 
@@ -27,7 +30,38 @@ _LEVEL_MEMBER = re.compile(
 def records_of(
     entry: PushEntry, stream: PushedStream, topic: str, bytes_max: int
 ) -> Iterator[tuple[EncodedHeaders, bytes]]:
-    """Yield the headers and the value of one record, or of each piece of a large entry.
+    """Yield the headers and the value of one record, or of each piece of a large entry."""
+    headers = EncodedHeaders.of(stream.headers(entry.time_ns % NANOS_PER_MS, entry.metadata))
+    if headers.size_bytes + len(entry.line) <= bytes_max:
+        yield headers, entry.line
+    else:
+        yield from pieces_of_entry(entry, stream, topic, bytes_max, new_split_id())
+
+
+def fits(entry: PushEntry, stream: PushedStream, bytes_max: int) -> bool:
+    """Return True if an entry fits into one record."""
+    headers = EncodedHeaders.of(stream.headers(entry.time_ns % NANOS_PER_MS, entry.metadata))
+    return headers.size_bytes + len(entry.line) <= bytes_max
+
+
+def whole_line_of(entry: PushEntry, stream: PushedStream, split_id: str) -> WholeLine:
+    """Return a large entry as one record, with the id that its pieces will have."""
+    metadata = (*entry.metadata, (SPLIT_HEADER, split_id))
+    return WholeLine(None, entry.line, stream.headers(entry.time_ns % NANOS_PER_MS, metadata))
+
+
+def entry_of(line: WholeLine, time_ns: int) -> tuple[PushEntry, PushedStream]:
+    """Reverse ``whole_line_of``, for a line that may have been masked since."""
+    labels, metadata = split_headers(line.headers)
+    assert labels is not None  # Masks leave the reserved header alone.
+    pairs = tuple(pair for pair in _decoded(metadata) if pair[0] != SPLIT_HEADER)
+    return PushEntry(time_ns, line.value, pairs), PushedStream(dict(_decoded(labels)))
+
+
+def pieces_of_entry(
+    entry: PushEntry, stream: PushedStream, topic: str, bytes_max: int, split_id: str
+) -> Iterator[tuple[EncodedHeaders, bytes]]:
+    """Yield the headers and the value of each piece of an entry.
 
     Every piece repeats the headers, so they may take only half of a record. The largest metadata
     pairs follow as lines ``name=value`` if necessary. If the labels alone take more, the entry
@@ -38,11 +72,8 @@ def records_of(
         return EncodedHeaders.of(stream.headers(entry.time_ns % NANOS_PER_MS, metadata))
 
     headers = headers_with(entry.metadata)
-    if headers.size_bytes + len(entry.line) <= bytes_max:
-        yield headers, entry.line
-        return
     lines = [entry.line]
-    kept = [(SPLIT_HEADER, new_split_id())]
+    kept = [(SPLIT_HEADER, split_id)]
     level = _level_of(topic, headers, entry.line)
     if level != UNKNOWN_LEVEL:
         kept.append((DETECTED_LEVEL, level))
@@ -63,6 +94,10 @@ def records_of(
     for line in lines:
         for piece in pieces_of(line, bytes_max - headers.size_bytes):
             yield headers, piece
+
+
+def _decoded(headers: Headers) -> Pairs:
+    return tuple((name, (value or b"").decode(errors="replace")) for name, value in headers)
 
 
 def _level_of(topic: str, headers: EncodedHeaders, line: bytes) -> str:

@@ -2,19 +2,31 @@
 
 from collections.abc import Iterable, Iterator
 from functools import lru_cache, partial
-from itertools import islice, repeat
+from itertools import groupby, islice, repeat
 from operator import add, floordiv, mod
 
 from millstream.v1.line_service_pb2 import PushStreamsRequest, PushStreamsResponse
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.encoded_headers import LineHeaders
+from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders, LineHeaders
 from millstream_server.logs.ingestion.loki.decoding import decode, decode_if_quick
 from millstream_server.logs.ingestion.loki.labels import StreamLabels
-from millstream_server.logs.ingestion.loki.pieces import records_of
-from millstream_server.logs.ingestion.loki.push import EntryColumns, PushRequest, PushStream
+from millstream_server.logs.ingestion.loki.pieces import (
+    entry_of,
+    fits,
+    pieces_of_entry,
+    records_of,
+    whole_line_of,
+)
+from millstream_server.logs.ingestion.loki.push import (
+    EntryColumns,
+    PushEntry,
+    PushRequest,
+    PushStream,
+)
 from millstream_server.logs.ingestion.writer import LineSource, LineStore, LineTarget, LineWriter
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
+from millstream_server.logs.line.split_lines import new_split_id
 from millstream_server.logs.line.streams import PushedStream
 from millstream_server.runtime.rpc.account import BYTES_IN
 from millstream_server.runtime.rpc.callers import Caller
@@ -134,11 +146,44 @@ async def _write_each(
     """Like ``_write``, for entries that may be too large, or have a level in their metadata."""
     stream = PushedStream(dict(labels.pairs))
     topic = target.source.topic
-    records = (
-        (piece, entry.time_ns // NANOS_PER_MS, headers)
-        for entry in columns.entries()
-        for headers, piece in records_of(entry, stream, topic, target.settings.max_message_bytes)
-    )
+    bytes_max = target.settings.max_message_bytes
+    groups: Iterable[tuple[bool, Iterable[PushEntry]]] = [(False, columns.entries())]
+    if target.has_policies:
+        groups = groupby(columns.entries(), lambda entry: not fits(entry, stream, bytes_max))
+    line_count = 0
+    for needs_policies, entries in groups:
+        if needs_policies:
+            for entry in entries:
+                line_count += await _write_masked_pieces(writer, target, stream, entry)
+            continue
+        records = (
+            (piece, entry.time_ns // NANOS_PER_MS, headers)
+            for entry in entries
+            for headers, piece in records_of(entry, stream, topic, bytes_max)
+        )
+        line_count += await _write_records(writer, target, records)
+    return line_count
+
+
+async def _write_masked_pieces(
+    writer: LineWriter, target: LineTarget, stream: PushedStream, entry: PushEntry
+) -> int:
+    """Apply the topic's policies to a large entry, and then split it."""
+    split_id = new_split_id()
+    masked = await writer.apply_policies(target, whole_line_of(entry, stream, split_id))
+    if masked is None:
+        return 1
+    entry, stream = entry_of(masked, entry.time_ns)
+    bytes_max = target.settings.max_message_bytes
+    pieces = pieces_of_entry(entry, stream, target.source.topic, bytes_max, split_id)
+    records = ((piece, entry.time_ns // NANOS_PER_MS, headers) for headers, piece in pieces)
+    return await _write_records(writer, target, records)
+
+
+async def _write_records(
+    writer: LineWriter, target: LineTarget, records: Iterator[tuple[bytes, int, EncodedHeaders]]
+) -> int:
+    """Add values with their timestamps and headers, and return their number."""
     line_count = 0
     while step := list(islice(records, _SLOW_STEP_RECORDS)):
         lines, timestamps_ms, headers = zip(*step, strict=True)

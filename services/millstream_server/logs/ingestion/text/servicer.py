@@ -2,6 +2,7 @@
 
 from datetime import tzinfo
 
+from msgspec.structs import replace
 from prometheus_client import CollectorRegistry, Counter
 
 from millstream.v1.line_service_pb2 import WriteLinesRequest, WriteLinesResponse
@@ -14,9 +15,12 @@ from millstream_server.logs.ingestion.encoded_headers import LineHeaders
 from millstream_server.logs.ingestion.line_service import topic_of
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.ingestion.text.json_array import may_be_array
+from millstream_server.logs.ingestion.text.rejoining import with_whole_lines
 from millstream_server.logs.ingestion.text.slices import entries_by_slice
+from millstream_server.logs.ingestion.whole_lines import WholeLine
 from millstream_server.logs.ingestion.writer import LineSource, LineStore, LineTarget, LineWriter
 from millstream_server.logs.line.parsers.parser_set import ParserSet
+from millstream_server.logs.line.split_lines import pieces_of
 from millstream_server.runtime.rpc.account import BYTES_IN
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
@@ -90,17 +94,18 @@ class _RunningUpload:
         entry_bytes_max = min(ENTRY_BYTES_MAX, max(_ENTRY_BYTES_MIN, target.line_bytes_max))
         source = ParserSource(lambda: parsers, tuple(self._headers.items()))
         reader = EntryReader(zone, entry_bytes_max, parsers=source)
+        add = self._add_with_policies if target.has_policies else self._add
         count = 0
         waiting: list[TextEntry] = []
         for number, entries in enumerate(entries_by_slice(reader, text, now_ms), 1):
-            count += len(entries)
             waiting += entries
-            if len(waiting) >= _GROUP_ENTRIES or number % _GROUP_SLICES == 0:
-                await self._add(target, waiting)
+            is_due = len(waiting) >= _GROUP_ENTRIES or number % _GROUP_SLICES == 0
+            if is_due and not (target.has_policies and reader.is_inside_split_line):
+                count += await add(target, waiting)
                 waiting = []
             if time_is_up():
                 await yield_time_slice()
-        await self._add(target, waiting)
+        count += await add(target, waiting)
         await writer.finish()
         return WriteLinesResponse(
             stored=count - writer.rejected,
@@ -109,15 +114,42 @@ class _RunningUpload:
             splits=reader.splits,
         )
 
-    async def _add(self, target: LineTarget, entries: list[TextEntry]) -> None:
+    async def _add_with_policies(self, target: LineTarget, entries: list[TextEntry]) -> int:
+        """Like ``_add``, but apply the topic's policies to each long line as a whole."""
+        count = 0
+        for run in with_whole_lines(entries):
+            if isinstance(run, list):
+                count += await self._add(target, run)
+            else:
+                count += await self._add_masked_pieces(target, run)
+        return count
+
+    async def _add_masked_pieces(self, target: LineTarget, entry: TextEntry) -> int:
+        headers = self._source(entry.headers).headers.decoded()
+        masked = await self._writer.apply_policies(
+            target, WholeLine(self._key, entry.value, headers)
+        )
+        if masked is None:
+            return 1
+        source = LineSource.of(self._topic, masked.key, dict(masked.headers))
+        target = replace(target, source=source)
+        count = 0
+        for piece in pieces_of(masked.value, max(_ENTRY_BYTES_MIN, target.line_bytes_max)):
+            await self._writer.add_all(target, [piece], [entry.timestamp_ms])
+            count += 1
+        return count
+
+    async def _add(self, target: LineTarget, entries: list[TextEntry]) -> int:
+        """Add entries, and return their number."""
         if not entries:
-            return
+            return 0
         values, timestamps_ms, own_headers = zip(*entries, strict=True)
         headers = None
         if any(own_headers):
             encoded = {own: self._source(own).headers for own in set(own_headers)}
             headers = LineHeaders.of(list(map(encoded.__getitem__, own_headers)))
         await self._writer.add_all(target, values, timestamps_ms, headers)
+        return len(entries)
 
     def _source(self, own_headers: Headers) -> LineSource:
         return LineSource.of(self._topic, self._key, {**dict(own_headers), **self._headers})

@@ -44,13 +44,15 @@ class Broker:
     def __init__(self):
         self.records = defaultdict(list)
         clock = SimpleNamespace(wall_ms=lambda: NOW_MS)
-        self.store = LineStore(self, ByteBudget(10**9, "test"), clock, {}, 10**6, 0, None, None)
+        policies = SimpleNamespace(topic_ids=())
+        budget = ByteBudget(10**9, "test")
+        self.store = LineStore(self, budget, clock, {}, 10**6, 0, None, None, policies)
 
     async def request(self, convert, data, slow):
         return convert(data)
 
     async def writable_topic(self, name, caller):
-        return SimpleNamespace(configs=CONFIGS)
+        return SimpleNamespace(topic_id=b"id", configs=CONFIGS)
 
     def partition_for(self, topic, key):
         return crc32(key) % PARTITIONS

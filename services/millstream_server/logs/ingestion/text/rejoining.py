@@ -1,0 +1,31 @@
+"""Joins the pieces into which the reader has split long lines. This module does no I/O."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+
+from millstream_server.logs.entries.reader import TextEntry
+from millstream_server.logs.line.split_lines import split_ids_in
+
+
+def with_whole_lines(entries: Iterable[TextEntry]) -> Iterator[list[TextEntry] | TextEntry]:
+    """Yield the runs of short entries, and each long line in the place of its first piece. The
+    entries of a container's other stream may lie between the pieces."""
+    runs: list[list[TextEntry] | str] = []
+    pieces: dict[str, list[TextEntry]] = defaultdict(list)
+    for entry in entries:
+        if entry.headers and (split_ids := split_ids_in(entry.headers)):
+            split_id = split_ids[-1]
+            if split_id not in pieces:
+                runs.append(split_id)
+            pieces[split_id].append(entry)
+        elif runs and isinstance(runs[-1], list):
+            runs[-1].append(entry)
+        else:
+            runs.append([entry])
+    for run in runs:
+        if isinstance(run, list):
+            yield run
+        else:
+            own = pieces[run]
+            value = b"".join(piece.value for piece in own)
+            yield own[0]._replace(value=value)

@@ -1,0 +1,28 @@
+"""The interface through which a topic's policies see a long line before it is split.
+
+The leader sees only the pieces. It could neither parse them for a condition or a field's name, nor
+drop them together.
+"""
+
+from collections.abc import Container
+from typing import NamedTuple, Protocol
+
+from millstream.record.columns import RecordHeaders
+
+
+class WholeLine(NamedTuple):
+    """A record that exceeds its topic's ``max.message.bytes``."""
+
+    key: bytes | None
+    value: bytes
+    headers: RecordHeaders
+
+
+class LinePolicies(Protocol):
+    """The broker implements it."""
+
+    #: The topics that have policies. This is an attribute, so that other topics pay for no call.
+    topic_ids: Container[bytes]
+
+    async def apply_to_line(self, topic_id: bytes, line: WholeLine) -> WholeLine | None:
+        """Return the masked line, or None if a policy removes it. Raises ServiceError."""

@@ -1,0 +1,166 @@
+"""A broker applies a topic's policies to a long line as a whole, and splits it afterwards."""
+
+import json
+import time
+from collections import defaultdict
+from random import Random
+
+import pytest
+
+from millstream import Admin, NewTopic, Policy, search
+from millstream.testing import Cluster
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.entries import cut_lines
+from millstream_server.logs.line import split_lines
+from millstream_server.policies.broker import feature
+from tests.cluster.loki_pushes import as_json, push
+from tests.cluster.uploads import post
+
+RECORD_BYTES_MAX = 2_000
+NOW_NS = time.time_ns()
+PADDING = "green tea " * 500
+EMAIL = "ann@shop.example"
+
+
+class Site:
+    """A topic with a small limit, and a sender of one protocol."""
+
+    def __init__(self, address, admin, name, protocol):
+        self.address = address
+        self.admin = admin
+        self.name = name
+        self.topic = f"logs.{name}"
+        self._protocol = protocol
+        configs = {"max.message.bytes": str(RECORD_BYTES_MAX)}
+        admin.create_topics([NewTopic(self.topic, 1, configs=configs)])
+
+    def create_policy(self, **definition):
+        self.admin.create_policy(Policy(self.name, self.topic, **definition))
+
+    def send(self, *lines, service="cart"):
+        """Return the HTTP status, with 200 for any success, and the response."""
+        if self._protocol == "lines":
+            query = f"topic={self.topic}&service={service}"
+            return post(self.address, query, "\n".join(lines).encode())
+        return self.push({"service": service}, [(NOW_NS, line) for line in lines])
+
+    def push(self, labels, entries):
+        status, text = push(self.address, as_json((labels, entries)), {"X-Scope-OrgID": self.name})
+        return 200 if status == 204 else status, text
+
+    def hits(self):
+        hits = search(self.topic, "", bootstrap_servers=self.address)
+        return sorted(hits, key=lambda hit: hit.offset)
+
+    def lines(self):
+        """Return the stored lines, with their pieces joined."""
+        lines = defaultdict(str)
+        for hit in self.hits():
+            lines[dict(hit.headers).get("split_line", hit.offset)] += hit.value.decode()
+        return list(lines.values())
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster() as running, Admin(bootstrap_servers=running.bootstrap_servers) as admin:
+        yield running.bootstrap_servers, admin
+
+
+@pytest.fixture(params=["lines", "loki"])
+def site(cluster, request):
+    address, admin = cluster
+    name = f"site{len(admin.list_policies())}"
+    return Site(address, admin, name, request.param)
+
+
+def only(protocol):
+    return pytest.mark.parametrize("site", [protocol], indirect=True)
+
+
+def test_a_value_that_exceeds_a_record_is_masked_whole(site):
+    site.create_policy(mask_fields="session")
+    line = json.dumps({"before": PADDING, "session": "secret " * 900, "after": PADDING})
+    assert site.send("first", line, "last")[0] == 200
+    masked = line.replace("secret " * 900, f"MASKED-{site.name}")
+    assert site.lines() == ["first", masked, "last"]
+
+
+def test_a_condition_on_the_whole_line_masks_all_pieces_and_their_envelope(site):
+    site.create_policy(mask="email", where="order.state=paid")
+    line = json.dumps({"order": {"state": "paid"}, "note": PADDING, "user": EMAIL})
+    assert site.send(line, service=EMAIL)[0] == 200
+    assert site.lines() == [line.replace(EMAIL, f"MASKED-{site.name}")]
+    assert not any(EMAIL in repr((hit.key, hit.headers)) for hit in site.hits())
+
+
+def test_a_line_that_masks_make_longer_still_fits_into_its_pieces(site):
+    site.create_policy(mask_regexes="tea")
+    assert site.send(PADDING)[0] == 200
+    assert site.lines() == [PADDING.replace("tea", f"MASKED-{site.name}")]
+    assert max(len(hit.value) for hit in site.hits()) < RECORD_BYTES_MAX
+
+
+def test_a_dropped_line_leaves_no_piece(site):
+    site.create_policy(drop=True, where="level=debug")
+    debug, error = (json.dumps({"note": PADDING, "level": level}) for level in ("debug", "error"))
+    assert site.send(debug)[0] == 200
+    assert site.send("first", debug, error, debug)[0] == 200
+    assert site.lines() == ["first", error]
+
+
+def test_a_sample_keeps_its_share_of_identical_lines_whole(site, monkeypatch):
+    chance = Random(1)
+    monkeypatch.setattr(split_lines, "token_hex", lambda size: chance.randbytes(size).hex())
+    site.create_policy(sample=0.5, where="service=cart")
+    line = PADDING[:2_500]
+    assert site.send(*[line] * 80)[0] == 200
+    lines = site.lines()
+    assert set(lines) == {line}
+    assert 30 < len(lines) < 50
+
+
+def test_the_sender_must_retry_if_the_policies_cannot_be_applied(site, monkeypatch):
+    async def fail(*_):
+        raise ServiceError(Reason.INTERNAL, "the worker has exited")
+
+    site.create_policy(mask="email")
+    monkeypatch.setattr(feature, "rewritten_records", fail)
+    assert site.send(PADDING + EMAIL)[0] == 503
+    assert site.lines() == []
+
+
+def test_a_line_that_is_too_long_for_the_policies_is_rejected_alone(site, monkeypatch):
+    site.create_policy(mask="email")
+    monkeypatch.setattr(feature, "_LINE_BYTES_MAX", 4_000)
+    _, response = site.send(PADDING + EMAIL, "short")
+    assert "policies can be applied to at most 4000" in str(response)
+    assert site.lines() == ["short"]
+
+
+@only("loki")
+def test_metadata_is_masked_before_it_becomes_a_line(site):
+    site.create_policy(mask_fields="session", mask="email")
+    metadata = {"session": "secret " * 900, "note": PADDING + EMAIL}
+    assert site.push({"app": "cart"}, [(NOW_NS, "paid", metadata)])[0] == 200
+    assert site.lines() == [f"paidnote={PADDING}MASKED-{site.name}"]
+    headers = dict(site.hits()[0].headers)
+    assert (headers["app"], headers["session"]) == (b"cart", f"MASKED-{site.name}".encode())
+
+
+@only("lines")
+def test_a_line_of_several_megabytes_is_masked_whole(site):
+    site.admin.alter_configs({site.topic: {"max.message.bytes": str(2**20)}})
+    site.create_policy(mask_fields="session")
+    line = json.dumps({"session": "secret " * 400_000, "state": "paid"})
+    assert site.send(line, "last")[0] == 200
+    assert site.lines() == [json.dumps({"session": f"MASKED-{site.name}", "state": "paid"}), "last"]
+
+
+@only("lines")
+def test_a_line_of_a_container_is_dropped_whole_between_those_of_another_stream(site, monkeypatch):
+    monkeypatch.setattr(cut_lines, "_HELD_BYTES_MAX", 30_000)
+    site.create_policy(drop=True, where="noise")
+    start = "2026-01-06T00:00:00Z"
+    rows = [f"{start} stdout P {PADDING}", f"{start} stderr F tick"] * 60
+    assert site.send(*rows, f"{start} stdout F noise")[0] == 200
+    assert site.lines() == ["tick"] * 60
