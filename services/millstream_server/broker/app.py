@@ -426,7 +426,8 @@ class BrokerApp:
         table.add(ALERT_SERVICE, AlertServicer(self._catalog, self._evaluation, self._clock))
         table.add(SAVED_SEARCH_SERVICE, SavedSearchServicer(self._catalog, self._clock))
         trials = Trials(self._catalog, self.search.searches, self._trial_workers, self._clock)
-        table.add(PARSER_SERVICE, ParserServicer(self._catalog, trials, self._clock))
+        parsers = ParserServicer(self._catalog, trials, self.policies.previews, self._clock)
+        table.add(PARSER_SERVICE, parsers)
 
     async def start(self) -> None:
         """Subscribe to the image, and start the tasks that maintain the logs."""

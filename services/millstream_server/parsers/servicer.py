@@ -15,8 +15,11 @@ from millstream_server.catalog.names import check_name, invalid, printable_name
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.catalog.topic_permissions import TopicItemPermissions
 from millstream_server.cluster.topic_parsers import decode_rule, records_for
+from millstream_server.parsers.policy_checks import PolicyChecks
 from millstream_server.parsers.trials import Trials
 from millstream_server.parsers.validation import record_of
+from millstream_server.policies.parser_effects import ParserChange
+from millstream_server.policies.previews import PolicyPreviews
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, Resource, always, topics
 from millstream_server.runtime.rpc.account import REQUESTS, SEARCH_TIME
 from millstream_server.runtime.rpc.audit import Audit, Names, listed
@@ -31,9 +34,12 @@ _REQUEST_BYTES_MAX = 2 * 1024 * 1024
 class ParserServicer:
     """Stores parsers in the catalog."""
 
-    def __init__(self, store: CatalogStore, trials: Trials, clock: Clock) -> None:
+    def __init__(
+        self, store: CatalogStore, trials: Trials, previews: PolicyPreviews, clock: Clock
+    ) -> None:
         self._store = store
         self._trials = trials
+        self._policies = PolicyChecks(store, trials, previews)
         self._clock = clock
 
     async def apply(
@@ -42,7 +48,9 @@ class ParserServicer:
         """Create and replace parsers atomically."""
         records = await self._compile(request.parsers, caller)
 
-        async def plan(image: Image, change: ChangeCatalog) -> pb.ApplyParsersResponse:
+        async def plan(
+            image: Image, change: ChangeCatalog
+        ) -> tuple[pb.ApplyParsersResponse, ParserChange]:
             check_parsers_allowed(image.metadata_version)
             permissions = TopicItemPermissions(self._store, caller)
             response = pb.ApplyParsersResponse()
@@ -63,16 +71,20 @@ class ParserServicer:
                 record.updated_by = permissions.principal
                 record.updated_ms = self._clock.wall_ms()
                 change.parsers.append(record)
-            return response
+            return response, self._authorized(image, change, caller, "ApplyParsers")
 
-        return await self._store.change(plan, caller, validate_only=request.validate_only)
+        is_preview = request.validate_only
+        response, planned = await self._store.change(plan, caller, validate_only=is_preview)
+        if is_preview:
+            response.policy_effects.extend(await self._policies.effects(planned, caller))
+        return response
 
     async def delete(
         self, request: pb.DeleteParserRequest, caller: Caller
     ) -> pb.DeleteParserResponse:
         """Delete a parser."""
 
-        async def plan(image: Image, change: ChangeCatalog) -> pb.DeleteParserResponse:
+        async def plan(image: Image, change: ChangeCatalog) -> ParserChange:
             check_parsers_allowed(image.metadata_version)
             permissions = TopicItemPermissions(self._store, caller)
             old = image.catalog.parsers.get(request.name)
@@ -82,9 +94,11 @@ class ParserServicer:
                 )
             permissions.check_change(old.parser, "DeleteParser", is_stored=True)
             change.removed_parsers.append(request.name)
-            return pb.DeleteParserResponse()
+            return self._authorized(image, change, caller, "DeleteParser")
 
-        return await self._store.change(plan, caller)
+        planned = await self._store.change(plan, caller, validate_only=request.validate_only)
+        effects = await self._policies.effects(planned, caller) if request.validate_only else []
+        return pb.DeleteParserResponse(policy_effects=effects)
 
     async def list_parsers(
         self, request: pb.ListParsersRequest, caller: Caller
@@ -120,6 +134,17 @@ class ParserServicer:
         if request.lines:
             return await self._trials.on_given_lines(record, request.lines, caller)
         return await self._trials.on_stored_lines(record, request.since, request.until, caller)
+
+    def _authorized(
+        self, image: Image, change: ChangeCatalog, caller: Caller, action: str
+    ) -> ParserChange:
+        """Return the parsers before and after a change, after checking its effect on policies."""
+        before = image.catalog.parsers
+        after = {name: one for name, one in before.items() if name not in change.removed_parsers}
+        after.update((record.parser.name, record) for record in change.parsers)
+        planned = ParserChange(before, after)
+        self._policies.authorize(image, planned, caller, action)
+        return planned
 
     async def _compile(self, parsers: Sequence[pb.Parser], caller: Caller) -> list[ParserRecord]:
         """Check and compile the definitions of a request, and authorize their topics."""

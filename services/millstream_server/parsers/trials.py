@@ -120,6 +120,16 @@ class Trials:
         with self._searches.admitted():
             return await self._run(task, caller)
 
+    async def newest_lines(
+        self, topics: Sequence[str], query: str, caller: Caller
+    ) -> list[TrialLine]:
+        """Return the newest lines that a search finds within the limits of a trial."""
+        request = search_pb.SearchRequest(
+            topics=topics, query=query, newest_first=True, limit=LINES_MAX
+        )
+        with self._searches.admitted():
+            return (await self._find(request, caller)).lines
+
     async def _find(self, request: search_pb.SearchRequest, caller: Caller) -> _FoundLines:
         found = _FoundLines()
         size_bytes = 0

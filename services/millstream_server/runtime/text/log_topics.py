@@ -1,8 +1,16 @@
 """Defines which topics of a cluster hold logs."""
 
+from collections.abc import Iterable
+from itertools import product, starmap
+
 from msgspec import Struct
 
-from millstream_server.runtime.text.topic_patterns import matching, regular_expression
+from millstream_server.runtime.text.topic_patterns import (
+    LOG_TOPICS,
+    matching,
+    may_overlap,
+    regular_expression,
+)
 
 _PATTERNS_MAX = 64
 
@@ -17,6 +25,17 @@ class LogTopics(Struct, frozen=True):
     def includes(self, name: str) -> bool:
         """True if the name matches. Callers exclude internal topics, which ``*`` would match."""
         return any(matching(pattern, [name]) for pattern in self.patterns)
+
+    def may_overlap(self, first: Iterable[str], second: Iterable[str]) -> bool:
+        """False if two lists of names, patterns and ``@logs`` can never select the same topic."""
+        return any(starmap(may_overlap, product(self._expanded(first), self._expanded(second))))
+
+    def _expanded(self, entries: Iterable[str]) -> set[str]:
+        return {
+            pattern
+            for entry in entries
+            for pattern in (self.patterns if entry == LOG_TOPICS else [entry])
+        }
 
     def creates(self, name: str) -> bool:
         """True if a write may create this topic because it is a log topic."""

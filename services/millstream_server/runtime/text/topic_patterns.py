@@ -11,6 +11,7 @@ ALL_TOPICS = "*"
 _LENGTH_MAX = 300
 _PART = re.compile(r"\[[!^]?[\w.-]+\]|[\w.*?-]", re.ASCII)
 _RANGE = re.compile(r"(.)-(.)")
+_WILDCARD = re.compile(r"[*?]|\[[^\]]*\]")
 _TRANSLATED = {"*": ".*", "?": ".", ".": r"\."}
 
 
@@ -37,3 +38,14 @@ def regular_expression(pattern: str) -> str:
 def matching(pattern: str, names: Iterable[str]) -> list[str]:
     """Return the names that a glob pattern matches, for programs that do not have RE2."""
     return [name for name in names if fnmatchcase(name, pattern.replace("[^", "[!"))]
+
+
+def may_overlap(first: str, second: str) -> bool:
+    """False if no topic can match both of two names or patterns. Of two patterns, only the text
+    before the first wildcard and after the last one is compared."""
+    if not (is_pattern(first) and is_pattern(second)):
+        return bool(matching(first, [second]) or matching(second, [first]))
+    first_start, *_, first_end = _WILDCARD.split(first)
+    second_start, *_, second_end = _WILDCARD.split(second)
+    starts_agree = first_start.startswith(second_start) or second_start.startswith(first_start)
+    return starts_agree and (first_end.endswith(second_end) or second_end.endswith(first_end))

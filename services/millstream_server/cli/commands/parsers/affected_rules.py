@@ -1,13 +1,13 @@
 """Warns about the alert rules that would lose a field of a parser."""
 
 from collections.abc import Collection, Sequence
-from itertools import product
+from itertools import product, starmap
 from typing import get_args
 
 from millstream import Admin, AlertRule, MillstreamError, Parser, ParserInfo
 from millstream_server.cli.invocation.output import Output
 from millstream_server.logs.parsers.notations import Syntax, compile_format
-from millstream_server.runtime.text.topic_patterns import LOG_TOPICS, matching
+from millstream_server.runtime.text.topic_patterns import LOG_TOPICS, may_overlap
 from millstream_server.search.derived_fields.fields import field_for
 from millstream_server.search.language.needs import Need, needs_of
 from millstream_server.search.language.parser import QueryError, extractions_in, parse_query
@@ -57,7 +57,4 @@ def _may_overlap(first: Sequence[str], second: Sequence[str]) -> bool:
     """False if two lists of names and patterns cannot select the same topic."""
     if LOG_TOPICS in (*first, *second):
         return True
-    return any(
-        ("*" in one and "*" in other) or matching(one, [other]) or matching(other, [one])
-        for one, other in product(first, second)
-    )
+    return any(starmap(may_overlap, product(first, second)))

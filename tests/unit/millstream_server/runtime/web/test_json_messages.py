@@ -45,7 +45,7 @@ def test_a_request_arrives_as_it_was(key: str, value: bytes, number: int, as_pro
         (b'{"onlyIf": null}', "UNSUPPORTED: .*'onlyIf' of PublishRequest"),
         (b'{"records": [{"headers": [{"ttl": 1}]}]}', "UNSUPPORTED: .*'ttl' of Header"),
         (b'{"acks": "ACKS_MOST"}', "acks must be one of .*ACKS_ALL"),
-            (b'{"partition": "first"}', "partition must be a valid u?int32"),
+        (b'{"partition": "first"}', "partition must be a valid u?int32"),
         (b'{"records": [{"value": "not, this!!1"}]}', "value must be base64"),
         (b'{"records": [""]}', "must be an object"),
         (b'{"topic": "a", "topic": "b"}', "duplicate key"),
