@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from millstream import SearchCount, SearchCounts
-from millstream_server.cli.commands.logs.daily_usage import (
+from millstream_server.cli.commands.logs.rendering.daily_usage import (
     SIZE_STATISTIC,
     GroupUsage,
     UsagePeriod,

@@ -4,8 +4,8 @@ import re
 import shlex
 from collections.abc import Iterator, Sequence
 
-from millstream_server.cli.commands.logs.daily_usage import GroupUsage, UsagePeriod
 from millstream_server.cli.commands.logs.rendering.counts import value_label
+from millstream_server.cli.commands.logs.rendering.daily_usage import GroupUsage, UsagePeriod
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
 from millstream_server.cli.commands.logs.rendering.sparkline import sparkline
 from millstream_server.cli.commands.logs.rendering.terminal_text import (

@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.cli.commands.logs.daily_usage import GroupUsage, UsagePeriod
+from millstream_server.cli.commands.logs.rendering.daily_usage import GroupUsage, UsagePeriod
 
 DAY_MS = 86_400_000
 
