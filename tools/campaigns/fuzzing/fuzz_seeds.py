@@ -29,6 +29,7 @@ from tools.campaigns.fuzzing import (
     fuzzed_logins,
     fuzzed_logql,
     fuzzed_logs,
+    fuzzed_masking,
     fuzzed_ports,
     fuzzed_sealing,
 )
@@ -137,10 +138,12 @@ SEEDS = {
     "loki_push": fuzzed_logs.PUSH_SEEDS[0],
     "entries": fuzzed_logs.ENTRIES_SEED,
     "formats": fuzzed_logs.FORMAT_SEEDS[0],
+    "masking": fuzzed_masking.SEEDS[0],
     "sealed_records": fuzzed_sealing.RECORDS_SEED,
     "sealed_payload": fuzzed_sealing.PAYLOAD_SEED,
 }
 # Regular expressions give the fuzzer no coverage, so it cannot find the log formats by itself.
 FURTHER_SEEDS = dict.fromkeys(("entries", "formats", "sealed_records"), fuzzed_logs.FORMAT_SEEDS)
 FURTHER_SEEDS["loki_push"] = fuzzed_logs.PUSH_SEEDS[1:]
+FURTHER_SEEDS["masking"] = fuzzed_masking.SEEDS[1:]
 FURTHER_SEEDS["sealed_payload"] = [fuzzed_sealing.KAFKA_PAYLOAD_SEED]

@@ -49,6 +49,7 @@ from tools.campaigns.fuzzing import (
     fuzzed_logins,
     fuzzed_logql,
     fuzzed_logs,
+    fuzzed_masking,
     fuzzed_ports,
     fuzzed_sealing,
 )
@@ -232,6 +233,7 @@ CHECKS: dict[str, Callable[[bytes], None]] = {
     "loki_push": fuzzed_logs.check_push,
     "entries": fuzzed_logs.check_entries,
     "formats": check_line,
+    "masking": fuzzed_masking.check_masking,
     "sealed_records": fuzzed_sealing.check_records,
     "sealed_payload": fuzzed_sealing.check_payload,
 }

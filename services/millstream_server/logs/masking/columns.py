@@ -6,7 +6,7 @@ distinct one is read once.
 """
 
 from bisect import bisect_right
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache, partial
 from typing import Any, NamedTuple
 
@@ -42,75 +42,76 @@ def mask_columns(
     if not is_selected.any():
         return columns, is_changed
     mask = record_mask(rule, parsers)
-    values = columns.values
-    if mask.format_fields.hint is not None:
-        # This comes first, because a line may lose its format with its other secrets.
-        sets = HeaderSets.from_arrow(columns.headers) if parsers else HeaderSets.none(len(values))
-        new_values = _changed_items(
-            values,
-            is_selected & candidates(values, [mask.format_fields.hint]),
-            lambda row, value: mask.without_format_fields(value, sets.at(row), may_grow=may_grow),
-        )
-        values = _with_items(values, new_values)
-        is_changed[list(new_values)] = True
+    sets = HeaderSets.from_arrow(columns.headers) if mask.needs_headers else None
+    values = listed(columns.values, b"")
     new_values = _changed_items(
         values,
-        is_selected & candidates(values, mask.finder.hints),
-        lambda _, value: mask.masked_text(value, may_grow=may_grow),
+        is_selected & _candidates(values, mask.value_hints),
+        lambda row, value: mask.masked_value(
+            value, sets.at(row) if sets else (), may_grow=may_grow
+        ),
     )
-    new_keys = _changed_items(
-        columns.keys,
-        is_selected & (mask.masks_whole_key | candidates(columns.keys, mask.finder.hints)),
-        lambda _, key: mask.masked_key(key, may_grow=may_grow),
-    )
-    is_changed[[*new_values, *new_keys]] = True
+    new_keys: dict[int, bytes] = {}
+    if columns.keys.null_count < len(columns.keys):
+        new_keys = _changed_items(
+            listed(columns.keys, b""),
+            is_selected & key_candidates(mask, columns.keys),
+            lambda _, key: mask.masked_key(key, may_grow=may_grow),
+        )
     headers, header_rows = _masked_headers(mask, columns.headers, is_selected, may_grow=may_grow)
-    is_changed[header_rows] = True
+    is_changed[[*new_values, *new_keys, *header_rows]] = True
     keys = _with_items(columns.keys, new_keys)
-    return RecordColumns(keys, _with_items(values, new_values), headers), is_changed
+    return RecordColumns(keys, _with_items(columns.values, new_values), headers), is_changed
 
 
-def candidates(array: pa.Array, hints: Iterable[Any]) -> Mask:
-    """Return the items of a binary array in which a match of any hint starts."""
-    strings = strings_of(array)
-    is_candidate = np.zeros(len(array), bool)
-    first = int(strings.bounds[0])
-    data = strings.data[first : strings.bounds[-1]].tobytes()
-    if not data:
-        return is_candidate
-    # Without a line feed after each item, a hint would see no boundary between two of them.
-    bounds = strings.bounds - first
-    data = np.insert(np.frombuffer(data, np.uint8), bounds[1:], ord("\n")).tobytes()
-    starts = (bounds + np.arange(len(bounds))).tolist()
+def value_candidates(mask: RecordMask, values: pa.Array) -> Mask:
+    """Return the values that a mask may change."""
+    return _candidates(listed(values, b""), mask.value_hints)
+
+
+def key_candidates(mask: RecordMask, keys: pa.Array) -> Mask:
+    """Return the keys that a mask may change."""
+    return mask.masks_whole_key | _candidates(listed(keys, b""), mask.finder.hints)
+
+
+def with_masked_headers(mask: RecordMask, column: pa.Array) -> Mask:
+    """Return the rows whose headers a mask changes."""
+    is_changed = np.zeros(len(column), bool)
+    is_changed[_masked_headers(mask, column, ~is_changed, may_grow=True)[1]] = True
+    return is_changed
+
+
+def _candidates(items: Sequence[bytes], hints: Iterable[Any]) -> Mask:
+    """Return the items in which a match of any hint starts."""
+    # Without a line feed between them, a hint would see no boundary between two items.
+    data = b"\n".join(items)
+    sizes = np.fromiter(map(len, items), np.int64, len(items))
+    starts = [0, *(sizes + 1).cumsum().tolist()]
     found_items = []
     for hint in hints:
         item = 0
-        while item < len(array):
-            end = min(item + _SEARCHED_ITEMS_MAX, len(array))
+        while item < len(items):
+            end = min(item + _SEARCHED_ITEMS_MAX, len(items))
             found = hint.search(data, starts[item], starts[end] - 1)
             if found is None:
                 item = end
             else:
                 item = bisect_right(starts, found.start())
                 found_items.append(item - 1)
+    is_candidate = np.zeros(len(items), bool)
     is_candidate[found_items] = True
     return is_candidate
 
 
 def _changed_items(
-    array: pa.Array, is_candidate: Mask, masked: Callable[[int, bytes], bytes]
+    items: Sequence[bytes], is_candidate: Mask, masked: Callable[[int, bytes], bytes]
 ) -> dict[int, bytes]:
     """Return the new bytes of the candidates that change, by their ascending indexes."""
-    bounds, data, _ = strings_of(array)
-    indexes = np.flatnonzero(is_candidate & (np.diff(bounds) > 0))
-    changed = {}
-    for index, start, end in np.column_stack(
-        [indexes, bounds[indexes], bounds[indexes + 1]]
-    ).tolist():
-        item = data[start:end].tobytes()
-        if (new_item := masked(index, item)) != item:
-            changed[index] = new_item
-    return changed
+    return {
+        index: new_item
+        for index in np.flatnonzero(is_candidate).tolist()
+        if (new_item := masked(index, items[index])) != items[index]
+    }
 
 
 def _with_items(array: pa.Array, changed: Mapping[int, bytes]) -> pa.Array:
@@ -144,15 +145,15 @@ def _masked_headers(
     names = items.field(0).dictionary_encode(null_encoding="encode")
     values = items.field(1).dictionary_encode(null_encoding="encode")
     distinct_names = listed(names.dictionary, b"")
+    distinct_values = listed(values.dictionary, b"")
     is_named = np.array([mask.header_name_match(name) is not None for name in distinct_names])
     name_codes = buffers.numbers_of(names.indices)
     value_codes = buffers.numbers_of(values.indices)
-    is_candidate = (is_named | candidates(names.dictionary, mask.finder.hints))[name_codes]
-    is_candidate |= candidates(values.dictionary, mask.finder.hints)[value_codes]
+    is_candidate = (is_named | _candidates(distinct_names, mask.finder.hints))[name_codes]
+    is_candidate |= _candidates(distinct_values, mask.finder.hints)[value_codes]
     if not is_candidate.any():
         return column, []
     rows = np.repeat(np.arange(len(column)), np.diff(bounds))
-    distinct_values = listed(values.dictionary, b"")
     masked_header = cache(partial(mask.masked_header, may_grow=may_grow))
     indexes = np.flatnonzero(is_candidate & is_selected[rows])
     new_names = {}

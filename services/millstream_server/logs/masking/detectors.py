@@ -10,7 +10,7 @@ from functools import cache
 from ipaddress import IPv6Address
 from typing import NamedTuple
 
-from millstream_server.logs.masking.expressions import Span
+from millstream_server.logs.masking.expressions import Span, compile_hint
 
 
 class SecretNames(NamedTuple):
@@ -51,8 +51,8 @@ _DOMAIN = (
     rf"@(?:(?:[A-Za-z0-9-]|{_LETTER}){{1,63}}+\.){{1,8}}"
     rf"(?P<top>xn--[a-z0-9-]{{2,59}}|(?:[A-Za-z]|{_LETTER}){{2,24}}+)(?![0-9])"
 )
-# This is matched backwards from the @.
-_REVERSED_MAILBOX = r"(?:[\w.+-]|[\x80-\xbf][\xc3-\xd4]|(?<=\w)'(?=[A-Za-z](?!\w)))++"
+# This is matched backwards from the @. An apostrophe is a quote, except in names such as O'Neil.
+_REVERSED_MAILBOX = r"(?:[\w.+-]|[\x80-\xbf][\xc3-\xd4]|(?<=\w)'(?=[OoDd](?!\w)))++"
 _MAILBOX_BYTES_MAX = 256
 # Units of systemd, images for dense screens, and the names of SSH's algorithms.
 _NOT_DOMAINS = (
@@ -128,8 +128,9 @@ def _find_cards(text: bytes) -> Iterator[Span]:
             yield start, end
 
 
-_BEARER = r"(?i)bearer(?<![a-z]{7})[ \t+]{1,8}+([\w.~+/|:-]*[\w~+/-]=*+)"
-_BASIC = r"(?i)authorization[\"']?[ :=>]{1,4}[\"']?(?:basic|token)[ +]([\w+/-]{8,}+=*+)"
+# These match text in lower case, since ``re`` is much faster if a pattern begins with a literal.
+_BEARER = r"bearer(?<![a-z]{7})[ \t+]{1,8}+([\w.~+/|:-]*[\w~+/-]=*+)"
+_BASIC = r"authorization[\"']?[ :=>]{1,4}[\"']?(?:basic|token)[ +]([\w+/-]{8,}+=*+)"
 
 
 def _is_token(value: bytes) -> bool:
@@ -140,11 +141,12 @@ def _is_token(value: bytes) -> bool:
 
 
 def _find_bearer_tokens(text: bytes) -> Iterator[Span]:
-    for start, end in _spans(_BEARER, text):
+    lowered = text.lower()
+    for start, end in _spans(_BEARER, lowered):
         token = text[start:end]
         if _is_token(token) or (len(token) > 3 and _compiled("[0-9]").search(token)):
             yield start, end
-    yield from _spans(_BASIC, text)
+    yield from _spans(_BASIC, lowered)
 
 
 _JWT = (
@@ -180,21 +182,26 @@ _PRIVATE_KEY = rf"{_PRIVATE_KEY_START}\s*+([A-Za-z0-9+/=]{{16,}}+(?:\s++[A-Za-z0
 
 
 def _find_api_keys(text: bytes) -> Iterator[Span]:
-    yield from _spans(f"(?<![A-Za-z0-9])(?:{_API_KEYS})", text)
+    if compile_hint(_API_KEYS).search(text):
+        yield from _spans(f"(?<![A-Za-z0-9])(?:{_API_KEYS})", text)
     yield from _spans(_WEBHOOK, text)
     yield from _spans(_PRIVATE_KEY, text)
 
 
 _URL_PASSWORD = r"://[^\s/:\"<>]{0,256}+:([^\s/\"<>]{1,256})@(?=[\w\[/])"
-_STATED_PASSWORD = (
-    r"(?i)(?:password|identified by) '((?:[^'\n]|'')++)'|--password ++(?!-)([^\s\"'\\]++)"
+_STATED_PASSWORDS = (
+    r"password '((?:[^'\n]|'')++)'",
+    r"identified by '((?:[^'\n]|'')++)'",
+    r"--password ++(?!-)([^\s\"'\\]++)",
 )
 _NOT_PASSWORDS = (b"yes", b"no", b"true", b"false", b"null", b"none", b"nil", b"undefined")
 
 
 def _find_passwords(text: bytes) -> Iterator[Span]:
     yield from _spans(_URL_PASSWORD, text)
-    yield from _spans(_STATED_PASSWORD, text)
+    lowered = text.lower()
+    for pattern in _STATED_PASSWORDS:
+        yield from _spans(pattern, lowered)
 
 
 def _is_password(name: bytes, value: bytes) -> bool:
@@ -208,10 +215,14 @@ _IPV4 = (
     rf"(?<![A-Za-z0-9])(?<![0-9]\.){_OCTET}(?:\.{_OCTET}){{3}}"
     r"(?![A-Za-z0-9]|\.[0-9]{1,3}(?![0-9:]| >))"
 )
-# The text before a version, such as ``Chrome/`` or ``version=``, and the text after one.
+# These begin with a literal, and find the places at which the slower patterns are tried.
+_IPV4_MIDDLE = r"\.(?<=[0-9]\.)[0-9]{1,3}+\.[0-9]{1,3}+\.[0-9]"
+_IPV6_MIDDLE = r":(?::|(?:[0-9a-fA-F]{1,4}+:){5})"
+_VERSION_WORDS = (b"version", b"firmware", b"build", b"release", b"ver", b"rv", b"v")
+_VERSION_SEPARATORS = b" :=/(_-\"'"
 _BEFORE_VERSION = (
-    r"(?:(?i:version|\bver|\bbuild|\brelease|firmware|\brv|\bv)[\"']?[ :=/(_-]{1,3}[\"']?"
-    r"|(?<![\w/.-])[A-Z][A-Za-z]{1,24}/|==)\Z"
+    r"(?:(?i:version|firmware|\b(?:build|release|ver|rv|v))[\"']?[ :=/(_-]{1,3}[\"']?"
+    r"|(?<![\w/.-])[A-Z][A-Za-z]{1,24}/|\w==)\Z"
 )
 _BEFORE_VERSION_BYTES_MAX = 32
 _AFTER_VERSION = r"\.(?:RELEASE|Final|GA|jar|el[0-9])|-(?:SNAPSHOT|alpha|beta|rc|[0-9]+\.el[0-9])"
@@ -223,16 +234,24 @@ _IPV6_HINT = r"[0-9a-fA-F]::|::[0-9a-fA-F]|(?:[0-9a-fA-F]{1,4}:){6}[0-9a-fA-F]"
 
 
 def _names_version(before: bytes) -> bool:
-    """True if a text ends with the name of a version or of a product."""
-    return _compiled(_BEFORE_VERSION).search(before[-_BEFORE_VERSION_BYTES_MAX:]) is not None
+    """True if a text ends with the name of a version, or with a product such as ``Chrome/``."""
+    is_possible = before.endswith((b"/", b"==")) or (
+        before.rstrip(_VERSION_SEPARATORS).lower().endswith(_VERSION_WORDS)
+    )
+    return is_possible and _compiled(_BEFORE_VERSION).search(before) is not None
 
 
 def _find_ip_addresses(text: bytes) -> Iterator[Span]:
-    for start, end in _spans(_IPV4, text):
+    for middle in _compiled(_IPV4_MIDDLE).finditer(text):
+        # The end leaves room for the digits that follow an address.
+        found = _compiled(_IPV4).search(text, max(middle.start() - 3, 0), middle.end() + 16)
+        if found is None or found.start() > middle.start():
+            continue
+        start, end = found.span()
         before = text[max(start - _BEFORE_VERSION_BYTES_MAX, 0) : start]
         if not _names_version(before) and not _compiled(_AFTER_VERSION).match(text, end):
             yield start, end
-    if b"::" in text or text.count(b":") >= 6:
+    if _compiled(_IPV6_MIDDLE).search(text):
         for start, end in _spans(_IPV6, text):
             address = text[start:end]
             # Java writes a port after an address without brackets.

@@ -6,7 +6,7 @@ the original text, that address is at the positions 3 to 20, and only these byte
 
 import re
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import NamedTuple
 
@@ -32,6 +32,8 @@ class Notation(NamedTuple):
 
     escape: re.Pattern[bytes]
     decode: Callable[[re.Match[bytes]], bytes]
+    #: The escapes for the characters of a replacement of which a text has no example.
+    spellings: Mapping[bytes, bytes] = {}
 
 
 def _decode_backslash(found: re.Match[bytes]) -> bytes:
@@ -67,6 +69,7 @@ BACKSLASHES = Notation(
         rb"\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}|" + BACKSLASH_START.encode()
     ),
     _decode_backslash,
+    {b"\\": b"\\\\"},
 )
 #: Only text in UTF-8 is decoded, so that SQL's ``LIKE '%david@example.com%'`` keeps its letters.
 PERCENTS = Notation(
@@ -78,6 +81,7 @@ PERCENTS = Notation(
         ).encode()
     ),
     _decode_percent,
+    {b'"': b"%22", b"\\": b"%5C"},
 )
 
 
@@ -118,7 +122,7 @@ class Unescaped:
     def _spellings(self) -> dict[bytes, bytes]:
         escapes = reversed(list(self._notation.escape.finditer(self._source)))
         spellings = {self._notation.decode(found): found[0] for found in escapes}
-        return {b"\\": b"\\\\", **spellings} if self._notation is BACKSLASHES else spellings
+        return {**self._notation.spellings, **spellings}
 
     @cached_property
     def _escapes(self) -> _Escapes:

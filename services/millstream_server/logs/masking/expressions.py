@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from functools import lru_cache
 from typing import Any
 
 Span = tuple[int, int]
@@ -14,15 +15,25 @@ _TOKEN = re.compile(
 )
 
 
-def compile_expression(expression: str, *, is_hint: bool = False, is_ascii: bool = False) -> Any:
-    """Return an expression for bytes. A hint has no groups. Raises ValueError."""
+def compile_expression(expression: str, *, has_groups: bool = True) -> Any:
+    """Return a user's expression for bytes in UTF-8. Raises ValueError."""
+    return _compiled(expression, has_groups=has_groups, is_utf_8=True)
+
+
+@lru_cache(maxsize=256)
+def compile_hint(expression: str) -> Any:
+    """Return a built-in expression without groups, for which each byte is a character."""
+    return _compiled(expression, has_groups=False, is_utf_8=False)
+
+
+def _compiled(expression: str, *, has_groups: bool, is_utf_8: bool) -> Any:
     import re2  # type: ignore[import-untyped]  # on first use, since it slows the start
 
     options = re2.Options()
     options.log_errors = False
     options.max_mem = _MEMORY_BYTES
-    options.never_capture = is_hint
-    if is_ascii:
+    options.never_capture = not has_groups
+    if not is_utf_8:
         options.encoding = re2.Options.Encoding.LATIN1
     try:
         return re2.compile(expression.encode(errors="replace"), options)

@@ -37,6 +37,7 @@ from millstream_server.logs.masking.escapes import (
 from millstream_server.logs.masking.expressions import (
     Span,
     compile_expression,
+    compile_hint,
     replaced_spans,
     without_anchors,
 )
@@ -49,6 +50,9 @@ _BYTES_KEY = BYTES_KEY.encode()
 _EMPTY_VALUE = re.compile(rb'null|None|nil|""|\[\s*\]|\{\s*\}')
 _NUMERIC = re.compile(rb"[0-9.]++")
 _NAME_BYTES_MAX = 32
+# A value that stays is searched for further names. If names within each other's values would make
+# this read a text more often than this, their values are masked instead.
+_READINGS_MAX = 16
 
 
 class SecretFinder:
@@ -62,13 +66,14 @@ class SecretFinder:
         self._delimited = [each.find for each in chosen if each.is_delimited]
         self._regexes = list(map(compile_expression, regexes))
         self.names = MaskedNames(fields, [each.names for each in chosen if each.names])
+        self._names_hint = compile_hint(self.names.hint) if self.names.hint else None
         built_in = [HIDING_ESCAPE, self.names.hint, *(each.hint for each in chosen)]
         if regexes:
             built_in.append(BACKSLASH_START)
         #: RE2 expressions, of which one matches each text with a secret, and any text around it.
         self.hints: list[Any] = [
-            compile_expression("|".join(filter(None, built_in)), is_hint=True, is_ascii=True),
-            *(compile_expression(without_anchors(each), is_hint=True) for each in regexes),
+            compile_hint("|".join(filter(None, built_in))),
+            *(compile_expression(without_anchors(each), has_groups=False) for each in regexes),
         ]
 
     def may_find(self, text: bytes) -> bool:
@@ -83,13 +88,16 @@ class SecretFinder:
         objects = json_text.json_spans(text) if may_descend else []
         if objects == [(0, len(text))]:
             return self._in_json(text, depth)
-        findings = self._delimited_in(text, objects, depth)
+        findings = self._delimited_in(text, objects)
+        if self._names_hint is not None and self._names_hint.search(text):
+            findings += self._in_pairs(text, objects, depth)
         position = 0
         for start, end in objects:
             findings += shifted(self._in_plain(text[position:start], depth), position)
             findings += shifted(self._in_json(text[start:end], depth), start)
             position = end
-        return findings + shifted(self._in_plain(text[position:], depth), position)
+        rest = self._in_plain(text[position:], depth)
+        return findings + (shifted(rest, position) if position else rest)
 
     def _in_plain(self, text: bytes, depth: int) -> list[Finding]:
         level = unescaped(text) if depth < LEVELS_MAX else None
@@ -99,63 +107,81 @@ class SecretFinder:
             return []
         return in_source(self.find(level.text, depth + 1), level)
 
-    def _delimited_in(self, text: bytes, objects: list[Span], depth: int) -> list[Finding]:
-        """Return the values of pairs and the matches of expressions that begin outside of JSON."""
+    def _delimited_in(self, text: bytes, objects: list[Span]) -> list[Finding]:
+        """Return the matches of expressions and delimited detectors that begin outside of JSON."""
         matches = [(span[0], span) for find in self._delimited for span in find(text)]
         for regex in self._regexes:
             matches += replaced_spans(regex, text)
         spans = []
-        findings = []
         for match_start, (start, end) in matches:
             if _span_at(objects, match_start) is None:
                 # A secret that reaches into JSON takes all of it, since a part would be invalid.
                 first = _span_at(objects, start) or (start, end)
                 last = _span_at(objects, end - 1) or (start, end)
                 spans.append((first[0], last[1]))
+        return findings_at(text, spans)
+
+    def _in_pairs(self, text: bytes, objects: list[Span], depth: int) -> list[Finding]:
+        """Return the values of the pairs that begin outside of JSON."""
+        findings = []
         position = 0
-        while self.names.hint and (name := self.names.pair.search(text, position)):
+        read_bytes = 0
+        while name := self.names.pair.search(text, position):
             if around := _span_at(objects, name.start()):
                 position = around[1]
                 continue
-            value = value_after(name)
             position = name.end()
+            value = value_after(name)
             if value is None:
                 continue
             content = text[value.start : value.end]
             if not value.is_quoted and _EMPTY_VALUE.fullmatch(content):
                 continue
-            if not self.names.masks(name, content):
-                findings += shifted(self._in_parent(name, content, depth), value.start)
-            elif (
-                name["quote"] and not value.is_quoted and findings_at(content, [(0, len(content))])
-            ):
-                findings.append(Finding(value.start, value.end, content, name["quote"]))
+            read_bytes += len(content)
+            if self.names.masks(name, content) or read_bytes > _READINGS_MAX * len(text):
+                own = findings_at(content, [(0, len(content))])
+                if own and name["quote"] and not value.is_quoted:
+                    own = [Finding(0, len(content), content, name["quote"])]
+                position = value.end
             else:
-                spans.append((value.start, value.end))
-            position = value.end
-        return findings + findings_at(text, spans)
+                own = self._in_parent(name, content, depth)
+            findings += shifted(own, value.start)
+        return findings
 
     def _in_parent(self, name: re.Match[bytes], value: bytes, depth: int) -> list[Finding]:
-        """Search the value of a name that is not masked as a whole."""
-        if depth >= LEVELS_MAX:
-            return []
+        """Search the value of ``user`` for the rest of a field such as ``user.email``."""
         fields = self.names.inner_fields(name)
         return finder_for((), fields, ()).find(value, depth + 1) if fields else []
 
     def _in_json(self, text: bytes, depth: int) -> list[Finding]:
         hits = sorted(found.span() for hint in self.hints for found in hint.finditer(text))
         findings = list(self._across_tokens(text)) if self._regexes and hits else []
-        member_end = 0
+        masked_end = 0
+        read_bytes = 0
         for start, end in json_text.tokens_at(text, hits):
+            if start < masked_end:
+                continue
             if text[start] != QUOTE:
                 findings += self._in_number(text, start, end)
                 continue
             findings += self._in_string(text, start, end, depth)
             value_start = json_text.member_value_start(text, end)
-            if value_start is not None and start >= member_end:
-                member = self._in_member(text, text[start + 1 : end - 1], value_start, depth)
-                findings += member
-                member_end = max((each.end for each in member), default=0)
+            if value_start is None:
+                continue
+            key = _content_of(text[start:end])
+            name = self.names.match(key)
+            value = json_text.value_at(text, value_start) if name or key == _BYTES_KEY else b""
+            if not value or _EMPTY_VALUE.fullmatch(value):
+                continue
+            read_bytes += len(value)
+            is_too_nested = read_bytes > _READINGS_MAX * len(text)
+            if is_too_nested or (name and self.names.masks(name, _content_of(value))):
+                findings += shifted(_whole_json_value(value), value_start)
+                masked_end = value_start + len(value)
+            elif key == _BYTES_KEY and (array := ByteArray.of(value)):
+                findings += shifted(array.in_source(self.find(array.text, depth + 1)), value_start)
+            elif name:
+                findings += shifted(self._in_parent(name, value, depth), value_start)
         return findings
 
     def _in_string(self, text: bytes, start: int, end: int, depth: int) -> list[Finding]:
@@ -163,8 +189,6 @@ class SecretFinder:
         if _NUMERIC.fullmatch(content):
             spans = self._in_numeric(text, start + 1, end - 1)
             return shifted(findings_at(content, spans), start + 1)
-        if b"\\" not in content:
-            return shifted(self.find(content, depth + 1), start + 1)
         level = Unescaped(content, BACKSLASHES)
         findings = self.find(level.text, depth + 1)
         return shifted(in_source(findings, level, _json_escaped), start + 1)
@@ -187,29 +211,6 @@ class SecretFinder:
         for regex in self._regexes:
             spans += (span for _, span in replaced_spans(regex, text[start:end]))
         return spans
-
-    def _in_member(self, text: bytes, key: bytes, start: int, depth: int) -> list[Finding]:
-        """Search the value of a member, given its name."""
-        name = self.names.match(Unescaped(key, BACKSLASHES).text if b"\\" in key else key)
-        if name is None and key != _BYTES_KEY:
-            return []
-        end = json_text.value_end(text, start)
-        if end is None or _EMPTY_VALUE.fullmatch(text, start, end):
-            return []
-        value = text[start:end]
-        if name is None:
-            array = ByteArray.of(value)
-            return (
-                shifted(array.in_source(self.find(array.text, depth + 1)), start) if array else []
-            )
-        if value[0] != QUOTE:
-            if self.names.masks(name, value):
-                return [Finding(start, end, value, b'"')]
-            return shifted(self._in_parent(name, value, depth), start)
-        level = Unescaped(value[1:-1], BACKSLASHES)
-        if not self.names.masks(name, level.text):
-            return shifted(self._in_parent(name, value, depth), start)
-        return shifted(in_source(findings_at(level.text, [(0, len(level.text))]), level), start + 1)
 
     def _across_tokens(self, text: bytes) -> Iterator[Finding]:
         """Apply expressions such as ``"pin":(\\d+)``, which begin before a value. Each match masks
@@ -249,6 +250,20 @@ def _span_at(spans: list[Span], position: int) -> Span | None:
     """Return the one of some ascending spans that contains a position."""
     index = bisect_right(spans, position, key=itemgetter(1))
     return spans[index] if index < len(spans) and spans[index][0] <= position else None
+
+
+def _content_of(value: bytes) -> bytes:
+    """Return the text of a JSON string. Any other value stays as it is."""
+    if value[0] != QUOTE:
+        return value
+    return Unescaped(value[1:-1], BACKSLASHES).text if b"\\" in value else value[1:-1]
+
+
+def _whole_json_value(value: bytes) -> list[Finding]:
+    if value[0] != QUOTE:
+        return [Finding(0, len(value), value, b'"')]
+    level = Unescaped(value[1:-1], BACKSLASHES)
+    return shifted(in_source(findings_at(level.text, [(0, len(level.text))]), level), 1)
 
 
 def _json_escaped(text: bytes) -> bytes:

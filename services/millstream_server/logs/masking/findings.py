@@ -37,12 +37,17 @@ class Finding(NamedTuple):
 
 def findings_at(text: bytes, spans: list[Span]) -> list[Finding]:
     """Return findings for the parts of some spans that are not yet masked."""
+    if not spans:
+        return []
     return [Finding(start, end, text[start:end]) for start, end in unmasked_parts(text, spans)]
 
 
 def shifted(findings: list[Finding], offset: int) -> list[Finding]:
     """Return the findings in a part of a text as findings in the whole text."""
-    return [Finding(start + offset, end + offset, *rest) for start, end, *rest in findings]  # type: ignore[arg-type]
+    return [
+        Finding(start + offset, end + offset, value, quote, encoders)
+        for start, end, value, quote, encoders in findings
+    ]
 
 
 def in_source(
@@ -73,6 +78,8 @@ def replaced(rule: MaskRule, text: bytes, findings: Iterable[Finding], *, may_gr
 
 
 def _spelled(finding: Finding, replacement: bytes) -> bytes:
+    if not finding.quote and not finding.encoders:
+        return replacement
     return _encoded(finding, finding.quote + replacement + finding.quote)
 
 

@@ -23,10 +23,11 @@ from millstream_server.logs.masking.escapes import (
     LEVELS_MAX,
     Unescaped,
 )
-from millstream_server.logs.masking.expressions import Span, compile_expression
+from millstream_server.logs.masking.expressions import Span, compile_hint
 from millstream_server.logs.masking.findings import Finding, findings_at, in_source, shifted
 
 _BYTE_ARRAY = re.compile(rb'"%s"\s*+:\s*+(\[[0-9,\s]*+\])' % BYTES_KEY.encode())
+_INVALID = re.compile("[\ufffd\ud800-\udfff]")
 _ANY_TEXT = "(?s:.)"
 
 
@@ -50,11 +51,17 @@ class FormatFields:
         findings = []
         text = line.text
         for layer in line.layers:
-            for start, end in self._spans_in(layer, text):
-                findings += _located(valid, _encoded(text[:end]), len(_encoded(text[:start])))
-            text = visible_text(layer.inner or "")
-        if MESSAGE in self._names and text and not (line.layers and line.layers[-1].inner_key):
-            findings += _located(valid, _encoded(text), 0)
+            spans = list(self._spans_in(layer, text))
+            inner = visible_text(layer.inner or "")
+            # A message with a name is masked like any other member or pair.
+            if MESSAGE in self._names and layer is line.layers[-1] and not layer.inner_key:
+                start = text.rfind(inner)
+                spans += [(start, start + len(inner))] if inner and start >= 0 else []
+            if spans:
+                findings += _in_layer(valid, text, spans)
+            text = inner
+        if MESSAGE in self._names and not line.layers:
+            findings += _in_layer(valid, text, [(0, len(text))])
         return findings
 
     def _spans_in(self, layer: Layer, text: str) -> Iterator[Span]:
@@ -90,24 +97,37 @@ def _hint_for(literals: set[str]) -> Any:
         for literal in sorted(literals)
     ]
     hidden = rf"\\u00|\\t|\x1b|#033|{BYTES_KEY}"
-    return compile_expression(f"(?i:{'|'.join(expressions)})|{hidden}", is_hint=True, is_ascii=True)
+    return compile_hint(f"(?i:{'|'.join(expressions)})|{hidden}")
 
 
-def _located(text: bytes, needle: bytes, start: int, depth: int = 0) -> list[Finding]:
-    """Return the finding for the end of a needle, from ``start`` on, wherever a text spells it."""
-    position = text.find(needle)
-    if position >= 0:
-        return findings_at(text, [(position + start, position + len(needle))])
-    if depth == LEVELS_MAX:
-        return []
+def _located(text: bytes, needle: bytes, spans: list[Span], depth: int = 0) -> list[Finding]:
+    """Return the findings for some parts of a needle, wherever a text spells the needle."""
+    starts = []
+    position = 0
+    while (start := text.find(needle, position)) >= 0:
+        starts.append(start)
+        position = start + len(needle)
+    if starts or depth == LEVELS_MAX:
+        return findings_at(
+            text, [(at + first, at + last) for at in starts for first, last in spans]
+        )
     if (found := _BYTE_ARRAY.search(text)) and (array := ByteArray.of(found[1])):
-        findings = _located(array.text, needle, start, depth + 1)
+        findings = _located(array.text, needle, spans, depth + 1)
         return shifted(array.in_source(findings), found.start(1))
     for notation in (COLOURS, BACKSLASHES):
         if notation.escape.search(text):
             level = Unescaped(text, notation)
-            return in_source(_located(level.text, needle, start, depth + 1), level)
+            return in_source(_located(level.text, needle, spans, depth + 1), level)
     return []
+
+
+def _in_layer(value: bytes, text: str, spans: list[Span]) -> list[Finding]:
+    """Return the findings in a record's value for some parts of a layer's text."""
+    # The parser has replaced the invalid bytes within escapes, so the record lacks the rest.
+    invalid = _INVALID.search(text, max(end for _, end in spans))
+    needle = _encoded(text[: invalid.start()] if invalid else text)
+    sizes = [(len(_encoded(text[:start])), len(_encoded(text[:end]))) for start, end in spans]
+    return _located(value, needle, sizes) if needle else []
 
 
 def _encoded(text: str) -> bytes:

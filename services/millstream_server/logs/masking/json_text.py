@@ -24,8 +24,8 @@ QUOTE = ord('"')
 def json_spans(text: bytes) -> list[Span]:
     """Return the objects and arrays in a text, or the string that is the whole text."""
     if whole := _WHOLE_START.match(text):
-        end = value_end(text, whole.end())
-        if end is not None and _BLANK.match(text, end):
+        end = whole.end() + len(value_at(text, whole.end()))
+        if _BLANK.match(text, end):
             return [(whole.end(), end)]
     spans = []
     position = 0
@@ -36,13 +36,13 @@ def json_spans(text: bytes) -> list[Span]:
     return spans
 
 
-def value_end(text: bytes, start: int) -> int | None:
-    """Return the end of the value that starts at a position, or None if there is no value."""
+def value_at(text: bytes, start: int) -> bytes:
+    """Return the value that starts at a position. The result is empty if there is none."""
     if text[start : start + 1] in (b"{", b"["):
         end, is_closed = _closing(text, start)
-        return end if is_closed else None
+        return text[start:end] if is_closed else b""
     token = _TOKEN.match(text, start)
-    return token.end() if token else None
+    return token[0] if token else b""
 
 
 def member_value_start(text: bytes, token_end: int) -> int | None:

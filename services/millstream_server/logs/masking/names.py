@@ -29,7 +29,7 @@ class MaskedNames:
         endings = [f"(?P<secret{number}>{each.ending})" for number, each in enumerate(secrets)]
         whole = rf"(?<!\w)(?<!\w-)(?:(?P<field>{_either(own)})|(?P<parent>{_either(parents)}))"
         names = "|".join([whole, *endings] if fields else endings) or _NOTHING
-        self._names = re.compile(rf"(?:{names})\Z".encode(), re.IGNORECASE)
+        self._names = re.compile(rf"(?:{names})\]?\Z".encode(), re.IGNORECASE)
         #: Finds a name and its separator in a text that is not JSON.
         self.pair = re.compile(f"(?:{names}){SEPARATOR}".encode(), re.IGNORECASE)
         every = [*own, *parents, *(each.ending for each in secrets)]

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 
 from millstream_server.logs.line.fields import STREAM_HEADER
+from millstream_server.logs.line.formats.table import ALIASES
 from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.logs.line.split_lines import SPLIT_HEADER
 from millstream_server.logs.line.streams import Headers
@@ -30,8 +31,14 @@ class RecordMask:
 
     def __init__(self, rule: MaskRule, parsers: ParserSet) -> None:
         self._rule = rule
-        self.finder = finder_for(rule.detectors, rule.fields, rule.regexes)
-        self.format_fields = FormatFields(rule.fields, parsers)
+        # A query for ``host`` also finds ``hostname``, so both must be masked.
+        names = [name for field in rule.fields for name in (field, *ALIASES.get(field, ()))]
+        self.finder = finder_for(rule.detectors, tuple(names), rule.regexes)
+        self._format_fields = FormatFields(rule.fields, parsers)
+        #: Like the hints of the finder, for the value of a record.
+        self.value_hints = [*self.finder.hints, *filter(None, [self._format_fields.hint])]
+        #: False if ``masked_value`` ignores the headers.
+        self.needs_headers = bool(parsers and self._format_fields.hint)
         self.masks_whole_key = _KEY_FIELD in rule.fields
 
     def masked_text(self, text: bytes, *, may_grow: bool) -> bytes:
@@ -45,10 +52,12 @@ class RecordMask:
                 break
         return text
 
-    def without_format_fields(self, value: bytes, headers: Headers, *, may_grow: bool) -> bytes:
-        """Return a value without the fields that only a format supplies."""
-        findings = self.format_fields.find(value, headers)
-        return replaced(self._rule, value, findings, may_grow=may_grow)
+    def masked_value(self, value: bytes, headers: Headers, *, may_grow: bool) -> bytes:
+        """Return a record's value without secrets. The headers select its parser."""
+        # These come first, because a line may lose its format with its other secrets.
+        if findings := self._format_fields_in(value, headers):
+            value = replaced(self._rule, value, findings, may_grow=may_grow)
+        return self.masked_text(value, may_grow=may_grow)
 
     def masked_key(self, key: bytes, *, may_grow: bool) -> bytes:
         """Return a record's key without secrets."""
@@ -75,8 +84,7 @@ class RecordMask:
 
     def _findings(self, key: bytes, value: bytes, headers: Headers) -> Iterator[Finding]:
         yield from self._in_text(value)
-        if self.format_fields.hint is not None and self.format_fields.hint.search(value):
-            yield from self.format_fields.find(value, headers)
+        yield from self._format_fields_in(value, headers)
         yield from _whole(key) if self.masks_whole_key else self._in_text(key)
         for text, own_value in headers:
             name = text.encode(errors="replace")
@@ -85,6 +93,10 @@ class RecordMask:
                 yield from self._in_text(name)
                 is_whole = self._masks_whole(name, content)
                 yield from _whole(content) if is_whole else self._in_text(content)
+
+    def _format_fields_in(self, value: bytes, headers: Headers) -> list[Finding]:
+        hint = self._format_fields.hint
+        return self._format_fields.find(value, headers) if hint and hint.search(value) else []
 
     def _in_text(self, text: bytes) -> list[Finding]:
         return self.finder.find(text) if text and self.finder.may_find(text) else []

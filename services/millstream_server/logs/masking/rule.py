@@ -7,9 +7,9 @@ from millstream_server.logs.masking.expressions import compile_expression, witho
 
 # With these limits, the query for a mask is within the limits of a query.
 FIELDS_MAX = 32
-FIELD_LENGTH_MAX = 100
-REGEXES_MAX = 8
-REGEXES_LENGTH_MAX = 1000
+FIELD_LENGTH_MAX = 64
+REGEXES_MAX = 6
+REGEX_LENGTH_MAX = 500
 _FIELD_PARTS_MAX = 8
 # RE2 takes up to a millisecond to parse each of these.
 _UNICODE_CLASSES_MAX = 16
@@ -44,12 +44,9 @@ def check_rule(rule: MaskRule) -> None:
         raise ValueError(f"a mask has at most {FIELDS_MAX} fields")
     for name in rule.fields:
         _check_field(name)
+    if len(rule.regexes) > REGEXES_MAX:
+        raise ValueError(f"a mask has at most {REGEXES_MAX} regular expressions")
     joined = "".join(rule.regexes)
-    if len(rule.regexes) > REGEXES_MAX or len(joined) > REGEXES_LENGTH_MAX:
-        raise ValueError(
-            f"a mask has at most {REGEXES_MAX} regular expressions, with at most "
-            f"{REGEXES_LENGTH_MAX} characters in total"
-        )
     if joined.replace("\\\\", "").lower().count("\\p") > _UNICODE_CLASSES_MAX:
         raise ValueError(f"a mask has at most {_UNICODE_CLASSES_MAX} Unicode classes such as \\pL")
     for number, expression in enumerate(rule.regexes, 1):
@@ -71,9 +68,13 @@ def _check_field(name: str) -> None:
 
 
 def _check_expression(expression: str, number: str) -> None:
+    if len(expression) > REGEX_LENGTH_MAX:
+        raise ValueError(
+            f"the regular expression{number} has more than {REGEX_LENGTH_MAX} characters"
+        )
     try:
         compile_expression(expression)
-        anywhere = compile_expression(without_anchors(expression), is_hint=True)
+        anywhere = compile_expression(without_anchors(expression), has_groups=False)
     except ValueError as error:
         raise ValueError(f"the regular expression{number} is not valid in RE2: {error}") from None
     if anywhere.search(b""):

@@ -1,0 +1,65 @@
+"""Masks decoded records with the engine for columns, as a broker's worker does."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.logs.columns.buffers import binary_array, listed
+from millstream_server.logs.columns.header_sets import HEADERS_TYPE
+from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.masking.columns import RecordColumns, mask_columns
+from millstream_server.logs.masking.rule import MaskRule
+
+
+class PlainRecord(NamedTuple):
+    """The parts of a record that a mask reads."""
+
+    value: bytes | None
+    key: bytes | None = None
+    headers: tuple[tuple[bytes, bytes | None], ...] = ()
+
+
+def columns_of(records: Sequence[PlainRecord]) -> RecordColumns:
+    """Return the columns of some records."""
+    return RecordColumns(
+        binary_array([record.key for record in records]),
+        binary_array([record.value for record in records]),
+        pa.array([list(record.headers) for record in records], HEADERS_TYPE),
+    )
+
+
+def records_of(columns: RecordColumns) -> list[PlainRecord]:
+    """Reverse ``columns_of``."""
+    headers = [
+        tuple((header["name"], header["value"]) for header in row)
+        for row in columns.headers.to_pylist()
+    ]
+    return list(map(PlainRecord, listed(columns.values, None), listed(columns.keys, None), headers))
+
+
+def masked_records(
+    rule: MaskRule,
+    records: Sequence[PlainRecord],
+    parsers: ParserSet = NO_PARSERS,
+    *,
+    may_grow: bool = True,
+) -> list[PlainRecord]:
+    """Mask all records, and check that exactly the changed ones are reported."""
+    everything = np.ones(len(records), bool)
+    columns, is_changed = mask_columns(
+        rule, columns_of(records), everything, parsers, may_grow=may_grow
+    )
+    masked = records_of(columns)
+    assert is_changed.tolist() == [new != old for new, old in zip(masked, records, strict=True)]
+    return masked
+
+
+def masked_lines(
+    rule: MaskRule, lines: Sequence[str], parsers: ParserSet = NO_PARSERS, *, may_grow: bool = True
+) -> list[str]:
+    """Like ``masked_records``, for records that have only a text."""
+    records = [PlainRecord(line.encode()) for line in lines]
+    masked = masked_records(rule, records, parsers, may_grow=may_grow)
+    return [(record.value or b"").decode() for record in masked]

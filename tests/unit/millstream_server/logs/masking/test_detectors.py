@@ -1,0 +1,73 @@
+import uuid
+from random import Random
+
+import pytest
+
+from millstream_server.logs.masking.detectors import DETECTORS
+from millstream_server.logs.masking.rule import MaskRule
+from tests.masked_records import masked_lines
+from tests.planted_secrets import with_check_digit
+
+ALL = MaskRule("x", tuple(DETECTORS))
+
+
+@pytest.mark.parametrize(
+    "marked",
+    [
+        "用户«ann@example.com»登录",
+        "LIKE '%«david@example.com»%' OR LIKE '%«4111111111111111»%'",
+        "first#012«ann@example.com»#012«10.0.0.1»",
+        "«3056 930902 5904» and card_«5555555555554444», «4111+1111+1111+1111»",
+        "order 1234 «4111 1111 1111 1111»",
+        "Authorization: Basic «YW5uOnNlY3JldA==»",
+        "-----BEGIN RSA PRIVATE KEY-----\n«MIIEowIBAAKCAQEAabcdefgh\nijkl==»\n-----END",
+        "https://hooks.slack.com/services/«T0000/B0000/abcdefghijklmnop»",
+        "redis://:«p@ss»@cache.example.com:6379/0",
+        "mysql --password «hunter2» -h db",
+        "Server=db;Pwd=«a,b»;Database=shop",
+        'Parameters: {"user"=>{"password"=>"«a b»"}}',
+        "user%5Bpassword%5D=«abc»&x=1",
+        'token=x(password="«a b»")',
+        '{"message":"cut off","password":"«hunt',
+        "/«10.0.0.1»:80 «10.0.0.1».51234 > «10.0.0.2».80: «::ffff:10.0.0.1» «fe80::1»%eth0",
+    ],
+)
+def test_a_detector_replaces_exactly_the_marked_text(marked):
+    parts = marked.replace("»", "«").split("«")
+    expected = "".join("MASKED-x" if index % 2 else part for index, part in enumerate(parts))
+
+    assert masked_lines(ALL, ["".join(parts)]) == [expected]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "4111111111111112 0.4111111111111111 4111111111111111.5 a4111111111111111",
+        '{"span_id":"4111111111111111","spanId":4111111111111111} span_id=4111111111111111',
+        "00-4bf92f3577b34da6a3ce929d0e0e4736-4111111111111111-01",
+        "41111111-1111-1111-4111-111111111111",
+        '{"version":"1.2.3.4"} Chrome/120.0.0.0 v1.2.3.4 1.2.3.4.5 4.3.2.1.RELEASE 1.2.3.400',
+        "12:00:00 2026:12:00:00 00:1a:2b:3c:4d:5e Face::add std::vector",
+        "user@1000.service logo@2x.png react@18.2.0 root@db chacha20-poly1305@openssh.com",
+        "Failed password for root (using password: YES) PWD=/home/ann password= user=ann",
+        'msg="enter password:" user="ann"',
+        '{"password":null,"m":"password=","token":"expired","tokens":12345678,"n":1}',
+        "Bearer token is missing; unexpected token: }",
+    ],
+)
+def test_harmless_text_stays(line):
+    assert masked_lines(ALL, [line]) == [line]
+
+
+def test_ids_and_times_stay_even_if_they_pass_luhn():
+    random = Random(1)
+    lines = []
+    for _ in range(1000):
+        nanos = str(random.randrange(10**18, 2 * 10**18))
+        times = [with_check_digit(nanos[: length - 1]) for length in (10, 13, 16, 19)]
+        date = with_check_digit(f"202601311200{nanos[-3:]}")
+        digits = with_check_digit(f"4{nanos[5:]}")
+        ids = [uuid.UUID(digits * 2), digits * 2, uuid.UUID(int=random.getrandbits(128))]
+        lines.append(" ".join(map(str, [*times, date, *ids])))
+
+    assert masked_lines(ALL, lines) == lines
