@@ -24,6 +24,7 @@ from millstream_server.erasure.planning.plans import (
 from millstream_server.erasure.planning.selection import TargetTopic, select_targets
 from millstream_server.erasure.wire import run_count
 from millstream_server.runtime.rpc.access import Access
+from millstream_server.search.older_versions.secret_terms import check_secret_terms
 
 _CONCURRENT_SCANS = 4
 # A scan may cover years of archived records. It stops early if its caller or its broker does.
@@ -58,6 +59,7 @@ class PlannedErasure:
         context = self._context
         await context.routing.refresh()
         check_backups_allowed(context.image.metadata_version)
+        check_secret_terms(context.image.metadata_version, self.wanted.query)
         candidates = await self._candidates()
         log_topics = context.replicas.context.config.log_topics
         targets, warnings = select_targets(

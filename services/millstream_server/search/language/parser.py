@@ -5,17 +5,19 @@
     query   = all { "OR" all }
     all     = ( unary | extract ) { [ "AND" ] ( unary | extract ) }
     extract = ( "extract=<" | "extract_regex=<" ) quoted ">"
-    unary   = "NOT" unary | "(" query ")" | field operator value | list | word | JSON | value
+    unary   = "NOT" unary | "(" query ")" | field operator value | list | word | secret | JSON
+              | value
     list    = name "in" "(" value "," value { "," value } ")"
     word    = "word=<" ( quoted | text up to ">" ) ">"
+    secret  = ( "secret=<" | "secret_field=<" | "secret_regex=<" ) ( quoted | text up to ">" ) ">"
     field   = name | quoted
     value   = quoted | text up to a space, or up to a closing parenthesis that it did not open
 
 In a value without quotes, ``*`` is a wildcard, except in a regular expression or a comparison.
 A list and a piece of JSON can also be text from a line, so they find that text as well.
 An extraction selects no lines, and defines its fields for the whole query.
-Every earlier version rejects ``=<``, so no node gives a whole word or an extraction another
-meaning.
+Every earlier version rejects ``=<``, so no node gives a whole word, a secret or an extraction
+another meaning.
 """
 
 import operator
@@ -44,6 +46,7 @@ from millstream_server.search.language.pasted_json import (
     pasted_json_at,
 )
 from millstream_server.search.language.screen_text import or_screen_text
+from millstream_server.search.language.secret_terms import REGEX_KEYWORD, HasSecret
 from millstream_server.search.language.terms import (
     AllOf,
     AnyOf,
@@ -84,6 +87,7 @@ _LIST = re.compile(
     rf"\((\s*+(?:{_ITEM.pattern})(?:\s*+,\s*+(?:{_ITEM.pattern}))++)\s*+\)(?![^\s)])"
 )
 _WORD_START = re.compile(r"word=<")
+_SECRET_START = re.compile(r"(secret(?:_field|_regex)?)=<")
 _EXTRACTION_START = re.compile(r"(extract(?:_regex)?)=<")
 _BARE_WORD = re.compile(r"[^\s>*]*+")
 _WORD_END = re.compile(r">(?![^\s)])")
@@ -154,6 +158,13 @@ def has_exact_terms(text: str) -> bool:
     return parser.has_exact_terms
 
 
+def has_secret_terms(text: str) -> bool:
+    """True if a query has a term such as ``secret=<email>``. Raises QueryError."""
+    parser = _Parser(text)
+    parser.parse()
+    return parser.has_secret_terms
+
+
 def has_blank_value(text: str) -> bool:
     """True if a term's text, value or expression has only whitespace or wildcards. ``field=*`` is
     not such a term. Raises QueryError."""
@@ -184,6 +195,7 @@ class _Parser:
         self._unicode_classes = 0
         self._negations = 0
         self.has_exact_terms = False
+        self.has_secret_terms = False
         self.has_blank_value = False
         self.hints: list[foreign_syntax.Hint] = []
         #: For each side of the outermost OR, its terms with their texts.
@@ -311,6 +323,8 @@ class _Parser:
             )
         if self._take(_WORD_START):
             return self._whole_words()
+        if found := self._take(_SECRET_START):
+            return self._secret(found[1])
         problem = foreign_syntax.mistake_at(self._text, start)
         if problem:
             raise QueryError(problem, start)
@@ -348,14 +362,34 @@ class _Parser:
             return AnyOf([self._members(pasted), Words(pieces)])
         return or_screen_text(Words(pieces), pieces)
 
-    def _whole_words(self) -> Term:
-        start = self._at
-        if start < len(self._text) and self._at_quote():
-            text = self._quoted()
+    def _bracketed(self, *, is_pattern: bool = False) -> str:
+        """Read a text and the ``>`` after it. The result is empty if either is missing."""
+        if self._at < len(self._text) and self._at_quote():
+            text = self._quoted(is_pattern=is_pattern)
         else:
             found = self._take(_BARE_WORD)
             text = found[0] if found else ""
-        if not text or not self._take(_WORD_END):
+        return text if text and self._take(_WORD_END) else ""
+
+    def _secret(self, keyword: str) -> Term:
+        start = self._at
+        text = self._bracketed(is_pattern=keyword == REGEX_KEYWORD)
+        if not text:
+            raise QueryError(
+                'write secret=<email>, secret_field=<password> or secret_regex=<"pin \\d+">', start
+            )
+        if keyword == REGEX_KEYWORD:
+            self._count_pattern(text, start)
+        self.has_secret_terms = True
+        try:
+            return HasSecret(keyword, text)
+        except ValueError as error:
+            raise QueryError(str(error), start) from None
+
+    def _whole_words(self) -> Term:
+        start = self._at
+        text = self._bracketed()
+        if not text:
             raise QueryError(
                 "write a whole word as word=<502>, and quote a text with a space, * or >, as in "
                 'word=<"disk full">',
@@ -470,6 +504,13 @@ class _Parser:
     def _pattern(self, field: LineField) -> Term:
         start = self._at
         pattern = self._quoted(is_pattern=True) if self._at_quote() else self._unquoted()
+        self._count_pattern(pattern, start)
+        try:
+            return MatchesPattern(field, pattern)
+        except ValueError as error:
+            raise QueryError(f"not a valid RE2 expression: {error}", start) from None
+
+    def _count_pattern(self, pattern: str, start: int) -> None:
         self._patterns += 1
         if self._patterns > _PATTERNS_MAX or len(pattern) > _PATTERN_LENGTH_MAX:
             raise QueryError(
@@ -478,10 +519,6 @@ class _Parser:
                 start,
             )
         self._count_unicode_classes(pattern, start)
-        try:
-            return MatchesPattern(field, pattern)
-        except ValueError as error:
-            raise QueryError(f"not a valid RE2 expression: {error}", start) from None
 
     def _count_unicode_classes(self, pattern: str, start: int) -> None:
         self._unicode_classes += pattern.replace("\\\\", "").lower().count("\\p")

@@ -7,13 +7,16 @@ from millstream_metadata.metadata_version import PARSERS_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.search.derived_fields.fields import PATTERN, ROUTE
 from millstream_server.search.language.parser import has_derived_fields
+from millstream_server.search.older_versions.secret_terms import check_secret_terms
 from millstream_server.search.statistics.names import parse_statistic
 
 
 def check_derived_fields(
     metadata_version: int, query: str, names: Iterable[str], statistics: Iterable[str] = ()
 ) -> None:
-    """Raise ServiceError UNSUPPORTED if a valid search has fields that some node may not know."""
+    """Raise ServiceError UNSUPPORTED if a valid search has fields or terms that some node may not
+    know."""
+    check_secret_terms(metadata_version, query)
     if metadata_version >= PARSERS_VERSION:
         return
     used = {*names, *(parse_statistic(text).field for text in statistics if text)}

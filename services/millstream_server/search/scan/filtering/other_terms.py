@@ -1,8 +1,9 @@
-"""Decides LogQL's pipelines, log patterns, and the terms that only cells can decide."""
+"""Decides LogQL's pipelines, log patterns, secrets, and the terms that only cells can decide."""
 
 from millstream_server.logs.columns.cells import MatchVerdict
 from millstream_server.logs.columns.lists import mask_of
 from millstream_server.logs.columns.signatures.line_signatures import signatures_of
+from millstream_server.search.language.secret_terms import HasSecret
 from millstream_server.search.language.templates import HasTemplate
 from millstream_server.search.language.terms import Term
 from millstream_server.search.logql.columns.matching import (
@@ -13,12 +14,15 @@ from millstream_server.search.logql.columns.processed_columns import LineColumns
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.scan.filtering.conditions import Condition, condition_by_bytes
 from millstream_server.search.scan.filtering.line_block import LineBlock
+from millstream_server.search.scan.filtering.secret_hints import secrets_by_bytes
 
 
 def other_by_bytes(term: Term, block: LineBlock) -> MatchVerdict:
     """Decide the lines whose spelling suffices."""
     if isinstance(term, Pipeline):
         return verdict_of_line_filters(term, block.texts)
+    if isinstance(term, HasSecret):
+        return secrets_by_bytes(term, block)
     return block.undecided()
 
 
