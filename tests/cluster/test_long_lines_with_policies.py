@@ -48,6 +48,10 @@ class Site:
         status, text = push(self.address, as_json((labels, entries)), {"X-Scope-OrgID": self.name})
         return 200 if status == 204 else status, text
 
+    def counts(self):
+        info = self.admin.describe_policy(self.name)
+        return info.affected_lines, info.affected_bytes
+
     def hits(self):
         hits = search(self.topic, "", bootstrap_servers=self.address)
         return sorted(hits, key=lambda hit: hit.offset)
@@ -83,6 +87,7 @@ def test_a_value_that_exceeds_a_record_is_masked_whole(site):
     assert site.send("first", line, "last")[0] == 200
     masked = line.replace("secret " * 900, f"MASKED-{site.name}")
     assert site.lines() == ["first", masked, "last"]
+    assert site.counts() == (1, len(line))
 
 
 def test_a_condition_on_the_whole_line_masks_all_pieces_and_their_envelope(site):
@@ -106,6 +111,26 @@ def test_a_dropped_line_leaves_no_piece(site):
     assert site.send(debug)[0] == 200
     assert site.send("first", debug, error, debug)[0] == 200
     assert site.lines() == ["first", error]
+    assert site.counts() == (3, 3 * len(debug))
+
+
+def test_the_pieces_of_a_kept_line_do_not_meet_a_negated_condition(site):
+    site.create_policy(drop=True, where="NOT state=paid")
+    line = json.dumps({"note": PADDING, "state": "paid"})
+    assert site.send(line, "noise")[0] == 200
+    assert site.lines() == [line]
+
+
+def test_a_sample_keeps_a_long_line_together_with_its_trace(site):
+    site.create_policy(sample=0.5, where="service=cart")
+    traces = [{"trace_id": f"{number:032x}"} for number in range(1, 21)]
+    lines = [
+        json.dumps({**trace, "note": PADDING[:size]}) for trace in traces for size in (9, 2500)
+    ]
+    assert site.send(*lines)[0] == 200
+    kept = [json.loads(line)["trace_id"] for line in site.lines()]
+    assert 0 < len(kept) < len(lines)
+    assert kept[::2] == kept[1::2]
 
 
 def test_a_sample_keeps_its_share_of_identical_lines_whole(site, monkeypatch):

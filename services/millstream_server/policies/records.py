@@ -1,6 +1,6 @@
 """Applies policies to single records, for callers that have no batches."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from millstream.record import build_batch, encode_records, parse_header
@@ -10,6 +10,7 @@ from millstream_server.policies.rewriting.messages import (
     RewriteRequest,
     RewriteResult,
     RewriteWorkers,
+    RuleCount,
     TopicRules,
     rewrite_in,
 )
@@ -25,10 +26,13 @@ class PlainRecord(NamedTuple):
 
 
 async def rewritten_records(
-    workers: RewriteWorkers, rules: TopicRules, records: Sequence[PlainRecord]
+    workers: RewriteWorkers,
+    rules: TopicRules,
+    records: Sequence[PlainRecord],
+    count: Callable[[Sequence[RuleCount]], None] = lambda counts: None,
 ) -> list[PlainRecord | None]:
     """Return each record as it would be stored, or None if it would be removed. The records must
-    fit into one batch. Raises ServiceError."""
+    fit into one batch. ``count`` receives the effect of each policy. Raises ServiceError."""
     if not records:
         return []
     keys, values, headers = zip(*records, strict=True)
@@ -41,6 +45,7 @@ async def rewritten_records(
     [result] = await rewrite_in(workers, [RewriteRequest(rules, [batch])])
     if result.problem:
         raise failure_of(result)
+    count(result.counts)
     if result.batches is None:
         return list(records)
     stored: list[PlainRecord | None] = [None] * len(records)

@@ -11,6 +11,8 @@ SPLIT_HEADER = "split_line"
 _ID_DIGITS = 16
 #: The size of the header's name and value.
 SPLIT_HEADER_BYTES = len(SPLIT_HEADER) + _ID_DIGITS
+#: Begins the id of a line that the policies have kept as a whole, before a broker has split it.
+KEPT_ID_PREFIX = "0000"
 _ID = re.compile(b"[0-9a-f]{%d}" % _ID_DIGITS)
 # A searched text is least likely to contain the first of these, so a piece ends with it if that
 # makes the piece at most this much shorter.
@@ -52,6 +54,11 @@ def pieces_of(line: bytes, bytes_max: int) -> Iterator[bytes]:
 def new_split_id() -> str:
     """Return a random id. An erasure removes all records with an id, so lines must not share it."""
     return token_hex(_ID_DIGITS // 2)
+
+
+def kept_split_id(split_id: str) -> str:
+    """Return the id under which no policy drops or samples the pieces of a line again."""
+    return KEPT_ID_PREFIX + split_id[len(KEPT_ID_PREFIX) :]
 
 
 def split_ids_in(headers: Iterable[tuple[str, bytes | None]]) -> list[str]:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Container
+from functools import partial
 
 from millstream_metadata.delta import Delta
 from millstream_protocol.errors import Reason, ServiceError
@@ -102,9 +103,12 @@ class BrokerPolicies:
                 f"most {_LINE_BYTES_MAX}",
             )
         rules = self._rules_of(topic_id)
+        records = [PlainRecord(*line)]
+        # The leader counts nothing, because it finds nothing left to change in the pieces.
+        count = partial(self.counters.add, rules.topic)
         try:
             async with asyncio.timeout(_LINE_TIMEOUT_S):
-                [stored] = await rewritten_records(self._workers, rules, [PlainRecord(*line)])
+                [stored] = await rewritten_records(self._workers, rules, records, count)
         except TimeoutError:
             problem = f"the worker took more than {_LINE_TIMEOUT_S} seconds"
             raise failure_of(RewriteResult(problem=problem)) from None

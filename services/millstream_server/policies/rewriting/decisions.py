@@ -10,6 +10,7 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.line.parsers.parser_set import ParserSet
+from millstream_server.logs.line.split_lines import KEPT_ID_PREFIX, SPLIT_HEADER
 from millstream_server.logs.masking.columns import RecordColumns, mask_columns
 from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
 from millstream_server.policies.rewriting.sampling import sample_positions
@@ -21,6 +22,10 @@ from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.row_filter import RowFilter
 from millstream_server.search.scan.selected_rows import ScanContext, SelectedRows
+
+# The broker that split these lines has decided about each as a whole. A piece lacks the fields of
+# its line, so it could meet a negated condition, or be sampled without its trace ID.
+_KEPT_PIECES = f"headers.{SPLIT_HEADER}={KEPT_ID_PREFIX}*"
 
 
 class DecidedRows(NamedTuple):
@@ -66,7 +71,10 @@ class _Selector:
 
     def selected_by(self, rule: PolicyRule, among: Mask) -> Mask:
         """Return the rows that meet a rule's condition."""
-        term, prefilter = compiled(ScanFilter(rule.where, parsers=self.parsers))
+        return self._matching(rule.where, among)
+
+    def _matching(self, query: str, among: Mask) -> Mask:
+        term, prefilter = compiled(ScanFilter(query, parsers=self.parsers))
         if term is None or not among.any():
             return among
         is_selected = np.zeros(len(among), bool)
@@ -79,7 +87,7 @@ class _Selector:
         if rule.kept_share and is_removed.any():
             selected = self._selection(is_removed)
             is_removed[selected.rows] = sample_positions(selected) >= rule.kept_share
-        return is_removed
+        return is_removed & ~self._matching(_KEPT_PIECES, is_removed)
 
     def _selection(self, among: Mask) -> SelectedRows:
         if self._block is None:

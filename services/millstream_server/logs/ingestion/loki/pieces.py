@@ -45,7 +45,7 @@ def fits(entry: PushEntry, stream: PushedStream, bytes_max: int) -> bool:
 
 
 def whole_line_of(entry: PushEntry, stream: PushedStream, split_id: str) -> WholeLine:
-    """Return a large entry as one record, with the id that its pieces will have."""
+    """Return a large entry as one record, with the id by which a sample decides about it."""
     metadata = (*entry.metadata, (SPLIT_HEADER, split_id))
     return WholeLine(None, entry.line, stream.headers(entry.time_ns % NANOS_PER_MS, metadata))
 

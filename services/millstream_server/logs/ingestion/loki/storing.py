@@ -26,7 +26,7 @@ from millstream_server.logs.ingestion.loki.push import (
 )
 from millstream_server.logs.ingestion.writer import LineSource, LineStore, LineTarget, LineWriter
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
-from millstream_server.logs.line.split_lines import new_split_id
+from millstream_server.logs.line.split_lines import kept_split_id, new_split_id
 from millstream_server.logs.line.streams import PushedStream
 from millstream_server.runtime.rpc.account import BYTES_IN
 from millstream_server.runtime.rpc.callers import Caller
@@ -175,7 +175,7 @@ async def _write_masked_pieces(
         return 1
     entry, stream = entry_of(masked, entry.time_ns)
     bytes_max = target.settings.max_message_bytes
-    pieces = pieces_of_entry(entry, stream, target.source.topic, bytes_max, split_id)
+    pieces = pieces_of_entry(entry, stream, target.source.topic, bytes_max, kept_split_id(split_id))
     records = ((piece, entry.time_ns // NANOS_PER_MS, headers) for headers, piece in pieces)
     return await _write_records(writer, target, records)
 

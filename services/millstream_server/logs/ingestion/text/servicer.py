@@ -20,7 +20,12 @@ from millstream_server.logs.ingestion.text.slices import entries_by_slice
 from millstream_server.logs.ingestion.whole_lines import WholeLine
 from millstream_server.logs.ingestion.writer import LineSource, LineStore, LineTarget, LineWriter
 from millstream_server.logs.line.parsers.parser_set import ParserSet
-from millstream_server.logs.line.split_lines import pieces_of
+from millstream_server.logs.line.split_lines import (
+    SPLIT_HEADER,
+    kept_split_id,
+    pieces_of,
+    split_ids_in,
+)
 from millstream_server.runtime.rpc.account import BYTES_IN
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
@@ -131,7 +136,10 @@ class _RunningUpload:
         )
         if masked is None:
             return 1
-        source = LineSource.of(self._topic, masked.key, dict(masked.headers))
+        kept_id = kept_split_id(split_ids_in(entry.headers)[-1]).encode()
+        source = LineSource.of(
+            self._topic, masked.key, {**dict(masked.headers), SPLIT_HEADER: kept_id}
+        )
         target = replace(target, source=source)
         count = 0
         for piece in pieces_of(masked.value, max(_ENTRY_BYTES_MIN, target.line_bytes_max)):
