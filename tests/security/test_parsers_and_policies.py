@@ -4,13 +4,9 @@ effect on them."""
 from contextlib import ExitStack
 from dataclasses import replace
 
-import grpc
 import pytest
 
 from millstream import Admin, Parser, PermissionDeniedError, Policy, Producer
-from millstream._admin.parsers.messages import parser_message
-from millstream.v1 import parser_service_pb2 as pb
-from millstream.v1.parser_service_pb2_grpc import ParserServiceStub
 from tests.security.secured import secured_cluster
 
 PARSER = Parser("shop", topics=["logs.shop"], pattern="<path>|<session>|<message>")
@@ -98,24 +94,12 @@ def test_a_denial_does_not_name_a_policy_that_the_caller_may_not_see(root, user)
     assert "private" not in str(denial.value)
 
 
-def effects(secured, request, token=None):
-    """Return the tested, added and removed lines of each policy."""
-    with grpc.insecure_channel(secured.addresses[0]) as channel:
-        stub = ParserServiceStub(channel)
-        call = (
-            stub.DeleteParser if isinstance(request, pb.DeleteParserRequest) else stub.ApplyParsers
-        )
-        metadata = [("authorization", f"Bearer {token or secured.admin_token}")]
-        response = call(request, metadata=metadata)
-    return {
-        effect.policy: (effect.tested_lines, effect.added_lines, effect.removed_lines)
-        for effect in response.policy_effects
-    }
+def counts(effects):
+    return {one.policy: (one.tested_lines, one.added_lines, one.removed_lines) for one in effects}
 
 
-def creation(topic):
-    parser = parser_message(replace(PARSER, topics=[topic]))
-    return pb.ApplyParsersRequest(parsers=[parser], validate_only=True)
+def creation(admin, topic):
+    return counts(admin.preview_parsers([replace(PARSER, topics=[topic])]))
 
 
 def policies_for(topic):
@@ -130,7 +114,7 @@ def policies_for(topic):
 def test_a_preview_counts_the_lines_that_a_new_parser_gives_to_each_policy(secured, root):
     root.apply_policies(policies_for("logs.new"))
     store_lines(secured, "logs.new")
-    assert effects(secured, creation("logs.new")) == {
+    assert creation(root, "logs.new") == {
         "buyers": (4, 1, 0),
         "health": (4, 2, 0),
         "sessions": (4, 3, 0),
@@ -144,7 +128,7 @@ def test_a_preview_shows_what_policies_would_lose_although_they_have_changed_the
     root.create_parser(replace(PARSER, topics=["logs.old"]))
     root.apply_policies(policies_for("logs.old"))
     store_lines(secured, "logs.old")
-    assert effects(secured, pb.DeleteParserRequest(name="shop", validate_only=True)) == {
+    assert counts(root.preview_parser_deletion("shop")) == {
         "buyers": (2, 0, 1),
         "health": (2, 0, 0),
         "sessions": (2, 0, 1),
@@ -152,10 +136,10 @@ def test_a_preview_shows_what_policies_would_lose_although_they_have_changed_the
     assert len(root.list_parsers()) == 1
 
 
-def test_a_preview_reveals_nothing_about_lines_that_the_caller_may_not_read(secured, root):
+def test_a_preview_reveals_nothing_about_lines_that_the_caller_may_not_read(secured, root, user):
     root.apply_policies(policies_for("logs.closed")[:1])
     store_lines(secured, "logs.closed")
-    blind = secured.token("blind", ("ALTER", "topic:logs.closed"))
-    assert effects(secured, creation("logs.closed"), blind) == {"health": (0, 0, 0)}
-    reader = secured.token("reader", ("ALTER", "topic:logs.closed"), ("READ", "topic:logs.closed"))
-    assert effects(secured, creation("logs.closed"), reader) == {"health": (4, 2, 0)}
+    blind = user("blind", ("ALTER", "topic:logs.closed"))
+    assert creation(blind, "logs.closed") == {"health": (0, 0, 0)}
+    reader = user("reader", ("ALTER", "topic:logs.closed"), ("READ", "topic:logs.closed"))
+    assert creation(reader, "logs.closed") == {"health": (4, 2, 0)}

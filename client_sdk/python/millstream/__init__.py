@@ -51,7 +51,13 @@ if TYPE_CHECKING:
         Traffic,
         TrafficSample,
     )
-    from millstream._admin.parsers.types import Parser, ParserInfo, ParserSample, ParserTrial
+    from millstream._admin.parsers.types import (
+        Parser,
+        ParserInfo,
+        ParserSample,
+        ParserTrial,
+        PolicyEffect,
+    )
     from millstream._admin.policies.types import (
         Policy,
         PolicyChanges,
@@ -149,7 +155,7 @@ _MODULES = {
         "AlertSample",
         "SavedSearch",
     ),
-    "_admin.parsers.types": ("Parser", "ParserInfo", "ParserSample", "ParserTrial"),
+    "_admin.parsers.types": ("Parser", "ParserInfo", "ParserSample", "ParserTrial", "PolicyEffect"),
     "_admin.policies.types": (
         "Policy",
         "PolicyChanges",
@@ -329,6 +335,7 @@ __all__ = [
     "PendingRetention",
     "Policy",
     "PolicyChanges",
+    "PolicyEffect",
     "PolicyExample",
     "PolicyInfo",
     "PolicyTrial",

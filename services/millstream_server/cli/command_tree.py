@@ -86,10 +86,10 @@ COMMANDS: Sequence[Command | CommandGroup] = (
         "Create and test parsers for your own log formats.",
         (
             Command("list", "parsers.parser:list_parsers", Access.READ, ("ls",)),
-            Command("create", "parsers.parser:create", Access.WRITE),
+            Command("create", "parsers.parser:create", Access.CONFIRM),
             Command("describe", "parsers.parser:describe", Access.READ, ("show",)),
             Command("test", "parsers.parser:try_parser", Access.READ),
-            Command("alter", "parsers.parser:alter", Access.WRITE),
+            Command("alter", "parsers.parser:alter", Access.CONFIRM),
             Command("delete", "parsers.parser:delete", Access.CONFIRM, ("rm",)),
         ),
         ("parsers",),

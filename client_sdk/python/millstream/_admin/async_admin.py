@@ -35,7 +35,7 @@ from millstream._admin.monitoring_types import (
     TopicUsageReport,
 )
 from millstream._admin.operation import Operation, RequestSession
-from millstream._admin.parsers.types import Parser, ParserInfo, ParserTrial
+from millstream._admin.parsers.types import Parser, ParserInfo, ParserTrial, PolicyEffect
 from millstream._admin.policies.types import Policy, PolicyChanges, PolicyInfo, PolicyTrial
 from millstream._admin.security_types import (
     AccessDecision,
@@ -759,6 +759,15 @@ class AsyncAdmin:
         """Try a definition, or the stored parser with this name, on the newest 1,000 lines that
         meet its condition, or else on up to 1,000 ``lines``. Nothing is stored."""
         return await _parsers.test_parser(self._operation(), parser, since, until, lines)
+
+    async def preview_parsers(self, parsers: Iterable[Parser]) -> list[PolicyEffect]:
+        """Return the policies whose result ``apply_parsers`` may change, with the effect on the
+        newest 1,000 lines. Nothing is stored."""
+        return await _parsers.preview_parsers(self._operation(), parsers)
+
+    async def preview_parser_deletion(self, name: str) -> list[PolicyEffect]:
+        """Like ``preview_parsers``, for ``delete_parser``."""
+        return await _parsers.preview_parser_deletion(self._operation(), name)
 
     async def delete_parser(self, name: str) -> None:
         """Delete a parser. Raises UnknownResourceError."""

@@ -6,7 +6,7 @@ from typing import Any
 from millstream._admin.alerts.messages import build
 from millstream._admin.operation import Operation
 from millstream._admin.parsers import messages
-from millstream._admin.parsers.types import Parser, ParserInfo, ParserTrial
+from millstream._admin.parsers.types import Parser, ParserInfo, ParserTrial, PolicyEffect
 from millstream._client.methods import Method, Q, R, method_of
 from millstream._errors import InvalidRequestError, UnknownResourceError, UnsupportedError
 from millstream._search.request import Time, time_text
@@ -15,6 +15,7 @@ from millstream.v1 import parser_service_pb2 as pb
 _APPLY = method_of(pb.ApplyParsersRequest, pb.ApplyParsersResponse)
 _LIST = method_of(pb.ListParsersRequest, pb.ListParsersResponse)
 _TEST = method_of(pb.TestParserRequest, pb.TestParserResponse)
+_PREVIEW_DELETION = method_of(pb.DeleteParserRequest, pb.DeleteParserResponse)
 # A retry could fail because the first attempt has succeeded.
 _CREATE = method_of(pb.ApplyParsersRequest, pb.ApplyParsersResponse, idempotent=False)
 _DELETE = method_of(pb.DeleteParserRequest, pb.DeleteParserResponse, idempotent=False)
@@ -76,6 +77,19 @@ async def test_parser(
         lines=lines,
     )
     return messages.trial_of(response)
+
+
+async def preview_parsers(operation: Operation, parsers: Iterable[Parser]) -> list[PolicyEffect]:
+    """Return the effect on policies of creating and replacing parsers."""
+    definitions = list(map(messages.parser_message, parsers))
+    response = await _call(operation, _APPLY, parsers=definitions, validate_only=True)
+    return list(map(messages.effect_of, response.policy_effects))
+
+
+async def preview_parser_deletion(operation: Operation, name: str) -> list[PolicyEffect]:
+    """Return the effect on policies of deleting a parser."""
+    response = await _call(operation, _PREVIEW_DELETION, name=name, validate_only=True)
+    return list(map(messages.effect_of, response.policy_effects))
 
 
 async def delete_parser(operation: Operation, name: str) -> None:

@@ -143,6 +143,8 @@ class Admin:
     list_parsers = blocking(AsyncAdmin.list_parsers)
     describe_parser = blocking(AsyncAdmin.describe_parser)
     test_parser = blocking(AsyncAdmin.test_parser)
+    preview_parsers = blocking(AsyncAdmin.preview_parsers)
+    preview_parser_deletion = blocking(AsyncAdmin.preview_parser_deletion)
     delete_parser = blocking(AsyncAdmin.delete_parser)
     create_policy = blocking(AsyncAdmin.create_policy)
     apply_policies = blocking(AsyncAdmin.apply_policies)

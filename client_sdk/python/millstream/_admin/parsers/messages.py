@@ -3,7 +3,14 @@
 from typing import Any
 
 from millstream._admin.alerts.messages import build
-from millstream._admin.parsers.types import SYNTAXES, Parser, ParserInfo, ParserSample, ParserTrial
+from millstream._admin.parsers.types import (
+    SYNTAXES,
+    Parser,
+    ParserInfo,
+    ParserSample,
+    ParserTrial,
+    PolicyEffect,
+)
 from millstream._errors import InvalidRequestError
 from millstream.v1 import parser_service_pb2 as pb
 
@@ -67,6 +74,13 @@ def trial_of(response: pb.TestParserResponse) -> ParserTrial:
         matched_lines=response.matched_lines,
         samples=tuple(map(_sample_of, response.samples)),
         warnings=(*response.warnings, *failures),
+    )
+
+
+def effect_of(effect: pb.PolicyEffect) -> PolicyEffect:
+    """Convert the effect of a change on a policy."""
+    return PolicyEffect(
+        effect.policy, effect.tested_lines, effect.added_lines, effect.removed_lines
     )
 
 

@@ -84,3 +84,19 @@ class ParserTrial:
     samples: tuple[ParserSample, ...]
     # These include the partitions that could not be read.
     warnings: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class PolicyEffect:
+    """The effect of a change of parsers on a policy, from ``preview_parsers``.
+
+    Lines that the policy has already dropped cannot be tried. A drop or a sample that reads a
+    field of a replaced or deleted parser is therefore reported even if both counts are 0.
+    """
+
+    policy: str
+    # The number of recent lines that were tried. It is 0 if there are none that you may read.
+    tested_lines: int
+    # The lines that the policy masks or removes only with the change, and only without it.
+    added_lines: int
+    removed_lines: int

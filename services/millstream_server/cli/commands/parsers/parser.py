@@ -8,6 +8,7 @@ import typer
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.logs.arguments import time_range_of
 from millstream_server.cli.commands.parsers import options, reports
+from millstream_server.cli.commands.parsers.affected_policies import warn_about_policies
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import DEFAULT_TIMEOUT_S, Invocation
 from millstream_server.cli.invocation.names import complete_parser, complete_topic
@@ -53,6 +54,7 @@ def create(
         raise UsageError(options.NO_FORMAT)
     parser = Parser(name, **formats, **settings)
     action = "created"
+    _confirm_policy_effects(invocation, parser)
     with invocation.admin() as admin:
         try:
             if replaces:
@@ -94,6 +96,7 @@ def alter(
     with invocation.admin() as admin:
         stored = admin.describe_parser(name)
         parser = replace(stored.parser, **formats, **settings)
+        _confirm_policy_effects(invocation, parser)
         action = admin.apply_parsers([parser], validate_only=invocation.dry_run)[name]
         if formats:
             warn_about_rules(invocation.output, admin, stored, fields_of(parser))
@@ -201,6 +204,8 @@ def delete(invocation: Invocation, name: options.Name) -> None:
 
     with invocation.admin() as admin:
         warn_about_rules(invocation.output, admin, admin.describe_parser(name))
+        with _with_test_timeout(invocation).admin() as patient:
+            warn_about_policies(invocation.output, patient.preview_parser_deletion(name))
         if invocation.dry_run:
             invocation.output.note(f"would delete parser {name}")
             return
@@ -208,6 +213,15 @@ def delete(invocation: Invocation, name: options.Name) -> None:
         admin.delete_parser(name)
     invocation.output.note(f"parser {name} deleted")
     invocation.output.show({"name": name})
+
+
+def _confirm_policy_effects(invocation: Invocation, parser: "Parser") -> None:
+    """If a definition can change what policies match, show that, and ask whether to continue."""
+    with _with_test_timeout(invocation).admin() as admin:
+        effects = admin.preview_parsers([parser])
+    warn_about_policies(invocation.output, effects)
+    if effects and not invocation.dry_run:
+        invocation.confirm(f"Store the parser {parser.name}?")
 
 
 def _show_change(invocation: Invocation, parser: "Parser", action: str) -> None:

@@ -5,7 +5,15 @@ import shlex
 
 import pytest
 
-from millstream import Admin, AlertRule, InvalidRequestError, Parser, Producer, UnsupportedError
+from millstream import (
+    Admin,
+    AlertRule,
+    InvalidRequestError,
+    Parser,
+    Policy,
+    Producer,
+    UnsupportedError,
+)
 from millstream.testing import Cluster
 from millstream_server.catalog.limits import PARSERS_MAX
 from millstream_server.cli.main import main
@@ -193,3 +201,17 @@ def test_a_traceback_in_a_file_is_tested_with_its_entry(run):
 def test_ship_reports_an_exclusion_that_matches_nothing(run):
     command = "FILE --state-dir FILE.state --dry-run --exclude 'debug*,b.log'"
     assert "'debug*,b.log' matches none" in run(command, "tea\n", group="ship")
+
+
+def test_a_change_that_affects_a_policy_is_shown_and_needs_a_confirmation(run, admin, request):
+    admin.create_policy(Policy("paid", "@logs", where="order=A-1", drop=True))
+    request.addfinalizer(lambda: admin.delete_policy("paid"))
+    warning = "the policy paid would newly act on 1 of the newest 3 lines"
+    assert warning in run(f"{CREATE} --dry-run")
+    assert "pass --yes" in run(CREATE, succeeds=False)
+    assert admin.list_parsers() == []
+    assert warning in run(f"{CREATE} --yes")
+    refusal = run("alter billing --pattern '<time>|<level>|<cart>|<message>'", succeeds=False)
+    assert "the policy paid would no longer act on 1 of" in refusal
+    assert admin.describe_parser("billing").parser.pattern == PATTERN
+    assert "the policy paid would no longer act on 1 of" in run("delete billing --yes")
