@@ -1,13 +1,10 @@
 """The interface of policies."""
 
 from collections.abc import Callable, Container
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from millstream_protocol.errors import ServiceError
 from millstream_server.broker.state.appends import Append
-
-if TYPE_CHECKING:
-    from millstream_server.broker.replicas.replica import Replica
 
 
 class PolicyFeature(Protocol):
@@ -16,8 +13,6 @@ class PolicyFeature(Protocol):
     #: The topics that have policies. This is an attribute, so that other topics pay for no call.
     topic_ids: Container[bytes]
 
-    def rewrite(
-        self, replica: "Replica", append: Append, done: Callable[[ServiceError | None], None]
-    ) -> None:
+    def rewrite(self, append: Append, done: Callable[[ServiceError | None], None]) -> None:
         """Replace the validated batches of an append, and then call ``done``. The appends are
-        completed in the order of these calls. ``replica.rewriting`` counts the waiting ones."""
+        completed in the order of these calls."""

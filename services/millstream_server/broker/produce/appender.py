@@ -203,7 +203,12 @@ class Appender:
     def _rewrite(self, replica: Replica, append: Append) -> None:
         if append.transactional_id:
             self._admission.prepare(replica, append)
-        self._policies.rewrite(replica, append, partial(self._resume, replica, append))
+        replica.rewriting += 1
+        self._policies.rewrite(append, partial(self._rewritten, replica, append))
+
+    def _rewritten(self, replica: Replica, append: Append, error: ServiceError | None) -> None:
+        replica.rewriting -= 1
+        self._resume(replica, append, error)
 
     def _resume(self, replica: Replica, append: Append, error: ServiceError | None) -> None:
         """Continue with an append that has waited for its validation or its policies."""

@@ -8,7 +8,6 @@ from millstream_metadata.delta import Delta
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.appends import Append
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.cluster.topic_policies import policies_of
@@ -85,11 +84,9 @@ class BrokerPolicies:
         if delta.catalog_changed or delta.removed_topics:
             self.counters.keep_only(image.catalog.policies, image.topic_ids)
 
-    def rewrite(
-        self, replica: Replica, append: Append, done: Callable[[ServiceError | None], None]
-    ) -> None:
+    def rewrite(self, append: Append, done: Callable[[ServiceError | None], None]) -> None:
         """Queue an append for the worker, with the policies that the topic has now."""
-        self._queue.add(replica, append, self._rules_of(append.topic_id), done)
+        self._queue.add(append, self._rules_of(append.topic_id), done)
 
     async def apply_to_line(self, topic_id: bytes, line: WholeLine) -> WholeLine | None:
         """Apply a topic's policies to a line that will be split. Raises ServiceError."""

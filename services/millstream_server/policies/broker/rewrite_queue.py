@@ -15,7 +15,6 @@ from msgspec import Struct
 
 from millstream.record import parse_header
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.appends import Append, AppendDone
 from millstream_server.policies.broker.counts import PolicyCounters
 from millstream_server.policies.records import failure_of
@@ -38,7 +37,6 @@ _log = structlog.get_logger()
 
 
 class _WaitingAppend(Struct):
-    replica: Replica
     append: Append
     rules: TopicRules
     done: Callable[[ServiceError | None], None]
@@ -55,15 +53,10 @@ class RewriteQueue:
         self._logged_problem = ""
 
     def add(
-        self,
-        replica: Replica,
-        append: Append,
-        rules: TopicRules,
-        done: Callable[[ServiceError | None], None],
+        self, append: Append, rules: TopicRules, done: Callable[[ServiceError | None], None]
     ) -> None:
         """Queue an append. ``done`` is called once its batches may be stored, or with an error."""
-        replica.rewriting += 1
-        self._waiting.append(_WaitingAppend(replica, append, rules, done))
+        self._waiting.append(_WaitingAppend(append, rules, done))
         if self._task is None or self._task.done():
             # The work is for all senders, so it must not count as that of the first.
             self._task = asyncio.create_task(
@@ -122,7 +115,6 @@ class RewriteQueue:
 
     def _finish(self, error: ServiceError | None) -> None:
         waiting = self._waiting.popleft()
-        waiting.replica.rewriting -= 1
         try:
             waiting.done(error)
         except Exception:  # noqa: BLE001 - the other appends must not wait forever
