@@ -360,7 +360,8 @@ type ApplyParsersResponse struct {
 	Created []string `protobuf:"bytes,1,rep,name=created,proto3" json:"created,omitempty"`
 	// The names of the replaced parsers.
 	Updated []string `protobuf:"bytes,2,rep,name=updated,proto3" json:"updated,omitempty"`
-	// The policies whose result the changes alter on recent lines. Set only with `validate_only`.
+	// The policies whose result the changes alter on recent lines, or may alter on lines that cannot be tried. Set only with
+	// `validate_only`.
 	PolicyEffects []*PolicyEffect `protobuf:"bytes,3,rep,name=policy_effects,json=policyEffects,proto3" json:"policy_effects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

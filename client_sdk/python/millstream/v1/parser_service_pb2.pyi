@@ -229,7 +229,9 @@ class ApplyParsersResponse(_message.Message):
 
     @_builtins.property
     def policy_effects(self) -> _containers.RepeatedCompositeFieldContainer[Global___PolicyEffect]:
-        """The policies whose result the changes alter on recent lines. Set only with `validate_only`."""
+        """The policies whose result the changes alter on recent lines, or may alter on lines that cannot be tried. Set only with
+        `validate_only`.
+        """
 
     def __init__(
         self,

@@ -199,7 +199,8 @@ export type ApplyParsersResponse = Message<"millstream.v1.ApplyParsersResponse">
   updated: string[];
 
   /**
-   * The policies whose result the changes alter on recent lines. Set only with `validate_only`.
+   * The policies whose result the changes alter on recent lines, or may alter on lines that cannot be tried. Set only with
+   * `validate_only`.
    *
    * @generated from field: repeated millstream.v1.PolicyEffect policy_effects = 3;
    */
