@@ -26,6 +26,8 @@ from millstream_server.search.scan.selected_rows import ScanContext, SelectedRow
 # The broker that split these lines has decided about each as a whole. A piece lacks the fields of
 # its line, so it could meet a negated condition, or be sampled without its trace ID.
 _KEPT_PIECES = f"headers.{SPLIT_HEADER}={KEPT_ID_PREFIX}*"
+# A sender has split these lines, so the fields of a mask's condition may be in another piece.
+_SENDERS_PIECES = f"headers.{SPLIT_HEADER}=* NOT {_KEPT_PIECES}"
 
 
 class DecidedRows(NamedTuple):
@@ -50,7 +52,7 @@ def decide_rows(rules: TopicRules, rows: Rows, *, may_grow: bool) -> DecidedRows
     columns = RecordColumns(rows[schema.KEY], rows[schema.VALUE], rows[schema.HEADERS])
     for rule in rules.rules:
         if rule.mask is not None:
-            is_selected = selector.selected_by(rule, is_kept)
+            is_selected = selector.masked_by(rule, is_kept)
             columns, affected[rule.name] = mask_columns(
                 rule.mask, columns, is_selected, selector.parsers, may_grow=may_grow
             )
@@ -69,9 +71,18 @@ class _Selector:
         )
         self._block: BatchBlock | None = None
 
-    def selected_by(self, rule: PolicyRule, among: Mask) -> Mask:
-        """Return the rows that meet a rule's condition."""
-        return self._matching(rule.where, among)
+    def masked_by(self, rule: PolicyRule, among: Mask) -> Mask:
+        """Return the rows that meet a mask's condition, or whose line may meet it."""
+        is_selected = self._matching(rule.where, among)
+        return is_selected | self._matching(_SENDERS_PIECES, among & ~is_selected)
+
+    def removed_by(self, rule: PolicyRule, among: Mask) -> Mask:
+        """Return the rows that a drop or a sample removes."""
+        is_removed = self._matching(rule.where, among).copy()
+        if rule.kept_share and is_removed.any():
+            selected = self._selection(is_removed)
+            is_removed[selected.rows] = sample_positions(selected) >= rule.kept_share
+        return is_removed & ~self._matching(_KEPT_PIECES, is_removed)
 
     def _matching(self, query: str, among: Mask) -> Mask:
         term, prefilter = compiled(ScanFilter(query, parsers=self.parsers))
@@ -80,14 +91,6 @@ class _Selector:
         is_selected = np.zeros(len(among), bool)
         is_selected[RowFilter(term, prefilter).matches(self._selection(among)).rows.rows] = True
         return is_selected
-
-    def removed_by(self, rule: PolicyRule, among: Mask) -> Mask:
-        """Return the rows that a drop or a sample removes."""
-        is_removed = self.selected_by(rule, among).copy()
-        if rule.kept_share and is_removed.any():
-            selected = self._selection(is_removed)
-            is_removed[selected.rows] = sample_positions(selected) >= rule.kept_share
-        return is_removed & ~self._matching(_KEPT_PIECES, is_removed)
 
     def _selection(self, among: Mask) -> SelectedRows:
         if self._block is None:

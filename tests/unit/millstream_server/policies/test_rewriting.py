@@ -115,6 +115,15 @@ def test_a_condition_tests_the_line_as_it_was_sent_and_limits_a_mask():
     ]
 
 
+def test_the_pieces_from_a_sender_are_masked_even_if_the_condition_is_met_in_another():
+    rule = PolicyRule("pii", "service=shop", 1.0, EMAIL.mask)
+    headers = [[("split_line", b"0123456789abcdef")], [("split_line", b"0000456789abcdef")], []]
+    records = [(index, NOW_MS, None, ADDRESS, own) for index, own in enumerate(headers)]
+    [result] = results_of([rule], [stored_batch(records)])
+    values = [value for _, _, _, value, _ in records_in(*result.batches)]
+    assert values == [b"MASKED-pii", ADDRESS, ADDRESS]
+
+
 def test_kafka_records_with_distant_timestamps_keep_them():
     records = [
         (0, 5, None, ADDRESS, []),
