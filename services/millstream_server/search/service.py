@@ -2,8 +2,9 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Callable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from functools import partial
+from typing import TypeVar
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream_metadata.security.principals import principal_text
@@ -15,6 +16,7 @@ from millstream_server.search.gather.context import SearchContext
 from millstream_server.search.gather.leaders import Leaders
 from millstream_server.search.gather.memory import MergeMemory
 from millstream_server.search.gather.position import SearchPosition
+from millstream_server.search.gather.removals import Removals
 from millstream_server.search.gather.request import check_query, starting_position
 from millstream_server.search.gather.scope import Scope
 from millstream_server.search.gather.search import Search
@@ -24,6 +26,8 @@ from millstream_server.search.older_versions.derived_fields import (
     check_hit_fields,
 )
 from millstream_server.search.results.aggregation import Aggregation
+
+_Response = TypeVar("_Response", pb.SearchResponse, pb.ListFieldsResponse, pb.ListPatternsResponse)
 
 _RETRY_AFTER_MS = 1000
 _WAITING_MAX = 256
@@ -158,8 +162,30 @@ class Searches:
         search = Search(
             context, leaders, self._memory, request, scope, position, (), aggregation, logql=logql
         )
-        async with contextlib.aclosing(search.responses()) as responses:
+        responses = self.with_policies(
+            search.responses(), request.topics, "", caller, accepts_topic
+        )
+        async with contextlib.aclosing(responses):
             async for response in responses:
+                yield response
+
+    async def with_policies(
+        self,
+        responses: AsyncGenerator[_Response, None],
+        entries: Sequence[str],
+        query: str,
+        caller: Caller,
+        accepts_topic: Callable[[str], bool] = lambda name: True,
+    ) -> AsyncGenerator[_Response, None]:
+        """Fill ``SearchProgress.removing_policies`` in the responses of a call with these topics
+        and this query. Raises ServiceError."""
+        context = self._context
+        async with contextlib.aclosing(responses):
+            scope = Scope(entries, context.log_topics, caller.access, accepts_topic)
+            removals = Removals(query, scope, context.log_topics, context.clock.wall_ms())
+            async for response in responses:
+                progress = response.progress
+                progress.removing_policies.extend(removals.policies(self._routing.image, progress))
                 yield response
 
     async def access_hints(

@@ -1,14 +1,15 @@
 """Lists the fields of the lines that match a query."""
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Unpack
 
 from millstream._client.options import ClientOptions
 from millstream._search.extractions import Extractions, extracting_query
 from millstream._search.listing import ListingSearch, OnProgress
 from millstream._search.request import Time, fields_request
-from millstream.v1 import search_fields_pb2 as pb
+from millstream._search.results import policies_from_proto
+from millstream.v1.search_service_pb2 import ListFieldsResponse
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +59,8 @@ class FieldList:
     total_lines: int
     #: Zero if all fields are listed. Otherwise, no omitted field is in more lines than this.
     omitted_field_lines: int
+    #: As in ``SearchProgress``.
+    removing_policies: dict[str, str] = field(default_factory=dict, hash=False)
 
     def __iter__(self) -> Iterator[FieldSummary]:
         """Yield the fields."""
@@ -98,7 +101,7 @@ def search_fields(
         topics, query, since=since, until=until, top=top, fields=fields, part=value_contains
     )
     responses = ListingSearch(request, allow_partial=allow_partial).run(on_progress, settings)
-    return _list_from_proto(responses[-1].list)
+    return _list_from_proto(responses[-1])
 
 
 async def async_search_fields(
@@ -124,25 +127,27 @@ async def async_search_fields(
     responses = await ListingSearch(request, allow_partial=allow_partial).run_async(
         on_progress, settings
     )
-    return _list_from_proto(responses[-1].list)
+    return _list_from_proto(responses[-1])
 
 
-def _list_from_proto(listed: pb.FieldList) -> FieldList:
+def _list_from_proto(response: ListFieldsResponse) -> FieldList:
+    listed = response.list
     fields = tuple(
         FieldSummary(
-            name=field.name,
-            query_name=field.query_name,
-            types=tuple(field.types),
-            lines=field.lines,
-            lines_error=field.lines_error,
-            coverage=field.lines / listed.total_lines,
+            name=summary.name,
+            query_name=summary.query_name,
+            types=tuple(summary.types),
+            lines=summary.lines,
+            lines_error=summary.lines_error,
+            coverage=summary.lines / listed.total_lines,
             values=tuple(
                 FieldValue(value.value, value.count, value.count_error, value.condition)
-                for value in field.values
+                for value in summary.values
             ),
-            distinct_values=field.distinct_values,
-            count_error=field.count_error,
+            distinct_values=summary.distinct_values,
+            count_error=summary.count_error,
         )
-        for field in listed.fields
+        for summary in listed.fields
     )
-    return FieldList(fields, listed.total_lines, listed.omitted_field_lines)
+    policies = policies_from_proto(response.progress)
+    return FieldList(fields, listed.total_lines, listed.omitted_field_lines, policies)

@@ -1,13 +1,14 @@
 """Groups the lines that match a query into patterns."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal, Unpack
 
 from millstream._client.options import ClientOptions
 from millstream._search.extractions import Extractions, extracting_query
 from millstream._search.listing import ListingSearch, OnProgress
 from millstream._search.request import Time, patterns_request
+from millstream._search.results import policies_from_proto
 from millstream.v1 import search_patterns_pb2 as pb
 from millstream.v1.search_service_pb2 import ListPatternsResponse
 
@@ -71,6 +72,8 @@ class PatternList:
     omitted_patterns: int
     #: The lines that are in no pattern for lack of memory. Unless zero, counts may be too low.
     ungrouped_lines: int
+    #: As in ``SearchProgress``.
+    removing_policies: dict[str, str] = field(default_factory=dict, hash=False)
 
     def __iter__(self) -> Iterator[LogPattern]:
         """Yield the patterns."""
@@ -161,6 +164,7 @@ def _list_from_proto(responses: Sequence[ListPatternsResponse]) -> PatternList:
         trend_interval_ms=summary.trend_interval_ms,
         omitted_patterns=summary.omitted_patterns,
         ungrouped_lines=summary.ungrouped_lines,
+        removing_policies=policies_from_proto(responses[-1].progress),
     )
 
 

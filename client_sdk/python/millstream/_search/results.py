@@ -1,7 +1,8 @@
 """The types in which applications receive the results of a search."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from millstream._errors.status import code_of
@@ -119,6 +120,9 @@ class SearchProgress:
     transaction_hints: tuple[str, ...] = ()
     # The hints that say why the query cannot work on some lines, such as a field that none has.
     warnings: tuple[str, ...] = ()
+    # A sentence about each policy that may have dropped or sampled matching lines, by its name. The
+    # empty name stands for former policies that the cluster no longer remembers.
+    removing_policies: dict[str, str] = field(default_factory=dict, hash=False)
 
 
 class SearchPage(NamedTuple):
@@ -160,6 +164,8 @@ class SearchCounts(list[SearchCount]):
 
     #: None if the list has all groups.
     cut: SearchCut | None = None
+    #: As in ``SearchProgress``.
+    removing_policies: Mapping[str, str] = MappingProxyType({})
 
 
 def hit_from_proto(hit: pb.SearchHit) -> SearchHit:
@@ -219,7 +225,13 @@ def progress_from_proto(progress: pb.SearchProgress) -> SearchProgress:
         tuple(progress.negated_hints),
         tuple(progress.transaction_hints),
         tuple(progress.warnings),
+        policies_from_proto(progress),
     )
+
+
+def policies_from_proto(progress: pb.SearchProgress) -> dict[str, str]:
+    """Return the value of ``SearchProgress.removing_policies``."""
+    return {policy.name: policy.description for policy in progress.removing_policies}
 
 
 def count_from_proto(count: pb.SearchCount, names: Sequence[str]) -> SearchCount:

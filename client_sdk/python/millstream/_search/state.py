@@ -99,6 +99,7 @@ class SearchState:
             request.limit -= len(response.hits)
         names = request.count.statistics[:]
         self.counts.extend(count_from_proto(count, names) for count in response.counts)
+        self.counts.removing_policies = progress.removing_policies
         if response.progress.HasField("cut"):
             self.counts.cut = cut_from_proto(response.progress.cut)
         if request.follow:

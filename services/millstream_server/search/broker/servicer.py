@@ -40,7 +40,10 @@ class SearchServicer:
         self, request: search_pb.SearchRequest, caller: Caller
     ) -> AsyncIterator[search_pb.SearchResponse]:
         """Yield the records that match a query."""
-        return self._search_stream(self._searches.search(request, caller))
+        responses = self._searches.search(request, caller)
+        return self._search_stream(
+            self._searches.with_policies(responses, request.topics, request.query, caller)
+        )
 
     def list_fields(
         self, request: ListFieldsRequest, caller: Caller
@@ -48,7 +51,10 @@ class SearchServicer:
         """Yield the fields of the records that match a query."""
         from millstream_server.search.list_fields import list_fields
 
-        return self._search_stream(list_fields(self._searches, request, caller))
+        responses = list_fields(self._searches, request, caller)
+        return self._search_stream(
+            self._searches.with_policies(responses, request.topics, request.query, caller)
+        )
 
     def list_patterns(
         self, request: ListPatternsRequest, caller: Caller
@@ -56,7 +62,10 @@ class SearchServicer:
         """Yield the patterns of the records that match a query."""
         from millstream_server.search.list_patterns import list_patterns
 
-        return self._search_stream(list_patterns(self._searches, request, caller))
+        responses = list_patterns(self._searches, request, caller)
+        return self._search_stream(
+            self._searches.with_policies(responses, request.topics, request.query, caller)
+        )
 
     def query_loki(
         self, request: QueryLokiRequest, caller: Caller

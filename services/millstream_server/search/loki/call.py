@@ -101,6 +101,7 @@ async def _query_range(context: QueryContext, parameters: Parameters) -> Parts:
     steps_ns = parameters.steps_ns()
     warnings = await check_queries(context, query)
     series = await evaluate(context, query, steps_ns)
+    warnings += context.policy_notes
     if not isinstance(series, dict):
         series = {(): dict.fromkeys(steps_ns, series)}
     return encoding.wrapped(encoding.result(b"matrix", encoding.matrix(series)), warnings)
@@ -118,7 +119,7 @@ async def _lines(context: QueryContext, query: LogQuery, parameters: Parameters)
     )
     streams = encoding.streams(lines.entries, categorized=categorized)
     data = encoding.result(b"streams", streams, categorized=categorized)
-    return encoding.wrapped(data, warnings + lines.warnings)
+    return encoding.wrapped(data, warnings + lines.warnings + context.policy_notes)
 
 
 async def _query(context: QueryContext, parameters: Parameters) -> Parts:
@@ -128,6 +129,7 @@ async def _query(context: QueryContext, parameters: Parameters) -> Parts:
         raise LogQLError("a log query cannot be an instant query: use a range query (query_range)")
     warnings = await check_queries(context, query)
     series = await evaluate(context, query, range(time_ns, time_ns + 1))
+    warnings += context.policy_notes
     if not isinstance(series, dict):
         return encoding.wrapped(encoding.result(b"scalar", [encoding.sample(time_ns, series)]))
     return encoding.wrapped(encoding.result(b"vector", encoding.vector(series, time_ns)), warnings)

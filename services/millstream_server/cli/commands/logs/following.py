@@ -52,6 +52,7 @@ def follow(session: SearchSession, form: str, since_ms: int | None, last: int | 
         session.report_failures()
         if progress.following:
             session.report_recoveries()
+            session.report_policies()
             for warning in sorted(set(progress.warnings) - warnings):
                 warnings.add(warning)
                 session.screen.hint(warning)

@@ -42,6 +42,7 @@ def conclude(session: SearchSession, arguments: Sequence[str]) -> None:
     """Print the hints for a finished search. Raises Finished if it is incomplete or has no hits."""
     if not session.hits and session.screen.is_terminal:
         session.screen.note(no_hits(session.topics, session.progress))
+    session.report_policies()
     for hint in hints_after(session, arguments):
         session.screen.hint(hint)
     if session.is_incomplete or not session.hits:

@@ -16,7 +16,7 @@ from millstream import (
     SearchProgress,
     UnknownTopicError,
 )
-from millstream_server.cli.commands.logs.rendering.notes import syntax_error
+from millstream_server.cli.commands.logs.rendering.notes import policy_note, syntax_error
 from millstream_server.cli.commands.logs.screen import Screen
 from millstream_server.cli.invocation.failures import EXIT_ERROR, EXIT_OK, Finished, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
@@ -44,6 +44,7 @@ class SearchSession:
         self._unavailable: set[tuple[str, int]] = set()
         self._losses: set[SearchFailure] = set()
         self._forbidden: set[str] = set()
+        self._noted_policies: set[str] = set()
 
     def pages(self, **options: Any) -> Iterator[SearchPage]:
         """Yield the pages of ``millstream.search`` with these options."""
@@ -113,6 +114,15 @@ class SearchSession:
         for topic in sorted(self._forbidden - forbidden):
             self.screen.warn(f"{topic} may be read again")
         self._forbidden &= forbidden
+
+    def report_policies(self) -> None:
+        """Mention the policies that may have removed lines, unless they have been mentioned. The
+        result still counts as complete, because it has all stored lines."""
+        policies = self.progress.removing_policies.items()
+        new = {name: text for name, text in policies if text not in self._noted_policies}
+        if new:
+            self._noted_policies.update(new.values())
+            self.screen.note(policy_note(new))
 
     def report_missing(self, text: str) -> None:
         """Warn that a part of the result is missing."""

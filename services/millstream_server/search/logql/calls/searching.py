@@ -33,7 +33,7 @@ def topic_selection(context: QueryContext, query: LogQuery) -> tuple[str, Callab
     return "*" if names_topics else LOG_TOPICS, lambda name: all(test(name) for test in tests)
 
 
-def search(
+async def search(
     context: QueryContext,
     query: LogQuery,
     times_ms: tuple[int, int | None],
@@ -44,9 +44,15 @@ def search(
     pattern, accepts_topic = topic_selection(context, query)
     request = pb.SearchRequest(topics=[pattern])
     request.MergeFrom(options)
-    return context.searches.run_logql(
+    responses = context.searches.run_logql(
         scan_filter_of(query), request, context.caller, aggregation, times_ms, accepts_topic
     )
+    async with aclosing(responses):
+        async for response in responses:
+            for policy in response.progress.removing_policies:
+                if policy.description not in context.policy_notes:
+                    context.policy_notes.append(policy.description)
+            yield response
 
 
 async def run_aggregation(

@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from millstream_metadata.catalog import Catalog
 from millstream_protocol.errors import ServiceError
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.parsers.parser_set import ParserSet
@@ -62,9 +63,11 @@ def context_of(monkeypatch):
             )
             for name in names
         }
+        image = log.image_with(topics)
+        image.catalog = Catalog(parsers=image.catalog.parsers)
         context = SimpleNamespace(
             clock=SimpleNamespace(monotonic_ms=lambda: 0, wall_ms=lambda: NOW_MS),
-            routing=SimpleNamespace(image=log.image_with(topics), refresh=AsyncMock()),
+            routing=SimpleNamespace(image=image, refresh=AsyncMock()),
             local=None,
             log_topics=LogTopics(),
             memory_bytes=log.memory_bytes,

@@ -1,7 +1,7 @@
 """Describes the progress, the scope and the errors of a search in words."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
@@ -19,6 +19,8 @@ if TYPE_CHECKING:
     from millstream import SearchProgress
 
 _BAR_WIDTH_MAX = 30
+_DESCRIBED_POLICIES_MAX = 2
+_NAMED_POLICIES_MAX = 8
 _COLUMN = re.compile(r"column \d+: ")
 
 
@@ -56,6 +58,22 @@ def no_hits(topics: Sequence[str], progress: "SearchProgress") -> str:
         scope = f"the part of {scope} that could be searched"
     size = format_size(progress.bytes_searched)
     return f"No hits in {scope}{times} (searched {size} in {partitions})."
+
+
+def policy_note(policies: Mapping[str, str]) -> str:
+    """Return a note about some of ``SearchProgress.removing_policies``. Many policies are only
+    named."""
+    sentences = list(policies.values())
+    names = list(filter(None, policies))
+    if len(names) > _DESCRIBED_POLICIES_MAX:
+        listed = ", ".join(names[:_NAMED_POLICIES_MAX])
+        if len(names) > _NAMED_POLICIES_MAX:
+            listed += f" and {len(names) - _NAMED_POLICIES_MAX:,} more"
+        sentences = [
+            f"The policies {listed} have dropped or sampled lines: see `millstream policy list`.",
+            *(sentence for name, sentence in policies.items() if not name),
+        ]
+    return " ".join(["Lines may be missing.", *sentences])
 
 
 def syntax_error(message: str, query: str, position: int, width: int) -> str:

@@ -6,7 +6,7 @@ import shlex
 import pytest
 
 import millstream
-from millstream import Admin, NewTopic, Producer, SearchFailure, SearchProgress
+from millstream import Admin, NewTopic, Policy, Producer, SearchFailure, SearchProgress
 from millstream.testing import Cluster
 from millstream_server.cli.main import main
 
@@ -147,3 +147,18 @@ def test_no_lines_and_bad_arguments_have_the_exit_codes_of_a_search(run, words, 
     actual_code, out, err = run(*words)
     assert (actual_code, out) == (code, "")
     assert message in err
+
+
+def test_policies_drop_the_lines_of_a_pattern_and_of_a_size(run, address):
+    out = run("logs", "--by", "pattern", "-n", "1")[1]
+    conditions = {"added": json.loads(out)["condition"], "large": "@bytes>200 OR absent"}
+    with Admin(bootstrap_servers=address) as admin:
+        admin.create_topics([NewTopic("later", partitions=1)])
+        admin.apply_policies(
+            Policy(name, "later", where=where, drop=True) for name, where in conditions.items()
+        )
+    with Producer(bootstrap_servers=address) as producer:
+        for message in ["Added item 7", "Paid", "long " * 50] * 100:
+            producer.send("later", line("cart", "info", message))
+    hits = millstream.search("later", bootstrap_servers=address)
+    assert [hit.json()["message"] for hit in hits] == ["Paid"] * 100
