@@ -5,24 +5,22 @@ Python then reads only the *candidates*, which are the items with a hint. Header
 distinct one is read once.
 """
 
-from bisect import bisect_right
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Mapping
 from functools import cache, partial
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
 
 from millstream_server.logs.columns import buffers
-from millstream_server.logs.columns.buffers import Strings, listed, strings_of
+from millstream_server.logs.columns.buffers import Strings, strings_of
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.line.parsers.parser_set import ParserSet
+from millstream_server.logs.line.streams import Headers
+from millstream_server.logs.masking.candidates import EncodedHeaders, JoinedItems, form_of
 from millstream_server.logs.masking.records import RecordMask, record_mask
 from millstream_server.logs.masking.rule import MaskRule
-
-# A hint such as ``a[^z]*`` may run through all later items, so one search covers only this many.
-_SEARCHED_ITEMS_MAX = 64
 
 
 class RecordColumns(NamedTuple):
@@ -42,36 +40,27 @@ def mask_columns(
     if not is_selected.any():
         return columns, is_changed
     mask = record_mask(rule, parsers)
-    sets = HeaderSets.from_arrow(columns.headers) if mask.needs_headers else None
-    values = listed(columns.values, b"")
-    new_values = _changed_items(
-        values,
-        is_selected & _candidates(values, mask.value_hints),
-        lambda row, value: mask.masked_value(
-            value, sets.at(row) if sets else (), may_grow=may_grow
-        ),
-    )
-    new_keys: dict[int, bytes] = {}
+    new_values = _masked_values(mask, columns, is_selected, may_grow=may_grow)
+    new_keys = {}
     if columns.keys.null_count < len(columns.keys):
-        new_keys = _changed_items(
-            listed(columns.keys, b""),
-            is_selected & key_candidates(mask, columns.keys),
-            lambda _, key: mask.masked_key(key, may_grow=may_grow),
-        )
+        keys = form_of(columns.keys, JoinedItems).items
+        for row in np.flatnonzero(is_selected & key_candidates(mask, columns.keys)).tolist():
+            if (key := mask.masked_key(keys[row], may_grow=may_grow)) != keys[row]:
+                new_keys[row] = key
     headers, header_rows = _masked_headers(mask, columns.headers, is_selected, may_grow=may_grow)
     is_changed[[*new_values, *new_keys, *header_rows]] = True
-    keys = _with_items(columns.keys, new_keys)
-    return RecordColumns(keys, _with_items(columns.values, new_values), headers), is_changed
+    values = _with_items(columns.values, new_values)
+    return RecordColumns(_with_items(columns.keys, new_keys), values, headers), is_changed
 
 
 def value_candidates(mask: RecordMask, values: pa.Array) -> Mask:
     """Return the values that a mask may change."""
-    return _candidates(listed(values, b""), mask.value_hints)
+    return form_of(values, JoinedItems).candidates(mask.value_hints)
 
 
 def key_candidates(mask: RecordMask, keys: pa.Array) -> Mask:
     """Return the keys that a mask may change."""
-    return mask.masks_whole_key | _candidates(listed(keys, b""), mask.finder.hints)
+    return mask.masks_whole_key | form_of(keys, JoinedItems).candidates(mask.finder.hints)
 
 
 def with_masked_headers(mask: RecordMask, column: pa.Array) -> Mask:
@@ -81,37 +70,18 @@ def with_masked_headers(mask: RecordMask, column: pa.Array) -> Mask:
     return is_changed
 
 
-def _candidates(items: Sequence[bytes], hints: Iterable[Any]) -> Mask:
-    """Return the items in which a match of any hint starts."""
-    # Without a line feed between them, a hint would see no boundary between two items.
-    data = b"\n".join(items)
-    sizes = np.fromiter(map(len, items), np.int64, len(items))
-    starts = [0, *(sizes + 1).cumsum().tolist()]
-    found_items = []
-    for hint in hints:
-        item = 0
-        while item < len(items):
-            end = min(item + _SEARCHED_ITEMS_MAX, len(items))
-            found = hint.search(data, starts[item], starts[end] - 1)
-            if found is None:
-                item = end
-            else:
-                item = bisect_right(starts, found.start())
-                found_items.append(item - 1)
-    is_candidate = np.zeros(len(items), bool)
-    is_candidate[found_items] = True
-    return is_candidate
-
-
-def _changed_items(
-    items: Sequence[bytes], is_candidate: Mask, masked: Callable[[int, bytes], bytes]
+def _masked_values(
+    mask: RecordMask, columns: RecordColumns, is_selected: Mask, *, may_grow: bool
 ) -> dict[int, bytes]:
-    """Return the new bytes of the candidates that change, by their ascending indexes."""
-    return {
-        index: new_item
-        for index in np.flatnonzero(is_candidate).tolist()
-        if (new_item := masked(index, items[index])) != items[index]
-    }
+    """Return the values that change, by their ascending rows."""
+    rows = np.flatnonzero(is_selected & value_candidates(mask, columns.values)).tolist()
+    items = form_of(columns.values, JoinedItems).items
+    values = [items[row] for row in rows]
+    headers: list[Headers] = [()] * len(rows)
+    if rows and mask.needs_headers:
+        headers = list(map(HeaderSets.from_arrow(columns.headers).at, rows))
+    masked = mask.masked_values(values, headers, may_grow=may_grow)
+    return {row: new for row, old, new in zip(rows, values, masked, strict=True) if new != old}
 
 
 def _with_items(array: pa.Array, changed: Mapping[int, bytes]) -> pa.Array:
@@ -137,38 +107,31 @@ def _masked_headers(
     mask: RecordMask, column: pa.Array, is_selected: Mask, *, may_grow: bool
 ) -> tuple[pa.Array, list[int]]:
     """Return the masked column, and the rows that have changed."""
-    bounds = buffers.headers_of(column).bounds
-    if bounds[0] == bounds[-1]:
-        return column, []
-    items = column.values.slice(bounds[0], bounds[-1] - bounds[0])
-    bounds = bounds - bounds[0]
-    names = items.field(0).dictionary_encode(null_encoding="encode")
-    values = items.field(1).dictionary_encode(null_encoding="encode")
-    distinct_names = listed(names.dictionary, b"")
-    distinct_values = listed(values.dictionary, b"")
-    is_named = np.array([mask.header_name_match(name) is not None for name in distinct_names])
-    name_codes = buffers.numbers_of(names.indices)
-    value_codes = buffers.numbers_of(values.indices)
-    is_candidate = (is_named | _candidates(distinct_names, mask.finder.hints))[name_codes]
-    is_candidate |= _candidates(distinct_values, mask.finder.hints)[value_codes]
+    headers = form_of(column, EncodedHeaders)
+    names = headers.names.items
+    values = headers.values.items
+    is_named = np.array([mask.header_name_match(name) is not None for name in names], bool)
+    is_candidate = (is_named | headers.names.candidates(mask.finder.hints))[headers.name_codes]
+    is_candidate |= headers.values.candidates(mask.finder.hints)[headers.value_codes]
     if not is_candidate.any():
         return column, []
-    rows = np.repeat(np.arange(len(column)), np.diff(bounds))
-    masked_header = cache(partial(mask.masked_header, may_grow=may_grow))
+    rows = np.repeat(np.arange(len(column)), np.diff(headers.bounds))
     indexes = np.flatnonzero(is_candidate & is_selected[rows])
+    codes = np.column_stack([indexes, headers.name_codes[indexes], headers.value_codes[indexes]])
+    masked_header = cache(partial(mask.masked_header, may_grow=may_grow))
     new_names = {}
     new_values = {}
-    for index, name_code, value_code in np.column_stack(
-        [indexes, name_codes[indexes], value_codes[indexes]]
-    ).tolist():
-        name, value = masked_header(distinct_names[name_code], distinct_values[value_code])
-        if name != distinct_names[name_code]:
+    for index, name_code, value_code in codes.tolist():
+        name, value = masked_header(names[name_code], values[value_code])
+        if name != names[name_code]:
             new_names[index] = name
-        if value != distinct_values[value_code]:
+        if value != values[value_code]:
             new_values[index] = value
     if not new_names and not new_values:
         return column, []
-    headers = buffers.Headers(
-        bounds, _strings_with(items.field(0), new_names), _strings_with(items.field(1), new_values)
+    masked = buffers.Headers(
+        headers.bounds,
+        _strings_with(headers.pairs.field(0), new_names),
+        _strings_with(headers.pairs.field(1), new_values),
     )
-    return buffers.header_array(headers, column.type), rows[[*new_names, *new_values]].tolist()
+    return buffers.header_array(masked, column.type), rows[[*new_names, *new_values]].tolist()

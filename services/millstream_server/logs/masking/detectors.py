@@ -29,6 +29,7 @@ class Detector(NamedTuple):
     #: An RE2 expression with a match that starts in each text in which ``find`` finds anything. It
     #: must also match with backslashes before quotes, and with ``\t`` or ``\n`` for whitespace.
     hint: str
+    #: Unless ``is_delimited``, the text beyond a zero byte must not affect a result.
     find: Callable[[bytes], Iterator[Span]]
     names: SecretNames | None = None
     #: True if punctuation ends the secret, so that its escaped punctuation must not be decoded.
@@ -60,7 +61,7 @@ _NOT_DOMAINS = (
     r"|js|css|json|log|conf|jar)|openssh\.com|libssh\.org)"
 )
 # The password in a URL is no mailbox.
-_URL_USER = r"://[^\s/@:]*:[^\s/\"]*\Z"
+_URL_USER = r"://[^\s\0/@:]*:[^\s\0/\"]*\Z"
 
 
 def _find_emails(text: bytes) -> Iterator[Span]:
@@ -135,7 +136,9 @@ _BASIC = r"authorization[\"']?[ :=>]{1,4}[\"']?(?:basic|token)[ +]([\w+/-]{8,}+=
 
 def _is_token(value: bytes) -> bool:
     """False for a word in a sentence, such as ``expired``, and for a short number."""
-    if len(value) < 8 or not _compiled(r"[\w.~+/=%|:$!@#-]++").fullmatch(value):
+    if len(value) < 8 or not _compiled(r"[\w.~+/=%|:$!#-]++").fullmatch(value):
+        return False
+    if value.startswith((b"com.", b"org.")):  # The name of a class or of a service
         return False
     return len(value) >= 20 or not _compiled(r"[A-Z]?[a-z_.:-]++|[A-Z_]++").fullmatch(value)
 
@@ -210,14 +213,18 @@ def _is_password(name: bytes, value: bytes) -> bool:
 
 
 _OCTET = r"(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
-# A fifth number is a port in the notation of tcpdump if it is large, and else part of a version.
+_FIRST_OCTETS = ("1[0-9][0-9]|2[0-4][0-9]|25[0-5]", "[1-9][0-9]", "[0-9]")
+# The pattern begins with the first dot, because ``re`` finds a literal quickly. A fifth number is a
+# port in the notation of tcpdump if it is large, and else a part of a version.
 _IPV4 = (
-    rf"(?<![A-Za-z0-9])(?<![0-9]\.){_OCTET}(?:\.{_OCTET}){{3}}"
-    r"(?![A-Za-z0-9]|\.[0-9]{1,3}(?![0-9:]| >))"
+    r"\.(?=[0-9]{1,3}+\.)(?:"
+    + "|".join(rf"(?<=(?<![A-Za-z0-9])(?<![0-9]\.)({first})\.)" for first in _FIRST_OCTETS)
+    + rf"){_OCTET}\.{_OCTET}\.{_OCTET}(?![A-Za-z0-9]|\.[0-9]{{1,3}}(?![0-9:]| >)"
+    r"|\.(?:RELEASE|Final|GA|jar|el[0-9])|-(?:SNAPSHOT|alpha|beta|rc|[0-9]+\.el[0-9]))"
 )
-# These begin with a literal, and find the places at which the slower patterns are tried.
-_IPV4_MIDDLE = r"\.(?<=[0-9]\.)[0-9]{1,3}+\.[0-9]{1,3}+\.[0-9]"
+# This finds the places around which the slower pattern for IPv6 is tried.
 _IPV6_MIDDLE = r":(?::|(?:[0-9a-fA-F]{1,4}+:){5})"
+_IPV6_BYTES_MAX = 64
 _VERSION_WORDS = (b"version", b"firmware", b"build", b"release", b"ver", b"rv", b"v")
 _VERSION_SEPARATORS = b" :=/(_-\"'"
 _BEFORE_VERSION = (
@@ -225,7 +232,6 @@ _BEFORE_VERSION = (
     r"|(?<![\w/.-])[A-Z][A-Za-z]{1,24}/|\w==)\Z"
 )
 _BEFORE_VERSION_BYTES_MAX = 32
-_AFTER_VERSION = r"\.(?:RELEASE|Final|GA|jar|el[0-9])|-(?:SNAPSHOT|alpha|beta|rc|[0-9]+\.el[0-9])"
 _IPV6 = (
     r"(?<![A-Za-z0-9])(?<![0-9a-fA-F:]:)(?:[0-9a-fA-F]{0,4}:){2,8}"
     r"(?:[0-9]{1,3}(?:\.[0-9]{1,3}){3}|[0-9a-fA-F]{1,5})?+(?![A-Za-z0-9_]|:[0-9a-fA-F:])"
@@ -242,23 +248,27 @@ def _names_version(before: bytes) -> bool:
 
 
 def _find_ip_addresses(text: bytes) -> Iterator[Span]:
-    for middle in _compiled(_IPV4_MIDDLE).finditer(text):
-        # The end leaves room for the digits that follow an address.
-        found = _compiled(_IPV4).search(text, max(middle.start() - 3, 0), middle.end() + 16)
-        if found is None or found.start() > middle.start():
-            continue
-        start, end = found.span()
-        before = text[max(start - _BEFORE_VERSION_BYTES_MAX, 0) : start]
-        if not _names_version(before) and not _compiled(_AFTER_VERSION).match(text, end):
-            yield start, end
-    if _compiled(_IPV6_MIDDLE).search(text):
-        for start, end in _spans(_IPV6, text):
-            address = text[start:end]
-            # Java writes a port after an address without brackets.
-            for part in (address, address.rpartition(b":")[0]):
-                if _is_ipv6(part):
-                    yield start, start + len(part)
-                    break
+    for found in _compiled(_IPV4).finditer(text):
+        start = found.start(found.lastindex or 0)
+        if not _names_version(text[max(start - _BEFORE_VERSION_BYTES_MAX, 0) : start]):
+            yield start, found.end()
+    position = 0
+    while middle := _compiled(_IPV6_MIDDLE).search(text, position):
+        first = max(middle.start() - _IPV6_BYTES_MAX, position)
+        position = middle.end()
+        for found in _compiled(_IPV6).finditer(text, first, middle.start() + _IPV6_BYTES_MAX):
+            if found.start() <= middle.start() < found.end():
+                position = max(position, found.end())
+                if size_bytes := _ipv6_size(found[0]):
+                    yield found.start(), found.start() + size_bytes
+
+
+def _ipv6_size(text: bytes) -> int:
+    """Return the size of the IPv6 address with which a text begins, or 0."""
+    if text.lower().startswith(b"::ffff:") and b"." in text:
+        return 0  # Its IPv4 address alone has the same hash as in other lines.
+    # Java writes a port after an address without brackets.
+    return next((len(part) for part in (text, text.rpartition(b":")[0]) if _is_ipv6(part)), 0)
 
 
 def _is_ipv6(text: bytes) -> bool:

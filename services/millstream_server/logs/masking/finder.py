@@ -67,6 +67,8 @@ class SecretFinder:
         self._regexes = list(map(compile_expression, regexes))
         self.names = MaskedNames(fields, [each.names for each in chosen if each.names])
         self._names_hint = compile_hint(self.names.hint) if self.names.hint else None
+        #: True if no secret depends on a name, a quote or a user's expression.
+        self.has_only_shapes = not (self._delimited or regexes or self.names.hint)
         built_in = [HIDING_ESCAPE, self.names.hint, *(each.hint for each in chosen)]
         if regexes:
             built_in.append(BACKSLASH_START)
@@ -88,7 +90,7 @@ class SecretFinder:
         objects = json_text.json_spans(text) if may_descend else []
         if objects == [(0, len(text))]:
             return self._in_json(text, depth)
-        findings = self._delimited_in(text, objects)
+        findings = [] if self.has_only_shapes else self._delimited_in(text, objects)
         if self._names_hint is not None and self._names_hint.search(text):
             findings += self._in_pairs(text, objects, depth)
         position = 0

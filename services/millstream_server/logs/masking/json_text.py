@@ -12,6 +12,7 @@ from millstream_server.logs.masking.expressions import Span
 _STRING = rb'"[^"\\]*+(?:\\.[^"\\]*+)*+"'
 _SCALAR = rb"-?[0-9][0-9.eE+-]*+|true|false|null|NaN|-?Infinity"
 _START = re.compile(rb'\{\s*+"|\[\s*+["{]')
+_ARRAY_OF_TEXTS = re.compile(rb'\[\s*+"')
 _WHOLE_START = re.compile(rb'(?:\xef\xbb\xbf)?\s*+(?=[\[{"])')
 _NEXT_BRACKET = re.compile(rb"(?:[:,\s]++|%s|%s)*+([\[\]{}])?" % (_STRING, _SCALAR), re.DOTALL)
 _WHOLE_STRINGS = re.compile(rb'(?:[^"]*+%s)*+' % _STRING, re.DOTALL)
@@ -29,11 +30,19 @@ def json_spans(text: bytes) -> list[Span]:
             return [(whole.end(), end)]
     spans = []
     position = 0
-    while b'"' in text and (found := _START.search(text, position)):
+    has_start = b"{" in text or _ARRAY_OF_TEXTS.search(text)
+    while has_start and (found := _START.search(text, position)):
         position, is_closed = _closing(text, found.start())
         if is_closed:
             spans.append((found.start(), position))
     return spans
+
+
+def may_have_json(text: bytes) -> bool:
+    """False if ``json_spans`` certainly finds nothing."""
+    return (
+        b"{" in text or _ARRAY_OF_TEXTS.search(text) is not None or bool(_WHOLE_START.match(text))
+    )
 
 
 def value_at(text: bytes, start: int) -> bytes:

@@ -1,7 +1,7 @@
 """Masks the parts of one record: its key, its value and its headers."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import lru_cache
 
 from millstream_server.logs.line.fields import STREAM_HEADER
@@ -12,6 +12,7 @@ from millstream_server.logs.line.streams import Headers
 from millstream_server.logs.masking.finder import finder_for
 from millstream_server.logs.masking.findings import Finding, findings_at, replaced
 from millstream_server.logs.masking.format_fields import FormatFields
+from millstream_server.logs.masking.json_text import may_have_json
 from millstream_server.logs.masking.rule import MaskRule
 
 # The headers that Millstream writes, with the form of their values.
@@ -24,6 +25,7 @@ _KEY_FIELD = "key"
 _HEADER_PREFIX = b"headers."
 # A replacement can turn its neighbour into a secret, as in 4111111111111111ann@example.com.
 _PASSES_MAX = 8
+_NOT_PLAIN = b"\0\x1b\\%"
 
 
 class RecordMask:
@@ -37,7 +39,7 @@ class RecordMask:
         self._format_fields = FormatFields(rule.fields, parsers)
         #: Like the hints of the finder, for the value of a record.
         self.value_hints = [*self.finder.hints, *filter(None, [self._format_fields.hint])]
-        #: False if ``masked_value`` ignores the headers.
+        #: False if ``masked_values`` ignores the headers.
         self.needs_headers = bool(parsers and self._format_fields.hint)
         self.masks_whole_key = _KEY_FIELD in rule.fields
 
@@ -52,8 +54,22 @@ class RecordMask:
                 break
         return text
 
-    def masked_value(self, value: bytes, headers: Headers, *, may_grow: bool) -> bytes:
-        """Return a record's value without secrets. The headers select its parser."""
+    def masked_values(
+        self, values: Sequence[bytes], headers: Sequence[Headers], *, may_grow: bool
+    ) -> list[bytes]:
+        """Return the values of some records without secrets. The headers select their parsers."""
+        # No shape crosses a zero byte, so the plain values can share the calls of one text.
+        plain = [each for each in values if _is_plain(each)] if self.finder.has_only_shapes else []
+        masked = {}
+        if plain:
+            joined = self.masked_text(b"\0".join(plain), may_grow=may_grow)
+            masked = dict(zip(plain, joined.split(b"\0"), strict=True))
+        return [
+            masked.get(value) or self._masked_value(value, own_headers, may_grow=may_grow)
+            for value, own_headers in zip(values, headers, strict=True)
+        ]
+
+    def _masked_value(self, value: bytes, headers: Headers, *, may_grow: bool) -> bytes:
         # These come first, because a line may lose its format with its other secrets.
         if findings := self._format_fields_in(value, headers):
             value = replaced(self._rule, value, findings, may_grow=may_grow)
@@ -110,6 +126,13 @@ class RecordMask:
 def record_mask(rule: MaskRule, parsers: ParserSet) -> RecordMask:
     """Return the compiled form of a valid rule."""
     return RecordMask(rule, parsers)
+
+
+def _is_plain(text: bytes) -> bool:
+    """True if a text certainly has no JSON, no escape and no zero byte."""
+    if len(text.translate(None, _NOT_PLAIN)) < len(text) or b"#0" in text:
+        return False
+    return not may_have_json(text)
 
 
 def _whole(text: bytes) -> list[Finding]:

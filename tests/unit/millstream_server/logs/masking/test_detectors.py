@@ -29,7 +29,7 @@ ALL = MaskRule("x", tuple(DETECTORS))
         "user%5Bpassword%5D=«abc»&x=1",
         'token=x(password="«a b»")',
         '{"message":"cut off","password":"«hunt',
-        "/«10.0.0.1»:80 «10.0.0.1».51234 > «10.0.0.2».80: «::ffff:10.0.0.1» «fe80::1»%eth0",
+        "/«10.0.0.1»:80 «10.0.0.1».51234 > «10.0.0.2».80: ::ffff:«10.0.0.1» «fe80::1»%eth0",
     ],
 )
 def test_a_detector_replaces_exactly_the_marked_text(marked):

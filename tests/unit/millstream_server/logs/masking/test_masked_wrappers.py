@@ -123,3 +123,17 @@ def test_masking_any_bytes_twice_changes_nothing():
 
     assert masked_records(EVERYTHING, once) == once
     assert not [record for record in once if b" ann@example.com " in record.value]
+
+
+def test_a_line_is_masked_in_the_same_way_with_any_neighbours():
+    random = Random(1)
+    rule = MaskRule("shapes", ("email", "card-number", "jwt", "ip-address"))
+    lines = [
+        "1.2.3.4 http://db:80",
+        "ann@example.com version",
+        "1.2.3.4 span_id=",
+        "4111111111111111",
+    ]
+    lines += [_random_text(random) for _ in range(300)]
+
+    assert masked_lines(rule, lines) == [masked_lines(rule, [line])[0] for line in lines]
