@@ -230,6 +230,9 @@ campaign/formats: setup ## Check the times and levels of the samples in checkout
 campaign/loghub: setup ## Ship and search the samples in a checkout of logpai/loghub: LOGHUB ONLY WORDS SEED
 	@$(BIN)/python -m tools.campaigns.loghub
 
+campaign/detectors: setup ## Count the false and missed matches of the masks' detectors: LOGHUB MEGABYTES SEED
+	@$(BIN)/python -m tools.campaigns.detectors
+
 campaign/shippers: setup ## Run real log shippers with the files in deploy/shippers: ONLY
 	@$(BIN)/python -m tools.shippers
 
