@@ -101,6 +101,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot seal its logs: they take more disk space, and searches are slower."
           action: "Run `millstream cluster health` for the cause. The broker's log names the partitions whose jobs fail."
+      - alert: MillstreamPolicyFailing
+        expr: increase(millstream_policy_failed_appends_total[3m]) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} rejects writes, because it cannot apply their policies."
+          action: "Search the broker's log for \"policies cannot be applied\", which names the topic and the reason."
       - alert: MillstreamArchiveUnusable
         expr: millstream_archive_unusable == 1
         for: 5m

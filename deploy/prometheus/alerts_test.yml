@@ -285,6 +285,18 @@ tests:
       - {eval_time: 14m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamSealingStuck"}', value: 1}]}
       - {eval_time: 18m, expr: *firing, exp_samples: []}
 
+  - name: MillstreamPolicyFailing, but not for one crash of the worker
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_policy_failed_appends_total{cluster="a",instance="one"}', values: "0 0 3x7 4+1x8 12x9"}
+    promql_expr_test:
+      - {eval_time: 4m, expr: *firing, exp_samples: []}
+      - {eval_time: 8m, expr: *firing, exp_samples: []}
+      - {eval_time: 16m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamPolicyFailing"}', value: 1}]}
+      - {eval_time: 23m, expr: *firing, exp_samples: []}
+
   - name: MillstreamJwksUnavailable, but not for a short outage
     interval: 1m
     input_series:
