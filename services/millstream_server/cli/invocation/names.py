@@ -53,6 +53,16 @@ def complete_parser(ctx: typer.Context, incomplete: str) -> list[str]:
     return _names(ctx, incomplete, lambda admin: [info.name for info in admin.list_parsers()])
 
 
+def complete_policy(ctx: typer.Context, incomplete: str) -> list[str]:
+    """Return the names of policies that start with ``incomplete``."""
+    return _names(ctx, incomplete, lambda admin: [info.name for info in admin.list_policies()])
+
+
+def complete_detector(ctx: typer.Context, incomplete: str) -> list[str]:
+    """Return the names of the detectors of masks that start with ``incomplete``."""
+    return _names(ctx, incomplete, lambda admin: list(admin.list_detectors()))
+
+
 def complete_destination(ctx: typer.Context, incomplete: str) -> list[str]:
     """Return the names of alert destinations that start with ``incomplete``."""
     return _names(

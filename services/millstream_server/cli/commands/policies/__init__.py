@@ -1,0 +1,1 @@
+"""``millstream policy``, which masks secrets and drops noise before lines are stored."""

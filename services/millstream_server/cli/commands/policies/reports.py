@@ -1,0 +1,155 @@
+"""Prints policies, and their effects on lines."""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING
+
+from millstream_server.cli.admin.documents import document
+from millstream_server.cli.commands.logs.rendering.local_time import describe_time
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.output import Column, Output, Table
+from millstream_server.cli.invocation.wrapping import wrapped_for
+from millstream_server.runtime.text.control_characters import visible
+from millstream_server.runtime.text.quantities import counted, format_size
+
+if TYPE_CHECKING:
+    from millstream import Admin, Policy, PolicyChanges, PolicyExample, PolicyInfo, PolicyTrial
+
+_COLUMNS = (
+    *(Column(key, key) for key in ("name", "topics", "where", "action")),
+    *(Column(key, key, right=True) for key in ("lines", "size")),
+    Column("updated", "updated", wide=True),
+)
+_DETECTOR_COLUMNS = (Column("detector", "name"), Column("finds", "description"))
+
+
+def note_changes(invocation: Invocation, changes: "PolicyChanges") -> None:
+    """Print the outcome for each policy, and the warnings, on stderr."""
+    for name, action in changes.actions.items():
+        if invocation.dry_run and action != "unchanged":
+            invocation.output.note(f"would {action.removesuffix('d')} policy {name}")
+        else:
+            invocation.output.note(f"policy {name} {action}")
+    warn(invocation.output, changes.warnings)
+
+
+def warn(output: Output, warnings: Iterable[str]) -> None:
+    """Print each different warning on stderr."""
+    for warning in dict.fromkeys(warnings):
+        output.warn(wrapped_for(output.stderr, visible(f"warning: {warning}")))
+
+
+def warn_about_skipped_topics(output: Output, admin: "Admin", names: Collection[str]) -> None:
+    """Name the compacted topics of policies that have just been stored."""
+    from millstream import MillstreamError
+
+    try:
+        infos = [info for info in admin.list_policies() if info.name in names]
+    except MillstreamError as error:
+        warn(output, [f"Cannot check for compacted topics, which policies skip: {error.message}."])
+    else:
+        warn(output, _skipped_topics_warnings(infos))
+
+
+def show_policies(output: Output, infos: Sequence["PolicyInfo"]) -> None:
+    """Print a row for each policy."""
+    empty = "No policies. `millstream policy create` creates one."
+    output.show(document(infos), Table(_COLUMNS, list(map(_facts, infos)), empty=empty))
+    if infos and output.prints_tables:
+        output.note("The counts are of the lines masked or dropped since the brokers last started.")
+    warn(output, _skipped_topics_warnings(infos))
+    warn(output, (warning for info in infos for warning in info.warnings))
+
+
+def show_policy(output: Output, info: "PolicyInfo") -> None:
+    """Print all facts of a policy."""
+    if output.prints_tables:
+        facts = _facts(info)
+        outcome = "masked" if info.policy.masks else "dropped"
+        facts["lines"] += f" ({facts.pop('size')}) {outcome} since the brokers last started"
+        for name, text in facts.items():
+            if text:
+                output.line(f"{name.capitalize() + ':':8} {visible(text)}")
+    output.show(document(info))
+    warn(output, [*_skipped_topics_warnings([info]), *info.warnings])
+
+
+def show_detectors(output: Output, descriptions: Mapping[str, str]) -> None:
+    """Print a row for each detector."""
+    rows = [{"name": name, "description": text} for name, text in descriptions.items()]
+    output.show(rows, Table(_DETECTOR_COLUMNS, rows))
+
+
+def example_lines(example: "PolicyExample", *, shows_secrets: bool) -> list[str]:
+    """Return an example in the notation of a diff."""
+    lines = []
+    is_changed = example.masked != example.original
+    if example.masked is None or (shows_secrets and is_changed):
+        lines.append(f"- {example.original}")
+    if example.masked is not None:
+        lines.append(f"{'+' if is_changed else ' '} {example.masked}")
+    lines += [f"+   {name}: {value}" for name, value in example.masked_envelope.items()]
+    return list(map(visible, lines))
+
+
+def note_example_hashes(output: Output, policy: "Policy", trial: "PolicyTrial") -> None:
+    """A preview hashes with a random key, so a search for its replacements would find nothing."""
+    if policy.hash and trial.examples:
+        output.note("These hashes are only examples. `millstream policy hash` prints real ones.")
+
+
+def effect_of(policy: "Policy", trial: "PolicyTrial", source: str) -> str:
+    """Return a sentence with the counts. ``source`` describes the lines, such as ``in @logs``."""
+    if not trial.tested_lines:
+        return f"There are no lines {source} to test the policy on."
+    verb = "mask" if policy.masks else "drop"
+    about = "about " if policy.sample and trial.affected_lines else ""
+    tested = counted(trial.tested_lines, "line")
+    share = _percentage(trial.affected_lines, trial.tested_lines)
+    return (
+        f"The policy would {verb} {about}{trial.affected_lines:,} of {tested} {source} ({share})."
+    )
+
+
+def masked_values(policy: "Policy") -> list[str]:
+    """Name each detector, field and expression of a mask."""
+    return [
+        *policy.mask,
+        *(f"field {name}" for name in policy.mask_fields),
+        *(f"regex {regex}" for regex in policy.mask_regexes),
+    ]
+
+
+def _skipped_topics_warnings(infos: Iterable["PolicyInfo"]) -> list[str]:
+    """Return a sentence for each policy that names compacted topics."""
+    return [
+        f"The policy {info.name} skips these compacted topics: {', '.join(info.skipped_topics)}."
+        for info in infos
+        if info.skipped_topics
+    ]
+
+
+def _percentage(part: int, whole: int) -> str:
+    """Round down, so that 100% means all lines."""
+    percent = 100 * part // whole
+    return "less than 1%" if part and not percent else f"{percent}%"
+
+
+def _action(policy: "Policy") -> str:
+    if policy.masks:
+        return f"{'hash' if policy.hash else 'mask'} {', '.join(masked_values(policy))}"
+    if policy.sample is not None:
+        return f"keep {100 * policy.sample:g}%"
+    return "drop" if policy.drop else "unknown to this release"
+
+
+def _facts(info: "PolicyInfo") -> dict[str, str]:
+    policy = info.policy
+    return {
+        "name": info.name,
+        "topics": ", ".join(policy.topics),
+        "where": policy.where,
+        "action": _action(policy),
+        "lines": f"{info.affected_lines:,}",
+        "size": format_size(info.affected_bytes),
+        "updated": f"{describe_time(info.updated_ms)} by {info.updated_by}",
+    }

@@ -1,0 +1,14 @@
+"""The time limits of the calls that can take longer than the default of ``--timeout``."""
+
+from millstream_server.cli.invocation.invocation import DEFAULT_TIMEOUT_S, Invocation
+
+#: A broker waits up to 20 seconds for the other brokers, and then names the silent ones.
+CHANGE_S = 60
+#: For the searches before and after a change, which succeeds without them.
+PREVIEW_S = 30
+TEST_S = 600
+
+
+def limit_s(invocation: Invocation, default_s: float) -> float:
+    """Return the value of ``--timeout`` if the user has changed it, or else ``default_s``."""
+    return default_s if invocation.timeout_s == DEFAULT_TIMEOUT_S else invocation.timeout_s
