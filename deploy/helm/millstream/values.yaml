@@ -150,6 +150,10 @@ provisioning:
   # Each has a name, and one of pattern, regex, nginx, python and logback, as in `millstream parser create`.
   # Optional: where, topics, timeLayout, timezone, and levels, such as {E: error}.
   parsers: []
+  # Each has a name, topics, and one action, as in `millstream policy create`: mask, fields or regexes, optionally with `hash: true`;
+  # `drop: true`; or `sample: 10%`. Optional: where. Such as {name: secrets, topics: "@logs", mask: [email, bearer-token]}.
+  # Lines that arrive before the Job has run are stored unchanged. Senders that log in as one of the users cannot be that early.
+  policies: []
   # Alerts on log lines, as in a file for `millstream alert apply`. The rules search with the permissions of the admin token.
   alerts:
     # Each has a name, a kind (such as webhook or slack) and a urlSecret, which is the name of a Secret with the key `url`.

@@ -8,6 +8,7 @@ import shutil
 import pytest
 import yaml
 
+from millstream import Policy
 from millstream_server.cli.commands.declarative.declaration import parse_declaration
 from tests.cluster.kubelet.certificates import requested_certificates
 from tests.cluster.kubelet.manifests import read_manifests, secret_sources
@@ -21,6 +22,8 @@ BALANCED = "external.enabled=true,external.loadBalancer.domain=example.com"
 NODE_PORT = "external.enabled=true,external.type=NodePort"
 TOPIC = "provisioning.topics[0].name=logs"
 USER = "provisioning.users[0].name=ann,provisioning.users[0].passwordSecret"
+FIRST_POLICY = "provisioning.policies[0]"
+POLICY = f"{FIRST_POLICY}.name=a,{FIRST_POLICY}.topics=@logs"
 RULE = "provisioning.alerts.rules[0].name=a,provisioning.alerts.rules[0].topics=logs"
 HOOK = "provisioning.alerts.destinations[0]"
 PLAIN_NODE_PORT = f"{NODE_PORT},external.tls.enabled=false,external.allowInsecure=true"
@@ -49,6 +52,11 @@ def templates(values):
         (f"{USER}=Hunter2!", "not the password itself"),
         (RULE, "exactly one of above, silence and newPattern"),
         ("provisioning.parsers[0].name=a", "exactly one of pattern, regex"),
+        (POLICY, "exactly one action"),
+        (f"{POLICY},{FIRST_POLICY}.drop=true,{FIRST_POLICY}.mask=email", "exactly one action"),
+        (f"{POLICY},{FIRST_POLICY}.drop=true,{FIRST_POLICY}.hash=true", "cannot have hash"),
+        (f"{POLICY},{FIRST_POLICY}.sample=100%", "sample"),
+        (f"{FIRST_POLICY}.name=a,{FIRST_POLICY}.drop=true", "topics"),
         (f"{HOOK}.name=a,{HOOK}.kind=slack", "exactly one of urlSecret and url"),
         (f"{HOOK}.name=a,{HOOK}.kind=slack,{HOOK}.urlSecret=https://a", "not the url itself"),
         ("tls.enable=true", "enable"),
@@ -352,6 +360,25 @@ def test_the_job_applies_parsers():
     text = of_kind(objects, "ConfigMap")["millstream-provisioning"]["data"]["declaration.json"]
     [parser] = parse_declaration(text.encode(), "").parsers
     assert (parser.pattern, parser.levels) == ("<level>|<message>", {"E": "error"})
+
+
+def test_the_job_applies_policies():
+    policies = [
+        {
+            "name": "a",
+            "topics": "@logs",
+            "mask": ["jwt"],
+            "regexes": r"pin=(\d{4,6})",
+            "hash": True,
+        },
+        {"name": "b", "topics": ["logs.*"], "where": "level=info", "sample": "0.5%"},
+    ]
+    objects = render_chart("--set-json", f"provisioning.policies={json.dumps(policies)}")
+    text = of_kind(objects, "ConfigMap")["millstream-provisioning"]["data"]["declaration.json"]
+    assert [policy.resolved() for policy in parse_declaration(text.encode(), "").policies] == [
+        Policy("a", "@logs", mask="jwt", mask_regexes=r"pin=(\d{4,6})", hash=True),
+        Policy("b", "logs.*", where="level=info", sample=0.005),
+    ]
 
 
 def test_notifications_link_to_the_first_origin_of_the_console():

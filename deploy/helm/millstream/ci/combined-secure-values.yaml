@@ -22,6 +22,9 @@ provisioning:
     - {user: shipper, operations: [write], topics: [otlp-logs]}
   parsers:
     - {name: billing, where: service=billing, pattern: "<time>|<level>|<message>", levels: {E: error}}
+  policies:
+    - {name: secrets, topics: "@logs", mask: [email, bearer-token], fields: [session], hash: true}
+    - {name: chatty, topics: otlp-logs, where: service=cart level=info, sample: 10%}
   alerts:
     destinations:
       - {name: oncall, kind: slack, urlSecret: oncall-url}

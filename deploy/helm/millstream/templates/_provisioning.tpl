@@ -3,7 +3,7 @@
 {{- /* With --reuse-values, a release of an older chart lacks this value. */ -}}
 {{- with .Values.provisioning -}}
   {{- $hasAlerts := or (.alerts).rules (.alerts).destinations (.alerts).prune -}}
-  {{- if or .topics .users .acls .parsers $hasAlerts -}}
+  {{- if or .topics .users .acls .parsers .policies $hasAlerts -}}
     {{- $users := list -}}
     {{- range $index, $user := .users -}}
       {{- $users = append $users (dict "name" .name "passwordFile" (printf "password-%d" $index)) -}}
@@ -11,6 +11,9 @@
     {{- $declaration := dict "topics" (.topics | default list) "users" $users "acls" (.acls | default list) -}}
     {{- with .parsers -}}
       {{- $_ := set $declaration "parsers" . -}}
+    {{- end -}}
+    {{- with .policies -}}
+      {{- $_ := set $declaration "policies" . -}}
     {{- end -}}
     {{- if $hasAlerts -}}
       {{- $destinations := list -}}
@@ -43,7 +46,7 @@ provisioning.users and provisioning.acls have no effect without auth.enabled=tru
   {{- else if and (not (include "millstream.provisioningLogsIn" $)) (or .users (eq $auth.authentication "required") (eq $auth.authorization "enforce")) }}
 provisioning logs in with the admin token. Set auth.adminTokenSecret, and tls.enabled=true or auth.allowPlaintextCredentials=true.
   {{- end }}
-  {{- range $kind, $entries := dict "topics" .topics "users" .users "parsers" .parsers "alerts.rules" (.alerts).rules "alerts.destinations" (.alerts).destinations }}
+  {{- range $kind, $entries := dict "topics" .topics "users" .users "parsers" .parsers "policies" .policies "alerts.rules" (.alerts).rules "alerts.destinations" (.alerts).destinations }}
     {{- $names := list }}
     {{- range $entries }}
       {{- if has .name $names }}
@@ -60,6 +63,14 @@ The replicationFactor of the topic {{ .name }} is higher than the number of brok
   {{- range .parsers }}
     {{- if ne 1 (len (compact (list .pattern .regex .nginx .python .logback))) }}
 The parser {{ .name }} in provisioning.parsers needs exactly one of pattern, regex, nginx, python and logback.
+    {{- end }}
+  {{- end }}
+  {{- range .policies }}
+    {{- $masks := or .mask .fields .regexes }}
+    {{- if ne 1 (len (compact (list $masks .drop .sample))) }}
+The policy {{ .name }} in provisioning.policies needs exactly one action: a mask (mask, fields or regexes), drop or sample.
+    {{- else if and .hash (not $masks) }}
+The policy {{ .name }} in provisioning.policies masks nothing, so it cannot have hash.
     {{- end }}
   {{- end }}
   {{- range (.alerts).destinations }}

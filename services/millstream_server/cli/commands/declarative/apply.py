@@ -1,5 +1,6 @@
-"""``millstream cluster apply``: applies the topics, users, ACLs, parsers and alerts of a file."""
+"""``millstream cluster apply``: makes a cluster have everything that a file declares."""
 
+import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -10,6 +11,9 @@ import typer
 
 from millstream_server.cli.commands.alerts.reports import note_changes
 from millstream_server.cli.commands.parsers import reports as parser_reports
+from millstream_server.cli.commands.parsers.affected_policies import warn_about_policies
+from millstream_server.cli.commands.policies import reports as policy_reports
+from millstream_server.cli.commands.policies.time_limits import CHANGE_S, limit_s
 from millstream_server.cli.commands.security import acl_output
 from millstream_server.cli.commands.security.resources import USER_PREFIX
 from millstream_server.cli.commands.security.users import (
@@ -20,7 +24,7 @@ from millstream_server.cli.commands.security.users import (
 from millstream_server.cli.invocation.invocation import Invocation
 
 if TYPE_CHECKING:
-    from millstream import Acl, Admin
+    from millstream import Acl, Admin, PolicyEffect
 
 _PAUSE_S = 2.0
 
@@ -31,11 +35,12 @@ def apply(
     invocation: Invocation,
     path: Annotated[str, typer.Argument(metavar="FILE", help="A YAML or JSON file.")],
 ) -> None:
-    """Create and update the topics, users, ACLs, parsers and alerts of a file.
+    """Create and update the topics, users, ACLs, parsers, policies and alerts of a file.
 
-    You can run the command repeatedly. It removes no topic, setting, user, ACL or parser that the
-    file omits. It waits for up to `--timeout` for a cluster that is still starting. In a terminal,
-    it asks before a lower retention deletes records. For example:
+    You can run the command repeatedly. It removes no topic, setting, user, ACL, parser or policy
+    that the file omits. It waits for up to `--timeout` for a cluster that is still starting. In a
+    terminal, it asks before a lower retention deletes records, or a parser changes the lines that
+    a policy matches. For example:
 
         topics:
         - name: otlp-logs
@@ -53,17 +58,29 @@ def apply(
         - name: billing
           where: service=billing
           pattern: '<time> <level> <message>'
+        policies:
+        - name: secrets
+          topics: '@logs'
+          mask: [email, bearer-token]
 
     A topic can also have a `replicationFactor`. An ACL can also have `groups`, `transactionalIds`,
     `host`, `cluster` (true or false) and `permission` (allow or deny). A `passwordFile` is relative
     to the file. A parser can also have `topics`, `timeLayout`, `timezone` and a mapping `levels`,
     and `regex`, `nginx`, `python` or `logback` instead of `pattern`.
 
+    A policy can also have `where`, `fields`, `regexes` and `hash: true`, or `drop: true` or
+    `sample: 10%` instead of a mask. Policies are not previewed, and are in force before the file's
+    topics and users exist.
+
     The key `alerts` holds the content of a file for `millstream alert apply`. There, `prune: true`
     deletes the rules that the file now omits, and `adopt: true` makes you the owner of its rules.
     """
     from millstream_server.cli.commands.declarative.declaration import parse_declaration
-    from millstream_server.cli.commands.declarative.topics import apply_topics, plan_topics
+    from millstream_server.cli.commands.declarative.topics import (
+        apply_topics,
+        confirm_topics,
+        plan_topics,
+    )
 
     file = Path(path).absolute()
     declaration = parse_declaration(file.read_bytes(), path)
@@ -73,6 +90,7 @@ def apply(
         check_password_name(user.name)
         passwords[user.name] = obtain_password(str(file.parent / user.password_file), False)
     parsers = [parser.resolved() for parser in declaration.parsers]
+    policies = [policy.resolved() for policy in declaration.policies]
     alerts = declaration.alerts
     rules, destinations = alerts.resolved(file.parent)
     has_alerts = bool(rules or destinations or alerts.prune)
@@ -91,11 +109,28 @@ def apply(
         )
         if has_alerts:
             _when_ready(invocation, deadline_s, lambda: apply_alerts(validate_only=True))
-        if parsers:
+        if policies:
             _when_ready(
-                invocation, deadline_s, lambda: admin.apply_parsers(parsers, validate_only=True)
+                invocation, deadline_s, lambda: admin.apply_policies(policies, validate_only=True)
             )
+        if parsers:
+            effects = _when_ready(invocation, deadline_s, lambda: admin.preview_parsers(parsers))
+            _confirm_policy_effects(invocation, effects)
+        confirm_topics(invocation, changes)
+        # Policies and alert rules may need the fields of the parsers.
+        if parsers:
+            actions = admin.apply_parsers(parsers, validate_only=invocation.dry_run)
+            parser_reports.note_changes(invocation, actions)
+        # A sender may be waiting for its topic or its login, and its first lines must be masked.
+        if policies:
+            policy_changes = admin.apply_policies(
+                policies, validate_only=invocation.dry_run, timeout=limit_s(invocation, CHANGE_S)
+            )
+            policy_reports.note_changes(invocation, policy_changes)
         apply_topics(invocation, admin, changes)
+        if policies and not invocation.dry_run:
+            names = [policy.name for policy in policies]
+            policy_reports.warn_about_skipped_topics(invocation.output, admin, names)
         # A new user must not be able to log in before its deny ACLs exist.
         if acls or passwords:
             users = list(passwords)
@@ -107,10 +142,6 @@ def apply(
             name = principal.removeprefix(USER_PREFIX)
             if principal.startswith(USER_PREFIX) and name not in passwords:
                 warn_if_unknown(invocation.output, admin, name)
-        # Alert rules may need the fields of the parsers.
-        if parsers:
-            actions = admin.apply_parsers(parsers, validate_only=invocation.dry_run)
-            parser_reports.note_changes(invocation, actions)
         if has_alerts:
             note_changes(invocation, apply_alerts(validate_only=invocation.dry_run))
 
@@ -133,6 +164,14 @@ def _when_ready(invocation: Invocation, deadline_s: float, step: Callable[[], T]
                 reason = error.message
                 invocation.output.note(f"waiting for the cluster: {reason}")
         time.sleep(_PAUSE_S)
+
+
+def _confirm_policy_effects(invocation: Invocation, effects: Sequence["PolicyEffect"]) -> None:
+    """Show how the parsers change what policies match, and ask unless a script runs the command."""
+    warn_about_policies(invocation.output, effects)
+    has_terminal = all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout))
+    if effects and has_terminal and not invocation.dry_run:
+        invocation.confirm("Store the parsers?")
 
 
 def _apply_acls(

@@ -6,10 +6,11 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, field
 
-from millstream import Acl, Parser, TopicInfo
+from millstream import Acl, Parser, Policy, TopicInfo
 from millstream_metadata.security.acls import normalized_host
 from millstream_server.cli.commands.alerts.options import split
 from millstream_server.cli.commands.alerts.rule_file import RuleFile
+from millstream_server.cli.commands.policies.options import kept_share_of
 from millstream_server.cli.commands.security.resources import (
     check_applies,
     parse_operations,
@@ -124,6 +125,38 @@ class DeclaredParser(YamlMapping, frozen=True):
         )
 
 
+class DeclaredPolicy(YamlMapping, frozen=True):
+    """A policy. The keys correspond to the arguments of ``millstream policy create``."""
+
+    name: str
+    topics: str | tuple[str, ...]
+    where: str = ""
+    mask: str | tuple[str, ...] = ()
+    fields: str | tuple[str, ...] = ()
+    regexes: str | tuple[str, ...] = ()
+    hash: bool = False
+    drop: bool = False
+    # A number is accepted only to explain that it needs a percent sign.
+    sample: str | float | None = None
+
+    def resolved(self) -> Policy:
+        """Return the policy. Raises UsageError."""
+        kept_share = None
+        if self.sample is not None:
+            kept_share = kept_share_of(str(self.sample), f"the sample of the policy {self.name}")
+        return Policy(
+            self.name,
+            split(self.topics),
+            where=self.where,
+            mask=split(self.mask),
+            mask_fields=split(self.fields),
+            mask_regexes=self.regexes,
+            hash=self.hash,
+            drop=self.drop,
+            sample=kept_share,
+        )
+
+
 class DeclaredAlerts(RuleFile, frozen=True):
     """The content of a rule file, and how it is applied."""
 
@@ -132,12 +165,13 @@ class DeclaredAlerts(RuleFile, frozen=True):
 
 
 class Declaration(YamlMapping, frozen=True):
-    """The topics, users, ACLs, parsers and alerts that a cluster must have."""
+    """The topics, users, ACLs, parsers, policies and alerts that a cluster must have."""
 
     topics: tuple[DeclaredTopic, ...] = ()
     users: tuple[DeclaredUser, ...] = ()
     acls: tuple[DeclaredAcls, ...] = ()
     parsers: tuple[DeclaredParser, ...] = ()
+    policies: tuple[DeclaredPolicy, ...] = ()
     alerts: DeclaredAlerts = DeclaredAlerts()
 
 
@@ -148,4 +182,20 @@ def parse_declaration(content: bytes, source: str) -> Declaration:
         for name, count in Counter(entry.name for entry in entries).items():
             if count > 1:
                 raise UsageError(f"{source} declares the {kind} {name} {count} times")
+    _check_compacted_topics(declaration, source)
     return declaration
+
+
+def _check_compacted_topics(declaration: Declaration, source: str) -> None:
+    """A broker rejects a policy that names a compacted topic, but only once the topic exists."""
+    compacted = {
+        topic.name
+        for topic in declaration.topics
+        if "compact" in str(topic.settings.get("cleanup.policy"))
+    }
+    for policy in declaration.policies:
+        if named := compacted.intersection(split(policy.topics)):
+            raise UsageError(
+                f"{source}: the policy {policy.name} names the compacted topic {min(named)}, and "
+                "policies skip such topics"
+            )

@@ -93,10 +93,14 @@ def _awaited_node_ids(admin: Admin, factor: int) -> list[int]:
     return sorted({voter.node_id for voter in voters if not voter.connected} - broker_ids)
 
 
-def apply_topics(invocation: Invocation, admin: Admin, changes: Sequence[TopicChange]) -> None:
-    """Make and report the changes, after one confirmation for all records that they delete."""
+def confirm_topics(invocation: Invocation, changes: Sequence[TopicChange]) -> None:
+    """Ask once for all records that the changes delete. Raises CommandError."""
     if not invocation.dry_run:
         confirm_effects(invocation, {change.declared.name: change.effects for change in changes})
+
+
+def apply_topics(invocation: Invocation, admin: Admin, changes: Sequence[TopicChange]) -> None:
+    """Make and report the changes."""
     for change in changes:
         if change.existing is None:
             _add(invocation, admin, change.declared)
