@@ -28,6 +28,7 @@ from millstream_server.logs.ingestion.loki.push import PAIRS_MAX, PARTS_MAX
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX, EXPORT_RECORDS_MAX
 from millstream_server.logs.ingestion.syslog import framing, intake, messages, tcp, traces
 from millstream_server.logs.ingestion.text import upload
+from millstream_server.logs.masking import rule as mask
 from millstream_server.logs.parsers import conditions, notations
 from millstream_server.node.config import NodeConfig
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
@@ -127,6 +128,13 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | A parser | {_size(catalog.ITEM_BYTES_MAX)}, and {catalog.PARSER_TOPICS_MAX} topics or patterns |
 | A format | {notations._FORMAT_LENGTH_MAX:,} characters and {notations._FIELDS_MAX} fields |
 | A condition | {conditions._LENGTH_MAX:,} characters and {conditions._ALTERNATIVES_MAX} alternatives |
+
+## Policies
+
+{head}
+| Policies | {catalog.POLICIES_MAX}; 1/{catalog.USER_SHARES} of that for a user who is no administrator |
+| A policy | {_size(catalog.ITEM_BYTES_MAX)}, and {catalog.POLICY_TOPICS_MAX} topics or patterns |
+| A mask | {mask.FIELDS_MAX} fields, and {mask.REGEXES_MAX} regular expressions of {mask.REGEX_LENGTH_MAX:,} characters each |
 
 ## The cluster
 

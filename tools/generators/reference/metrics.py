@@ -17,6 +17,7 @@ from millstream import (
     Consumer,
     MillstreamError,
     NewTopic,
+    Policy,
     Producer,
 )
 from millstream_server.local_cluster import LocalCluster, ReservedPorts
@@ -99,8 +100,8 @@ def serve_everything(folder: Path) -> Iterator[tuple[str, str]]:
 
 
 def hold_a_transaction(folder: Path) -> tuple[str, str]:
-    """Return the role and the metrics of a broker with an open transaction, an alert rule and an
-    archive. The other cluster stays at an old metadata version, so it has none of them."""
+    """Return the role and the metrics of a broker with an open transaction, an alert rule, a
+    policy and an archive. The other cluster stays at an old metadata version, so it has none of them."""
     settings = {
         "offsets.topic.num.partitions": 1,
         "alerts.interval.ms": 200,
@@ -120,6 +121,7 @@ def hold_a_transaction(folder: Path) -> tuple[str, str]:
             )
             unused = AlertDestination("unused", "webhook", f"http://{servers}")
             admin.apply_alerts([AlertRule("lines", ["empty"], above=0)], [unused])
+            admin.create_policy(Policy("words", "logs", mask_regexes="line"))
         with (
             Producer(bootstrap_servers=servers, transactional_id="reference") as producer,
             producer.transaction(),

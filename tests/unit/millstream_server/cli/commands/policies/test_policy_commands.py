@@ -1,0 +1,317 @@
+"""``millstream policy``, and the SDK's calls behind it, against a cluster in the test's process."""
+
+import io
+import json
+import shlex
+from dataclasses import replace
+
+import pytest
+
+from millstream import Admin, InvalidRequestError, NewTopic, Policy, Producer, TimedOutError
+from millstream._client.async_client import AsyncClient
+from millstream.testing import Cluster
+from millstream_server.cli.main import main
+from tests.cluster.manual import ROOT
+
+pytestmark = pytest.mark.slow
+
+LINES = [
+    "level=info path=/healthz status=200",
+    "level=info path=/pay status=200 note=ann@example.com",
+    "level=info path=/cart status=200",
+    "level=error path=/pay status=500",
+]
+
+
+class Terminal(io.StringIO):
+    def isatty(self):
+        return True
+
+
+@pytest.fixture(scope="module")
+def address():
+    with Cluster() as cluster:
+        with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+            compacted = NewTopic("state.users", 1, configs={"cleanup.policy": "compact"})
+            admin.create_topics(["logs.shop", compacted])
+        send(cluster.bootstrap_servers, "logs.shop", LINES)
+        yield cluster.bootstrap_servers
+
+
+@pytest.fixture(autouse=True)
+def admin(address):
+    with Admin(bootstrap_servers=address) as admin:
+        yield admin
+        for info in admin.list_policies():
+            admin.delete_policy(info.name)
+
+
+@pytest.fixture
+def topic(admin, request):
+    """A new topic, which is no log topic."""
+    [created] = admin.create_topics([NewTopic(request.node.name, 1)])
+    return created.name
+
+
+@pytest.fixture
+def run(address, capsys, caplog, monkeypatch):
+    """Run a command, and return its stdout followed by its stderr."""
+    # The command line changes these levels, and caplog restores them.
+    for name in ("millstream", "millstream.reach", "millstream.offsets"):
+        caplog.set_level("NOTSET", name)
+
+    def run(command, stdin="", *, typed=None, succeeds=True, group="policy"):
+        piped = io.TextIOWrapper(io.BytesIO(stdin.encode()))
+        monkeypatch.setattr("sys.stdin", piped if typed is None else Terminal(typed))
+        code = main([group, *shlex.split(command), "-b", address])
+        printed = "".join(capsys.readouterr())
+        assert (code == 0) == succeeds, printed
+        return printed
+
+    return run
+
+
+def send(address, topic, lines, **envelope):
+    with Producer(bootstrap_servers=address) as producer:
+        for line in lines:
+            producer.send(topic, line.encode(), **envelope)
+
+
+def fail_searches(monkeypatch):
+    original = Admin.test_policy
+
+    def test_policy(self, policy, **options):
+        if not options.get("lines"):
+            raise TimedOutError("the call timed out")
+        return original(self, policy, **options)
+
+    monkeypatch.setattr(Admin, "test_policy", test_policy)
+
+
+def test_a_mask_a_drop_and_a_sample_are_created_without_questions(run, admin):
+    masking = run("create secrets @logs --mask email,bearer-token,card-number")
+    dropping = run("create health @logs --where 'path=/healthz status=200' --drop")
+    run("create chatty @logs --where 'service=cart level=info' --sample 10%")
+    assert "Such values remain in 1 stored line." in masking
+    assert "ann@" not in masking
+    assert "would drop 1 of 4 lines of the last day (25%)" in dropping
+    assert [info.policy for info in admin.list_policies()] == [
+        Policy("chatty", "@logs", where="service=cart level=info", sample=0.1),
+        Policy("health", "@logs", where="path=/healthz status=200", drop=True),
+        Policy("secrets", "@logs", mask=["email", "bearer-token", "card-number"]),
+    ]
+    tested = run("test secrets --since 1d")
+    assert f"- {LINES[1]}\n+ {LINES[1].replace('ann@example.com', 'MASKED-secrets')}\n" in tested
+    assert "would mask 1 of 4 lines in @logs (25%)" in tested
+    assert "--since 1d" in tested
+
+
+def test_the_printed_command_erases_exactly_the_lines_with_unmasked_values(run, address, topic):
+    send(address, topic, ["to ann@example.com", "it's 1234", '{"a": {"ssn": 7}}', "harmless"])
+    send(address, topic, ["in the key"], key=b"bob@example.com")
+    options = r"""--mask email --field ssn --regex "it's (\d{4})" --format json --quiet"""
+    created = json.loads(run(f"create m {topic} {options}"))
+    send(address, topic, ["to eve@example.com"])
+    assert created["unmaskedLines"] == 4
+    assert created["eraseCommand"].endswith(f" -b {address}")
+    arguments = created["eraseCommand"].removeprefix("millstream erase ")
+    assert "would erase 4 records" in run(f"{arguments} --dry-run", group="erase")
+
+
+def test_a_mask_is_created_although_no_line_can_be_counted(run, admin, monkeypatch):
+    fail_searches(monkeypatch)
+    printed = run("create secrets @logs --mask email")
+    assert "policy secrets created" in printed
+    assert "could not be counted: the call timed out" in printed
+    assert "millstream erase @logs 'secret=<email>'" in printed
+    assert admin.describe_policy("secrets").policy.mask == ("email",)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "risk"),
+    [
+        ("@logs --where level=info --drop", "would drop most lines"),
+        ("@logs --sample 10%", "would drop most lines"),
+        ("future --drop", "has no condition"),
+    ],
+)
+def test_a_risky_policy_needs_a_confirmation(run, admin, arguments, risk):
+    command = f"create risky {arguments}"
+    assert risk in run(command, succeeds=False)
+    assert "nothing was changed" in run(command, typed="n\n", succeeds=False)
+    assert "would create policy risky" in run(f"{command} --dry-run")
+    assert admin.list_policies() == []
+    assert "policy risky created" in run(command, typed="y\n")
+    assert "policy risky unchanged" in run(f"{command} --replace")
+    assert "policy alter" in run(command, succeeds=False)
+
+
+def test_a_drop_that_cannot_be_previewed_needs_a_confirmation(run, monkeypatch):
+    fail_searches(monkeypatch)
+    command = "create health @logs --where path=/healthz --drop"
+    assert "could not be tested" in run(command, succeeds=False)
+    assert "policy health created" in run(f"{command} --yes")
+
+
+def test_older_lines_are_previewed_if_the_last_day_has_none(run, address, topic):
+    send(address, topic, LINES, timestamp_ms=1_700_000_000_000)
+    printed = run(f"create old {topic} --where level=info --drop", succeeds=False)
+    assert f"would drop 3 of 4 lines in {topic} (75%)" in printed
+
+
+def test_alter_changes_only_the_given_options_and_asks_like_create(run, admin):
+    run("create p @logs --where level=error --mask email,jwt --field ssn --regex 'a{1,2}' --hash")
+    before = admin.describe_policy("p").policy
+    assert "no longer mask: email, regex a{1,2}." in run("alter p --mask jwt --regex ''")
+    assert admin.describe_policy("p").policy == replace(before, mask="jwt", mask_regexes=())
+    run("alter p --no-hash")
+    assert not admin.describe_policy("p").policy.hash
+    run("alter p --sample 0.7% --topics logs.shop")
+    assert "would drop most lines" in run("alter p --where ''", succeeds=False)
+    expected = Policy("p", "logs.shop", where="level=error", sample=0.007)
+    assert admin.describe_policy("p").policy == expected
+
+
+def test_list_and_describe_show_the_counts_and_the_skipped_topics(run, address, topic):
+    skipped = "skips these compacted topics: state.users"
+    assert "No policies" in run("list")
+    assert skipped in run(f"create noise '{topic},state.*' --where noise --drop")
+    send(address, topic, ["noise", "more noise", "signal"])
+    listed = run("list")
+    assert listed.splitlines()[1].split()[-4:] == ["drop", "2", "15", "bytes"]
+    assert skipped in listed
+    assert "2 (15 bytes) dropped" in run("describe noise")
+    run("delete noise --dry-run")
+    assert "--yes" in run("delete noise", succeeds=False)
+    run("delete noise --yes")
+    assert "there is no policy noise" in run("describe noise", succeeds=False)
+
+
+def test_the_hash_of_a_value_finds_its_lines(run, address, topic):
+    run(f"create users {topic} --field user --hash")
+    send(address, topic, ["user=ann paid", "user=bob paid", '{"user": "ann"}'])
+    replacement = run("hash users ann")
+    assert run("hash users", "ann\n") == replacement
+    assert run(f"{topic} user={replacement} --count -q", group="search") == "2\n"
+    assert "several lines" in run("hash users", "ann\nbob\n", succeeds=False)
+
+
+def test_a_draft_is_tried_on_a_file(run, admin):
+    text = "\r\n".join(LINES * 1000)
+    trial = json.loads(run("test --mask email --file - --format json", text))
+    assert (trial["testedLines"], trial["affectedLines"]) == (1000, 250)
+    assert trial["examples"][0]["masked"].endswith("note=MASKED-draft")
+    assert f"- {LINES[3]}\n" in run("test d logs.shop --where level=error --drop --file -", text)
+    assert admin.list_policies() == []
+
+
+def test_a_test_shows_a_masked_key(run, address, topic):
+    send(address, topic, ["paid"], key=b"ann@example.com")
+    assert "  paid\n+   key: MASKED-m\n" in run(f"test m {topic} --mask email")
+
+
+def test_the_manual_lists_all_detectors(run):
+    names = [detector["name"] for detector in json.loads(run("detectors --format json"))]
+    manual = (ROOT / "docs/logs/policies.md").read_text()
+    assert [line.split("`")[1] for line in manual.splitlines() if line.startswith("| `")] == names
+
+
+@pytest.mark.parametrize(
+    ("command", "problem"),
+    [
+        ("create a @logs", "choose an action"),
+        ("create a @logs --hash", "choose an action"),
+        ("create a @logs --mask ''", "choose an action"),
+        ("create a @logs --mask email --drop", "either masks, drops or samples"),
+        ("create a @logs --sample 0.1", "such as 10%"),
+        ("create a @logs --sample 100%", "below 100%"),
+        ("create a @logs --mask mail", "card-number"),
+        ("create a @logs --regex '('", "policy a: "),
+        ("create a @logs --where '(' --drop", "policy a: "),
+        ("create a level=debug --drop", "is not a topic"),
+        ("create a state.users --mask email", "is compacted"),
+        ("alter a", "nothing to change"),
+        ("alter a --drop", "there is no policy a"),
+        ("test", "name a policy"),
+        ("test a", "there is no policy a"),
+        ("test --drop --file -", "no lines to test"),
+        ("test --drop --file - --since 1h", "cannot be used with --file"),
+        ("hash a ''", "the value is empty"),
+        ("hash a ann", "there is no policy a"),
+    ],
+)
+def test_a_mistake_in_a_policy_command_is_explained(run, command, problem):
+    assert problem in run(command, succeeds=False)
+
+
+@pytest.mark.parametrize(
+    "actions", [{}, {"drop": True, "sample": 0.5}, {"drop": True, "hash": True}, {"sample": "10%"}]
+)
+def test_the_sdk_rejects_a_policy_without_one_valid_action(admin, actions):
+    with pytest.raises(InvalidRequestError):
+        admin.create_policy(Policy("a", "@logs", **actions))
+
+
+def test_the_request_timeout_does_not_cut_a_preview_or_a_change_short(admin, monkeypatch):
+    limits_ms = []
+    call_once = AsyncClient._call_once
+
+    async def recording(self, method, request, address, timeout_ms):
+        limits_ms.append(timeout_ms)
+        return await call_once(self, method, request, address, timeout_ms)
+
+    monkeypatch.setattr(AsyncClient, "_call_once", recording)
+    policy = Policy("a", "@logs", mask="jwt")
+    admin.test_policy(policy, timeout=7200)
+    admin.create_policy(policy, timeout=7200)
+    admin.delete_policy("a", timeout=7200)
+    assert [limit_ms > 3_600_000 for limit_ms in limits_ms] == [True] * 3
+
+
+def test_cluster_apply_stores_policies_before_topics(run, admin, tmp_path):
+    file = tmp_path / "cluster.yaml"
+    file.write_text(
+        "topics: [{name: declared}]\n"
+        "policies:\n"
+        "- {name: a, topics: declared, mask: 'email,jwt', regexes: 'x{1,2}', hash: true}\n"
+        "- {name: b, topics: ['@logs'], where: level=info, sample: 10%}\n"
+    )
+    assert "would create policy a" in run(f"apply {file} --dry-run", group="cluster")
+    printed = run(f"apply {file}", group="cluster")
+    assert printed.index("policy b created") < printed.index("declared created")
+    assert "policy a unchanged" in run(f"apply {file}", group="cluster")
+    assert [info.policy for info in admin.list_policies()] == [
+        Policy("a", "declared", mask=["email", "jwt"], mask_regexes="x{1,2}", hash=True),
+        Policy("b", "@logs", where="level=info", sample=0.1),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("policy", "problem"),
+    [
+        ("{name: a, topics: a, mask: mail}", "policy a: "),
+        ("{name: a, topics: a}", "exactly one of the actions"),
+        ("{name: a, topics: a, sample: 0.1}", "such as 10%"),
+        ("{name: a, topics: new, drop: true}", "names the compacted topic new"),
+    ],
+)
+def test_cluster_apply_changes_nothing_if_a_policy_is_invalid(
+    run, admin, tmp_path, policy, problem
+):
+    file = tmp_path / "cluster.yaml"
+    file.write_text(
+        "topics: [{name: new, settings: {cleanup.policy: compact}}]\n"
+        "parsers: [{name: new, pattern: '<a>|<b>'}]\n"
+        f"policies: [{policy}]"
+    )
+    assert problem in run(f"apply {file}", group="cluster", succeeds=False)
+    assert "new" not in [each.name for each in (*admin.list_topics(), *admin.list_parsers())]
+
+
+def test_cluster_apply_shows_how_a_parser_affects_a_policy(run, admin, address, topic, tmp_path):
+    send(address, topic, ["A-1|paid", "A-2|declined"])
+    admin.create_policy(Policy("orders", topic, where="order=A-1", drop=True))
+    file = tmp_path / "cluster.yaml"
+    file.write_text(f"parsers: [{{name: p, topics: {topic}, pattern: '<order>|<message>'}}]")
+    printed = run(f"apply {file} --dry-run", group="cluster")
+    assert "the policy orders would newly act on 1 of the newest 2 lines" in printed
