@@ -37,6 +37,7 @@ def retyped(batch: "IncomingBatch") -> "IncomingBatch":
     flagged = build_batch(
         data[header.payload_start :],
         record_count=header.record_count,
+        last_offset_delta=header.last_offset_delta,
         base_timestamp_ms=header.base_timestamp_ms,
         max_timestamp_ms=header.max_timestamp_ms,
         attributes=header.attributes,
