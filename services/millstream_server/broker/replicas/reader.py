@@ -222,7 +222,7 @@ class Reader:
             run = self.read(replica, isolation, offset, bytes_max, verified=True)
             if not run.data:
                 break
-            if (appended_ms := first_append_ms(run)) is not None:
+            if (appended_ms := first_append_ms(run, offset)) is not None:
                 return appended_ms
             offset = run.next_offset
         return None
@@ -230,16 +230,21 @@ class Reader:
     async def find_last(
         self, replica: Replica, isolation: Isolation, count: int, latest_offset: int
     ) -> int:
-        """Return the offset of the last ``count`` records below ``latest_offset``. Markers and
-        hidden batches do not count, unless finding them takes too much reading. Raises
-        ServiceError."""
+        """Return the offset of the last ``count`` records below ``latest_offset``. Markers,
+        hidden batches and dropped records do not count, unless finding them takes too much reading.
+        Raises ServiceError."""
         log = replica.log
         offset = latest_offset - count
+        catalog = self._context.cluster.image.catalog
         if (
             count
             and offset > log.start_offset
-            # The producers of archived markers may have expired.
-            and (log.producers.has_marker_from(offset) or offset < log.local_start_offset)
+            and (
+                log.producers.has_marker_from(offset)
+                or offset < log.local_start_offset  # The producers of markers may have expired.
+                or catalog.policies
+                or catalog.ended_policies
+            )
             and self.readable_bytes(replica, isolation, offset) < _COUNTED_BYTES_MAX
         ):
             job = partial(self._count_back, replica, isolation, count, latest_offset)
@@ -255,7 +260,7 @@ class Reader:
         size = 0
         with suppress(OffsetOutOfRangeError):  # Retention has deleted the earlier records.
             while (start := max(end - window, replica.log.start_offset)) < end:
-                found: list[range] = []
+                found: list[Sequence[int]] = []
                 offset = start
                 while offset < end:
                     run = self.read(
@@ -418,12 +423,12 @@ class Reader:
         pieces = unwrap(run.data, has_append_time(run, replica.settings))
         if pieces is not None:
             return self._with_aborted(run, pieces, run.next_offset)
-        # After ten responses without a record, librdkafka assumes that a record is too large. So
-        # skip batches without records, except for the last ones, which move the client to the end.
+        # After ten responses without a record, librdkafka reports that a record is too large. So
+        # skip batches without records. If nothing follows, a marker moves the client to the end.
         while not has_records(run):
             following = self._read_stored(replica, isolation, run.next_offset, bytes_max)
             if not following.data:
-                break
+                return [self._context.conversions.end_marker(replica, run)], run.next_offset, ()
             run = following
         pieces, next_offset = self._context.conversions.for_kafka(replica, run)
         return self._with_aborted(run, pieces, next_offset)

@@ -25,6 +25,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.resources.runs import has_append_time, raise_corruption
 from millstream_server.storage.batches.converted_batches import (
     ConvertedBatch,
+    kafka_gap_marker,
     to_columnar,
     to_kafka,
 )
@@ -87,6 +88,16 @@ class Conversions:
             if size >= _CALL_BYTES or records >= _CALL_RECORDS:
                 return pieces, header.next_offset
         return pieces, run.next_offset
+
+    def end_marker(self, replica: SourceReplica, run: BatchRun) -> bytes:
+        """Return a Kafka batch that moves a client past a run without records. Raises
+        StorageError."""
+        *_, (frame, header) = _batches(replica.log, run)
+        try:
+            verify_batch(run.data[frame.batch_start : frame.end], header)
+        except CorruptBatchError:
+            raise_corruption(replica.log, run)
+        return kafka_gap_marker(header)
 
     def is_quick(self, replica: SourceReplica, run: BatchRun, *, for_kafka: bool) -> bool:
         """Return True if ``for_kafka`` or ``for_grpc`` is fast enough for the event loop. Raises

@@ -4,13 +4,14 @@ This reads only the lengths of the frames and a few fields at fixed positions (s
 ``millstream.record.batch``).
 """
 
-from collections.abc import Iterator
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import NoReturn
 
 from msgspec.structs import replace
 
-from millstream.record import iterate_frames, parse_header
+from millstream.record import BatchHeader, iterate_frames, parse_header
 from millstream.record.batch import (
     ATTRIBUTE_CONTROL,
     ATTRIBUTE_KAFKA,
@@ -20,6 +21,7 @@ from millstream.record.wire import decode_varint
 from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.storage.batches.compacted_batches import from_offset, is_joined
+from millstream_server.storage.batches.payloads import record_offsets
 from millstream_server.storage.batches.timestamp_types import RETYPED
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.errors import OffsetOutOfRangeError
@@ -29,7 +31,6 @@ from millstream_server.storage.model.run import BatchRun
 # The most bytes whose checksums one read verifies on the event loop. That takes a few milliseconds.
 VERIFIED_BYTES = 32 * 1024
 _BASE_OFFSET = slice(15, 23)
-_APPEND_TIMESTAMP = slice(29, 37)
 _LOW_ATTRIBUTES = 43
 _LAST_OFFSET_DELTA = slice(48, 52)
 _RECORD_COUNT = slice(53, 57)
@@ -96,7 +97,7 @@ def of_one_timestamp_type(run: BatchRun) -> BatchRun:
 
 def has_records(run: BatchRun) -> bool:
     """True if the run has a record in Kafka's format. There, a transaction marker is a record, but
-    other control batches and batches that compaction has emptied have none."""
+    other control batches and batches that have been emptied have none."""
     data = run.data
     for _, start in _frames(data):
         kind = data[start + _LOW_ATTRIBUTES] & MARKER_ATTRIBUTES
@@ -107,24 +108,25 @@ def has_records(run: BatchRun) -> bool:
     return False
 
 
-def first_append_ms(run: BatchRun) -> int | None:
-    """Return the append time of the first batch with records that is not a control batch."""
-    data = run.data
-    for _, start in _frames(data):
-        is_control = data[start + _LOW_ATTRIBUTES] & ATTRIBUTE_CONTROL
-        if not is_control and _field(data, start, _RECORD_COUNT):
-            return _field(data, start, _APPEND_TIMESTAMP)
+def first_append_ms(run: BatchRun, start_offset: int) -> int | None:
+    """Return the append time of a verified run's first record from an offset on."""
+    for header, offsets in _record_offsets(run):
+        if offsets and offsets[-1] >= start_offset:
+            return header.append_timestamp_ms
     return None
 
 
-def record_ranges(run: BatchRun, start_offset: int, end_offset: int) -> Iterator[range]:
-    """Yield the offsets of each batch that is not a control batch, limited to the given range."""
-    data = run.data
-    for _, start in _frames(data):
-        if not data[start + _LOW_ATTRIBUTES] & ATTRIBUTE_CONTROL:
-            base = _field(data, start, _BASE_OFFSET)
-            next_offset = base + _field(data, start, _LAST_OFFSET_DELTA) + 1
-            yield range(max(base, start_offset), min(next_offset, end_offset))
+def record_ranges(run: BatchRun, start_offset: int, end_offset: int) -> Iterator[Sequence[int]]:
+    """Yield the offsets of the records in each batch of a verified run, within the given range."""
+    for _, offsets in _record_offsets(run):
+        yield offsets[bisect_left(offsets, start_offset) : bisect_left(offsets, end_offset)]
+
+
+def _record_offsets(run: BatchRun) -> Iterator[tuple[BatchHeader, Sequence[int]]]:
+    for _, start, end in iterate_frames(run.data):
+        batch = run.data[start:end]
+        header = parse_header(batch)
+        yield header, record_offsets(batch, header)
 
 
 def _frames(data: bytes) -> Iterator[tuple[int, int]]:

@@ -102,7 +102,8 @@ def to_kafka(batch: bytes, header: BatchHeader, *, log_append_time: bool) -> lis
     what the client requested. A marker becomes a Kafka control batch, and any other control batch
     becomes a batch without records."""
     if is_marker(header):
-        return [_kafka_marker(header)]
+        marker = read_marker(header)
+        return [_kafka_marker(header, marker.producer_id, marker.producer_epoch, marker.committed)]
     records = []
     if header.record_count and not header.is_control:
         records = list(_records(header, columns_of(uncompressed(batch, header), header)))
@@ -138,21 +139,29 @@ def to_kafka(batch: bytes, header: BatchHeader, *, log_append_time: bool) -> lis
     return parts
 
 
-def _kafka_marker(header: BatchHeader) -> ConvertedBatch:
-    marker, time_ms = read_marker(header), header.append_timestamp_ms
+def kafka_gap_marker(header: BatchHeader) -> bytes:
+    """Return a commit marker without a producer, at the last offset of a batch without records.
+    Clients pass a marker silently, and include it in the offset that they commit."""
+    return _kafka_marker(header, producer_id=-1, producer_epoch=-1, committed=True).data
+
+
+def _kafka_marker(
+    header: BatchHeader, producer_id: int, producer_epoch: int, committed: bool
+) -> ConvertedBatch:
+    time_ms = header.append_timestamp_ms
     fields = kafka_batches.KafkaHeader(
         MARKER_ATTRIBUTES,
         0,
         time_ms,
         time_ms,
-        marker.producer_id,
-        marker.producer_epoch,
+        producer_id,
+        producer_epoch,
         base_sequence=-1,
         record_count=1,
     )
-    body = kafka_records.encode([(0, 0, _MARKER_KEY.pack(0, marker.committed), _MARKER_VALUE, ())])
-    data = kafka_batches.build(fields, body, header.base_offset, header.leader_epoch)
-    return ConvertedBatch(header.base_offset, header.next_offset, data, len(body))
+    body = kafka_records.encode([(0, 0, _MARKER_KEY.pack(0, committed), _MARKER_VALUE, ())])
+    data = kafka_batches.build(fields, body, header.last_offset, header.leader_epoch)
+    return ConvertedBatch(header.last_offset, header.next_offset, data, len(body))
 
 
 def _transaction(header: BatchHeader, start: int) -> tuple[int, int, int, int] | None:

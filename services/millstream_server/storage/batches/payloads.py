@@ -48,6 +48,16 @@ def keys_of(
     return decode_keys(payload, header.record_count)
 
 
+def record_offsets(batch: bytes, header: BatchHeader) -> Sequence[int]:
+    """Return the offsets at which a batch has records. Only a batch with gaps is decoded."""
+    if not header.record_count or header.is_control:
+        return ()
+    if header.record_count > header.last_offset_delta:
+        return range(header.base_offset, header.next_offset)
+    _, deltas = times_of(uncompressed(batch, header), header)
+    return [header.base_offset + delta for delta in deltas or range(header.record_count)]
+
+
 def times_of(payload: bytes, header: BatchHeader) -> tuple[Sequence[int], Sequence[int]]:
     """Decode only the timestamp deltas and the offset deltas. A result is empty where ``Columns``
     would have None."""
