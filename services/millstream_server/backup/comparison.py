@@ -21,6 +21,7 @@ from millstream_server.backup.format.manifest import BackupChunk
 from millstream_server.backup.format.point import PartitionBackup
 from millstream_server.backup.loader import BackupLoader, Offload
 from millstream_server.backup.source import LogSource, TrimmedError
+from millstream_server.storage.batches.payloads import record_offsets
 
 
 class LogComparison:
@@ -42,13 +43,16 @@ class LogComparison:
         if offset is None:
             return LogAgreement.UNKNOWN
         try:
-            _, header = next(batches_in(await source.read(offset, offset + 1, 1)))
+            batch, header = next(batches_in(await source.read(offset, offset + 1, 1)))
         except TrimmedError:
             return LogAgreement.UNKNOWN
         if header.append_timestamp_ms == backup.append_timestamp_ms:
             return LogAgreement.SAME
         backed_up_ms = await self._last_append_ms(folder, backup)
-        return compare_batch(backed_up_ms, header, is_compacted=state.is_compacted)
+        has_record = await self._offload(lambda: offset in record_offsets(batch, header))
+        return compare_batch(
+            backed_up_ms, header, is_compacted=state.is_compacted, has_record=has_record
+        )
 
     async def resumable(
         self, folder: PartitionFolder, checkpointed: PartitionBackup | None, source: LogSource

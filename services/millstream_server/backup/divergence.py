@@ -70,13 +70,18 @@ def last_common_offset(backup: PartitionBackup, state: CapturedLogState) -> int 
     return offset if offset >= max(backup.log_start_offset, state.log_start_offset) else None
 
 
-def compare_batch(backed_up_ms: int, header: BatchHeader, *, is_compacted: bool) -> LogAgreement:
-    """Compare the append time of a backup's last record with the log's batch at that offset."""
+def compare_batch(
+    backed_up_ms: int, header: BatchHeader, *, is_compacted: bool, has_record: bool = True
+) -> LogAgreement:
+    """Compare the append time of a backup's last offset with the log's batch at that offset.
+    ``has_record`` is False if the offset is a gap in that batch."""
     later_ms = header.append_timestamp_ms - backed_up_ms
     if later_ms == 0:
         return LogAgreement.SAME
     if later_ms < 0:
-        return LogAgreement.DIVERGED
+        # Sealing forgets the append time of an empty batch that it merges with earlier records.
+        is_forgotten = is_joined(header) and not has_record
+        return LogAgreement.UNKNOWN if is_forgotten else LogAgreement.DIVERGED
     # A merged batch has the append time of its last part.
     if is_joined(header) and later_ms < _SEALED_PRECISION_MS:
         return LogAgreement.SAME

@@ -39,7 +39,7 @@ from millstream_server.broker.replication.follower_rules import (
     truncation_target,
 )
 from millstream_server.runtime.system.backoff import Backoff
-from millstream_server.storage.batches.compacted_batches import is_joined
+from millstream_server.storage.batches.compacted_batches import may_hide_marker
 from millstream_server.storage.model.appends import AppendDone
 from millstream_server.storage.model.epochs import EpochStart
 from millstream_server.storage.model.errors import (
@@ -544,14 +544,10 @@ class FollowedPartition:
 
         A leader keeps its markers while a replica is outside the ISR. It may have removed them
         before this replica was assigned, however, and the transaction's records may have come from
-        a leader that had not compacted them. A removed marker always leaves a merged batch with
-        fewer records than offsets. Sealing merges batches too, but keeps the markers.
+        a leader that had not compacted them.
         """
         log = self._log
-        if not any(
-            is_joined(batch.header) and batch.header.record_count <= batch.header.last_offset_delta
-            for batch in run.batches
-        ):
+        if not any(may_hide_marker(batch.header) for batch in run.batches):
             return None
         starts = [
             producer.open.start_offset

@@ -2,12 +2,16 @@
 use, without I/O."""
 
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import HEADER_SETS_VERSION
+from millstream_metadata.metadata_version import HEADER_SETS_VERSION, POLICIES_VERSION
 from millstream_server.broker.resources.disk_shares import short_below_bytes
 from millstream_server.cluster.topic_parsers import parsers_for
 from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.text.log_topics import LogTopics
-from millstream_server.sealing.format.manifest import FIRST_FORMAT_VERSION, FORMAT_VERSION
+from millstream_server.sealing.format.manifest import (
+    FIRST_FORMAT_VERSION,
+    FORMAT_VERSION,
+    HEADER_SETS_FORMAT_VERSION,
+)
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.seal_plan import RewriteKind
 
@@ -86,7 +90,11 @@ class RewriteQueue:
 def sealed_format_for(metadata_version: int) -> int:
     """Return the latest format of sealed files that every node can read. Nodes share these files
     through the archive."""
-    return FORMAT_VERSION if metadata_version >= HEADER_SETS_VERSION else FIRST_FORMAT_VERSION
+    if metadata_version >= POLICIES_VERSION:
+        return FORMAT_VERSION
+    if metadata_version >= HEADER_SETS_VERSION:
+        return HEADER_SETS_FORMAT_VERSION
+    return FIRST_FORMAT_VERSION
 
 
 def sealing_parsers(image: Image, key: LogKey, log_topics: LogTopics) -> bytes:

@@ -29,7 +29,9 @@ from millstream_server.storage.model.errors import NewerFormatError
 #: The format of release 0.4.0, whose ``headers`` column has the exact headers of every row.
 FIRST_FORMAT_VERSION = 1
 #: Format 2 stores each set of headers once, and its search index may have thinned bitmaps.
-FORMAT_VERSION = 2
+HEADER_SETS_FORMAT_VERSION = 2
+#: The outline of format 3 merges the batches that have lost their first record or all records.
+FORMAT_VERSION = 3
 MAGIC = b"PAR1"
 # The length and the CRC-32C of a column chunk.
 CHUNK = struct.Struct("<II")

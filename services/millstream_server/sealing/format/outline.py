@@ -5,18 +5,24 @@ where a batch of any other replica ends, or inside a merged batch, which that re
 
 For example, a thousand small batches of one producer may become seven placeholders: the first
 batch, one for the next 994, and the last five, which ``needed_headers`` keeps apart.
+
+A policy may remove records from most batches. From format 3 on, such batches merge too: an empty
+batch joins the placeholder before it, and a placeholder lists the batches that begin with a gap.
 """
 
 from collections.abc import Iterable, Set
 
-from msgspec import Struct
+from msgspec import Struct, field
+from msgspec.structs import replace
 
 from millstream.record import BatchHeader
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
 from millstream_server.sealing.format.placeholders import Placeholder, placeholder_batch
 from millstream_server.storage.batches.compacted_batches import (
+    HAS_ALL_MARKERS,
     MERGED_BYTES,
     latest_batches,
+    may_hide_marker,
     without_producer,
 )
 from millstream_server.storage.batches.settled_batches import emptied
@@ -63,14 +69,17 @@ class _MergedBatch(Struct):
     next_offset: int = 0
     record_count: int = 0
     size_bytes: int = 0
+    gap_starts: list[int] = field(default_factory=list)
+    may_hide_marker: bool = False
 
 
 class OutlineBuilder:
     """Receives batches in offset order. Each method returns the batches that are complete."""
 
-    def __init__(self, needed: Set[int]) -> None:
-        """``needed`` is the result of ``needed_headers``."""
+    def __init__(self, needed: Set[int], *, merges_gaps: bool) -> None:
+        """``needed`` is the result of ``needed_headers``. ``merges_gaps`` needs format 3."""
         self._needed = needed
+        self._merges_gaps = merges_gaps
         self._merged: _MergedBatch | None = None
 
     def add_verbatim(self, batch: bytes) -> list[bytes]:
@@ -79,6 +88,8 @@ class OutlineBuilder:
 
     def add_placeholder(self, header: BatchHeader, placeholder: Placeholder) -> list[bytes]:
         """Add a batch whose records are rows."""
+        if placeholder.gap_starts and not self._merges_gaps:
+            placeholder = replace(placeholder, can_merge=False, gap_starts=())
         if not placeholder.can_merge or header.base_offset in self._needed:
             return self.add_verbatim(placeholder_batch(header, placeholder))
         return self._merge(header, placeholder)
@@ -102,10 +113,16 @@ class OutlineBuilder:
             record_count=merged.record_count,
             max_timestamp_ms=merged.max_timestamp_ms,
         )
+        if may_hide_marker(header) and not merged.may_hide_marker:
+            header = header._replace(base_sequence=header.base_sequence | HAS_ALL_MARKERS)
         if not merged.record_count:
             return [emptied(header)]
-        span_ms = merged.append_ms - merged.first_append_ms
-        return [placeholder_batch(header, Placeholder(merged.size_bytes, append_span_ms=span_ms))]
+        placeholder = Placeholder(
+            merged.size_bytes,
+            append_span_ms=merged.append_ms - merged.first_append_ms,
+            gap_starts=tuple(merged.gap_starts),
+        )
+        return [placeholder_batch(header, placeholder)]
 
     def _merge(self, header: BatchHeader, placeholder: Placeholder) -> list[bytes]:
         done = [] if self._fits(header, placeholder.size_bytes) else self.finish()
@@ -115,8 +132,12 @@ class OutlineBuilder:
             first_ms = append_ms - placeholder.append_span_ms
             merged = _MergedBatch(header, first_ms, append_ms, header.max_timestamp_ms)
             self._merged = merged
-        merged.append_ms = max(merged.append_ms, append_ms)
-        merged.max_timestamp_ms = max(merged.max_timestamp_ms, header.max_timestamp_ms)
+        if header.record_count or not merged.record_count:  # Lookups expect a record at each time.
+            merged.append_ms = max(merged.append_ms, append_ms)
+            merged.max_timestamp_ms = max(merged.max_timestamp_ms, header.max_timestamp_ms)
+        shift = header.base_offset - merged.first.base_offset
+        merged.gap_starts += [shift + start for start in placeholder.gap_starts]
+        merged.may_hide_marker |= may_hide_marker(header)
         merged.next_offset = header.next_offset
         merged.record_count += header.record_count
         merged.size_bytes += placeholder.size_bytes
@@ -126,8 +147,13 @@ class OutlineBuilder:
         merged = self._merged
         return merged is None or (
             merged.size_bytes + size_bytes <= MERGED_BYTES
-            and bool(header.record_count) == bool(merged.record_count)
+            and self._may_follow(header, merged)
             and header.leader_epoch == merged.first.leader_epoch
             and is_retyped(header) == is_retyped(merged.first)
             and header.next_offset - merged.first.base_offset <= _OFFSETS_MAX
         )
+
+    def _may_follow(self, header: BatchHeader, merged: _MergedBatch) -> bool:
+        if header.record_count:
+            return merged.record_count > 0
+        return self._merges_gaps or not merged.record_count

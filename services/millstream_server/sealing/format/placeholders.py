@@ -13,7 +13,7 @@ from millstream_server.storage.batches.compacted_batches import stored_batch
 from millstream_server.storage.model.config import PLACEHOLDER_CODEC
 
 
-class Placeholder(Struct, frozen=True, array_like=True, gc=False):
+class Placeholder(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
     """The payload of a placeholder."""
 
     # The approximate size of the rebuilt batches, before compression.
@@ -24,6 +24,8 @@ class Placeholder(Struct, frozen=True, array_like=True, gc=False):
     append_span_ms: int = 0
     # False if the rows alone do not determine the first offset and the timestamps of the header.
     can_merge: bool = True
+    # The base offsets of the original batches that begin with a gap, relative to the header's.
+    gap_starts: tuple[int, ...] = ()
 
 
 _decode = msgpack.Decoder(Placeholder).decode

@@ -84,12 +84,12 @@ def decode_batch(batch: bytes, header: BatchHeader) -> DecodedBatch:
     size_bytes = header.payload_start + max(len(payload), _RECORD_BYTES_MIN * count)
     can_merge = (
         is_plain
-        and not any(offset_deltas[:4])  # The first record is at the base offset.
         and high - low <= TIMESTAMP_DELTA_MS_MAX
         and header.base_timestamp_ms + high <= header.max_timestamp_ms
     )
     encoding = 0 if is_plain else header.attributes & (CODEC_MASK | ATTRIBUTE_KAFKA)
-    placeholder = Placeholder(size_bytes, encoding, can_merge=can_merge)
+    gap_starts = (0,) if can_merge and any(offset_deltas[:4]) else ()
+    placeholder = Placeholder(size_bytes, encoding, can_merge=can_merge, gap_starts=gap_starts)
     return DecodedBatch(
         header,
         placeholder if is_exact else None,

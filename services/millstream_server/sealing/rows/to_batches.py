@@ -76,7 +76,7 @@ class BatchBuilder:
         end_offset = min(end_offset, header.next_offset)
         end = int(self._offsets.searchsorted(end_offset))
         cuts = self._cuts(start, end)
-        offsets = [*self._offsets[cuts].tolist(), end_offset]
+        offsets = [*self._base_offsets(cuts, header, placeholder).tolist(), end_offset]
         for (low, high), (base_offset, next_offset), base_ms, max_ms, append_ms in zip(
             pairwise([*cuts.tolist(), end]),
             pairwise(offsets),
@@ -94,6 +94,17 @@ class BatchBuilder:
                 append_timestamp_ms=append_ms,
             )
             yield self.batch(part, low, high)
+
+    def _base_offsets(
+        self, cuts: Numbers, header: BatchHeader, placeholder: Placeholder
+    ) -> Numbers:
+        """Return the base offsets of the original batches that begin with these rows."""
+        offsets = self._offsets[cuts]
+        if placeholder.gap_starts:
+            starts = header.base_offset + np.array(placeholder.gap_starts)
+            rows = self._offsets.searchsorted(starts)
+            offsets[np.isin(cuts, rows)] = starts[np.isin(rows, cuts)]
+        return offsets
 
     def _cuts(self, start: int, end: int) -> Numbers:
         """Return the rows at which batches begin. An original batch began at each of them."""

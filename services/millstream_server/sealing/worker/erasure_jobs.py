@@ -2,7 +2,6 @@
 
 from millstream.record import BatchHeader, parse_header
 from millstream.record.batch import frame
-from millstream_server.logs.columns.buffers import numbers_of
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.format.jobs import (
     EraseJob,
@@ -14,10 +13,8 @@ from millstream_server.sealing.format.jobs import (
 )
 from millstream_server.sealing.format.placeholders import is_placeholder
 from millstream_server.sealing.parquet.reader import SealedFile
-from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.groups import between
 from millstream_server.sealing.worker.files.job_files import reading, writing
-from millstream_server.sealing.worker.files.sources import source_batches
+from millstream_server.sealing.worker.files.sources import row_offsets, source_batches
 from millstream_server.storage.batches.erased_batches import erased_offsets, without_erased
 from millstream_server.storage.batches.trimmed_batches import trimmed
 
@@ -40,16 +37,6 @@ def find_erased(job: FindErasedJob, files: Files) -> FoundErased:
                 if erased_offsets(header, erased).intersection(row_offsets(sealed, header)):
                     return FoundErased(True)
     return FoundErased(False)
-
-
-def row_offsets(sealed: SealedFile, header: BatchHeader) -> list[int]:
-    """Return the offsets of the rows that a batch of the outline has."""
-    offsets = []
-    bounds = (header.base_offset, header.next_offset)
-    for group in sealed.groups_in(*bounds):
-        rows = between(sealed.read_cached(group, (schema.OFFSET,)), *bounds)
-        offsets += numbers_of(rows[schema.OFFSET]).tolist()
-    return offsets
 
 
 def erase(job: EraseJob, files: Files) -> Unsealed:

@@ -16,13 +16,14 @@ from functools import lru_cache
 from itertools import chain, pairwise
 
 from msgspec import ValidationError
+from msgspec.structs import replace
 
 from millstream.record import BatchHeader, parse_header
 from millstream.record.batch import frame
 from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.format.jobs import FailureKind, RewriteJob, Rewritten, SealedSource
-from millstream_server.sealing.format.manifest import UndecodableBatch
+from millstream_server.sealing.format.manifest import HEADER_SETS_FORMAT_VERSION, UndecodableBatch
 from millstream_server.sealing.format.outline import OutlineBuilder, needed_headers
 from millstream_server.sealing.format.placeholders import is_placeholder, read_placeholder
 from millstream_server.sealing.parquet.reader import SealedFile
@@ -30,10 +31,11 @@ from millstream_server.sealing.rows.decoding import decode_batch
 from millstream_server.sealing.rows.from_batches import BatchConverter
 from millstream_server.sealing.rows.groups import RecordRows, is_full
 from millstream_server.sealing.worker.column_choice import columns_for_job
-from millstream_server.sealing.worker.erasure_jobs import remainder, row_offsets
+from millstream_server.sealing.worker.erasure_jobs import remainder
 from millstream_server.sealing.worker.files.job_files import TargetFile, blaming, reading, writing
 from millstream_server.sealing.worker.files.sources import (
     batches_in,
+    row_offsets,
     source_batches,
     source_headers,
 )
@@ -56,9 +58,8 @@ def rewrite(job: RewriteJob, files: Files) -> Rewritten:
     ):
         parsers = _parsers(job, files)
         columns = columns_for_job(job, files, parsers)
-        rows = RowOutput(
-            parquet, index, columns, _format_version(job, files), job.group_bytes, parsers
-        )
+        job = replace(job, format_version=_format_version(job, files))
+        rows = RowOutput(parquet, index, columns, job.format_version, job.group_bytes, parsers)
         sealed = _SegmentRewriter(job, files, outline, rows).run()
         with blaming(outline.path, FailureKind.BAD_OUTPUT):
             offsets = job.sources[0].base_offset, job.sources[-1].end_offset
@@ -103,7 +104,8 @@ class _SegmentRewriter:
         self._aborted = AbortedBatches(job.aborted)
         headers = chain.from_iterable(source_headers(files, source) for source in job.sources)
         self._needed = needed_headers(headers, job.producer_expiry_ms, job.superseded_producers)
-        self._outline = OutlineBuilder(self._needed)
+        merges_gaps = job.format_version > HEADER_SETS_FORMAT_VERSION
+        self._outline = OutlineBuilder(self._needed, merges_gaps=merges_gaps)
         self._converter = BatchConverter(
             lambda columns: rows.add(RecordRows.of(columns)), log_append_time=job.log_append_time
         )

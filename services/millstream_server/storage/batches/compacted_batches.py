@@ -30,6 +30,8 @@ from millstream_server.storage.model.producers import ProducerState
 # The producer epoch that identifies a merged batch. A merged batch has no producer id, and no other
 # batch without a producer id has a producer epoch.
 _MERGED = 1
+#: A flag in the ``base_sequence`` of a merged batch: none of its gaps is a removed marker.
+HAS_ALL_MARKERS = 1
 # Batches are merged up to this size, because many small batches take more space and are slower to
 # read.
 MERGED_BYTES = 256 * 1024
@@ -216,11 +218,21 @@ def is_joined(header: BatchHeader) -> bool:
     return not header.producer_id and header.producer_epoch == _MERGED
 
 
+def may_hide_marker(header: BatchHeader) -> bool:
+    """Return True if compaction may have removed a marker at one of a batch's offsets. Erasures and
+    policies leave gaps too, which sealing merges, but they remove only records."""
+    return (
+        is_joined(header)
+        and header.record_count <= header.last_offset_delta
+        and not header.base_sequence & HAS_ALL_MARKERS
+    )
+
+
 def from_offset(batch: bytes, header: BatchHeader, offset: int) -> bytes:
     """Return the part of a merged batch that begins at ``offset``, as a batch. Raises ValueError if
     the batch cannot be decoded."""
     rows = rows_of(batch, header, lambda _, __, at: at >= offset) if header.record_count else []
-    like = without_producer(header, offset)
+    like = header._replace(base_offset=offset)
     return _build(columnar_payload(rows, like, header.next_offset), rows, like, header.next_offset)
 
 

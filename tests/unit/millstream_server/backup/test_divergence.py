@@ -68,6 +68,12 @@ def test_append_times_are_compared_as_precisely_as_the_log_keeps_them(
     assert divergence.compare_batch(backed_up_ms, header, is_compacted=is_compacted) is expected
 
 
+def test_a_gap_that_sealing_has_merged_with_earlier_records_proves_nothing():
+    for header, expected in ((MERGED, LogAgreement.UNKNOWN), (PLAIN, LogAgreement.DIVERGED)):
+        agreement = divergence.compare_batch(9_000, header, is_compacted=False, has_record=False)
+        assert agreement is expected
+
+
 def test_an_earlier_time_is_no_seam_after_a_failover_or_a_merged_batch():
     earlier = PLAIN._replace(append_timestamp_ms=4_999)
     assert divergence.is_seam(PLAIN, earlier)

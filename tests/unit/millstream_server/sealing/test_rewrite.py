@@ -12,12 +12,18 @@ from millstream.record import UnsupportedCodecError, encode_records, parse_heade
 from millstream.record.batch import ATTRIBUTE_KAFKA, ATTRIBUTE_TRANSACTIONAL
 from millstream.record.compression import ZSTD
 from millstream.record.wire import RawRecords
+from millstream_server.archive.broker.rules.outlines import batches_below
 from millstream_server.sealing.format.jobs import UnsealJob, VerifyJob
+from millstream_server.sealing.format.placeholders import is_placeholder, read_placeholder
 from millstream_server.sealing.parquet.writer import SealedFileWriter
 from millstream_server.sealing.worker import column_choice, row_output
 from millstream_server.storage.batches import kafka_records
 from millstream_server.storage.batches.aborted_batches import AbortedBatches
-from millstream_server.storage.batches.compacted_batches import from_offset, is_joined
+from millstream_server.storage.batches.compacted_batches import (
+    from_offset,
+    is_joined,
+    may_hide_marker,
+)
 from millstream_server.storage.batches.converted_batches import to_kafka
 from millstream_server.storage.batches.kafka_batches import unwrap
 from millstream_server.storage.model.config import BATCH_BYTES_MAX
@@ -290,3 +296,72 @@ def test_an_unsealed_segment_has_the_rebuilt_batches():
     result = disk.run(UnsealJob(source, "/plain"))
     assert disk.files.content("/plain") == framed(*disk.filled(source))
     assert disk.files.durable_size("/plain") == result.size_bytes
+
+
+def sampled_batches(random, batch_count):
+    """Return the batches of one producer, as a policy that keeps a third of the lines left them."""
+    batches = Batches()
+    for line in log_lines(batch_count):
+        batches.append_ms += random.choice([0, 5, 700])
+        size = random.choice([1, 1, 4])
+        kept = [index for index in range(size) if random.random() < 1 / 3]
+        fields = {"producer_id": 1, "base_sequence": batches.end_offset}
+        batches.add(
+            [line] * len(kept),
+            offset_deltas=kept if 0 < len(kept) < size else None,
+            last_offset_delta=size - 1,
+            **fields,
+        )
+    return batches
+
+
+@pytest.mark.parametrize("by_append", [False, True])
+def test_batches_with_gaps_merge_and_are_rebuilt_at_their_original_offsets(by_append):
+    batches, disk = sampled_batches(Random(1), 2000), Disk(log_append_time=by_append)
+    source = disk.rewrite(*map(disk.rewrite, disk.divided(batches, [700, 1500])))
+    rebuilt = disk.filled(source)
+    assert len(disk.outline(source)) < 15
+    assert len(disk.contents(source)[0]) < 2 * len(batches)
+    assert rows_in(rebuilt, by_append) == rows_in(batches, by_append)
+    assert covered(rebuilt) == (0, batches.end_offset)
+    assert {parse_header(one).base_offset for one in rebuilt} <= {
+        parse_header(one).base_offset for one in batches
+    }
+    assert replayed(rebuilt).producers == replayed(batches).producers
+
+
+def test_an_earlier_format_has_no_placeholder_that_an_earlier_release_would_misread():
+    batches, disk = sampled_batches(Random(2), 200), Disk(format_version=2)
+    source = disk.seal(batches)
+    for batch in disk.outline(source):
+        header = parse_header(batch)
+        assert not (is_placeholder(header) and read_placeholder(batch, header).gap_starts)
+    assert rows_in(disk.filled(disk.rewrite(source, format_version=3))) == rows_in(batches)
+
+
+def test_only_the_gaps_of_compaction_make_a_follower_suspect_a_removed_marker():
+    disk = Disk()
+    for batch in disk.filled(disk.seal(sampled_batches(Random(3), 100))):
+        header = parse_header(batch)
+        assert not may_hide_marker(header)
+        if is_joined(header):
+            assert not may_hide_marker(parse_header(from_offset(batch, header, header.last_offset)))
+    compacted = Batches().add([b"first"]).add([b"second"])
+    compacted.add([b"kept"], offset_deltas=[1], last_offset_delta=1, producer_epoch=1)
+    assert may_hide_marker(parse_header(compacted[-1]))
+    source = disk.rewrite(disk.seal(compacted.add([b"last"])))
+    assert may_hide_marker(parse_header(disk.filled(source)[-1]))
+
+
+def test_an_archived_segment_can_end_at_any_original_batch():
+    batches, disk = sampled_batches(Random(4), 30), Disk()
+    source = disk.seal(batches)
+    outline = [(batch, parse_header(batch)) for batch in disk.outline(source)]
+    for count, batch in enumerate(batches, 1):
+        end_offset = parse_header(batch).next_offset
+        paths = replace(source.paths, outline=f"/shortened-{count}")
+        shortened = framed(*batches_below(outline, end_offset))
+        disk.files.open(paths.outline, create=True).write(0, [shortened])
+        rebuilt = disk.filled(disk.rewrite(replace(source, paths=paths, end_offset=end_offset)))
+        assert covered(rebuilt) == (0, end_offset)
+        assert rows_in(rebuilt) == rows_in(batches[:count])
