@@ -428,7 +428,7 @@ class Reader:
         while not has_records(run):
             following = self._read_stored(replica, isolation, run.next_offset, bytes_max)
             if not following.data:
-                return [self._context.conversions.end_marker(replica, run)], run.next_offset, ()
+                break
             run = following
         pieces, next_offset = self._context.conversions.for_kafka(replica, run)
         return self._with_aborted(run, pieces, next_offset)

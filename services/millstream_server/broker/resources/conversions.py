@@ -32,6 +32,7 @@ from millstream_server.storage.batches.converted_batches import (
 from millstream_server.storage.batches.kafka_batches import unwrap
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.log_key import LogKey
+from millstream_server.storage.model.markers import is_marker
 from millstream_server.storage.model.run import BatchRun
 
 # Up to this total size, converting uncompressed batches is faster than handing them to a thread.
@@ -70,7 +71,8 @@ class Conversions:
     ) -> tuple[list[bytes | memoryview], int]:
         """Return the run as Kafka batches, in pieces, and the offset after them. If the conversion
         is expensive, only the first batches are returned. The result may be larger than the run.
-        Raises StorageError and ServiceError."""
+        A last batch without records becomes a marker, because librdkafka would not commit its
+        offsets. Raises StorageError and ServiceError."""
         log = replica.log
         dated = has_append_time(run, replica.settings)
         pieces: list[bytes | memoryview] = []
@@ -81,6 +83,11 @@ class Conversions:
                     log, run
                 )
                 continue
+            if header.next_offset == run.next_offset and not (
+                header.record_count or is_marker(header)
+            ):
+                pieces.append(_gap_marker(log, run, frame, header))
+                break
             for part in self._converted(log, run, frame, (log.key, header, dated)):
                 pieces.append(part.data)
                 size += part.plain_bytes
@@ -88,16 +95,6 @@ class Conversions:
             if size >= _CALL_BYTES or records >= _CALL_RECORDS:
                 return pieces, header.next_offset
         return pieces, run.next_offset
-
-    def end_marker(self, replica: SourceReplica, run: BatchRun) -> bytes:
-        """Return a Kafka batch that moves a client past a run without records. Raises
-        StorageError."""
-        *_, (frame, header) = _batches(replica.log, run)
-        try:
-            verify_batch(run.data[frame.batch_start : frame.end], header)
-        except CorruptBatchError:
-            raise_corruption(replica.log, run)
-        return kafka_gap_marker(header)
 
     def is_quick(self, replica: SourceReplica, run: BatchRun, *, for_kafka: bool) -> bool:
         """Return True if ``for_kafka`` or ``for_grpc`` is fast enough for the event loop. Raises
@@ -181,6 +178,14 @@ def _batches(log: Log, run: BatchRun) -> Iterator[tuple[Frame, BatchHeader]]:
             yield frame, parse_header(run.data, frame.batch_start, frame.end)
     except CorruptBatchError:
         raise_corruption(log, run)
+
+
+def _gap_marker(log: Log, run: BatchRun, frame: Frame, header: BatchHeader) -> bytes:
+    try:
+        verify_batch(run.data[frame.batch_start : frame.end], header)
+    except CorruptBatchError:
+        raise_corruption(log, run)
+    return kafka_gap_marker(header)
 
 
 def _convert(log: Log, run: BatchRun, frame: Frame, key: _Key) -> list[ConvertedBatch]:
