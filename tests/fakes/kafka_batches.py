@@ -82,7 +82,8 @@ def read_by_kafka(pieces):
     found = []
     for batch in kafka_batches_in(pieces):
         assert batch.validate_crc()
-        for one in batch:
+        is_gap = batch.is_control_batch and batch.producer_id == -1
+        for one in () if is_gap else batch:
             time_ms = -1 if one.timestamp is None else one.timestamp
             found.append((one.offset, Sent(one.value, one.key, time_ms, tuple(one.headers))))
     return found

@@ -140,9 +140,12 @@ def to_kafka(batch: bytes, header: BatchHeader, *, log_append_time: bool) -> lis
 
 
 def kafka_gap_marker(header: BatchHeader) -> bytes:
-    """Return a commit marker without a producer, at the last offset of a batch without records.
-    Clients pass a marker silently, and include it in the offset that they commit."""
-    return _kafka_marker(header, producer_id=-1, producer_epoch=-1, committed=True).data
+    """Convert a batch without records, so that its last offset is a commit marker without a
+    producer. Clients pass a marker silently, and include it in the offset that they commit."""
+    shorter = header._replace(last_offset_delta=header.last_offset_delta - 1)
+    parts = to_kafka(b"", shorter, log_append_time=False)
+    parts.append(_kafka_marker(header, producer_id=-1, producer_epoch=-1, committed=True))
+    return b"".join(part.data for part in parts)
 
 
 def _kafka_marker(
