@@ -140,6 +140,7 @@ class Writer:
                 self.topic,
                 value + "-" * self.process.random.randrange(self._bytes_max),
                 partition=partition,
+                headers=self.world.tokens.headers(self.process.random),
             )
         except MillstreamError as error:
             self._failed(send, error)

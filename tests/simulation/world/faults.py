@@ -14,6 +14,7 @@ from tests.simulation.world.groups import Groups
 from tests.simulation.world.network_faults import NetworkFaults
 from tests.simulation.world.nodes import BrokerMachine, Machine
 from tests.simulation.world.plan import Fault, Plan
+from tests.simulation.world.policies.changes import PolicyChanges
 from tests.simulation.world.process import Process
 from tests.simulation.world.promises import Promises
 from tests.simulation.world.transactions.faults import TransactionFaults
@@ -52,6 +53,7 @@ class FaultInjector:
         self._transactions = TransactionFaults(world, programs, operator)
         self._archive = ArchiveFaults(world, plan.topics, operator, self.strike)
         self.erasures = Erasures(world, self.strike)
+        self.policies = PolicyChanges(world)
         self._plan = plan
         self._operator = operator
         self._promises = promises
@@ -73,6 +75,7 @@ class FaultInjector:
             self._transactions,
             self._archive,
             self.erasures,
+            self.policies,
         )
         elsewhere = next((one for one in others if hasattr(one, fault.kind)), None)
         name = fault.kind if elsewhere is not None else f"_{fault.kind}"
@@ -374,6 +377,7 @@ class FaultInjector:
         for machine in world.machines:
             machine.disk.faults.clear()
             machine.dies_in = machine.worker_dies_in = None
+            machine.failing_rewrites = 0
             machine.before_swap.clear()
             machine.disk.capacity_bytes = None
             machine.speed.extra_s = 0.0

@@ -49,6 +49,7 @@ from tests.simulation.world.executor import SimExecutor, Speed
 from tests.simulation.world.kafka.port import KAFKA_PORT, SimKafkaPort
 from tests.simulation.world.loop import CURRENT
 from tests.simulation.world.plan import BackupPlan
+from tests.simulation.world.policies.workers import SimPolicyWorkers
 from tests.simulation.world.process import Killed, Process
 from tests.simulation.world.sealing.workers import SimWorkers
 from tests.simulation.world.server import SimServer
@@ -93,6 +94,8 @@ class Machine(ABC):
         self.died: Callable[[], None] = lambda: None
         # If set, a worker for sealed files dies after this many more of its disk operations.
         self.worker_dies_in: int | None = None
+        # The number of tasks that the worker for policies will fail.
+        self.failing_rewrites = 0
         # Faults that each wait until one of the "seals" or "merges" is about to be swapped in.
         self.before_swap: dict[str, list[Callable[[], object]]] = {}
         # The error with which the program last exited.
@@ -330,6 +333,7 @@ class BrokerMachine(Machine):
             executor=lambda name: SimExecutor(process, name, self.speed),
             sealed_jobs=partial(SimWorkers, self, process),
             search_workers=SimSearchWorkers(self.disk),
+            policy_workers=SimPolicyWorkers(self, process),
             archive_store=world.archive.connect(process) if world.settings.has_archive else None,
             dial=dial,
         )
@@ -417,7 +421,9 @@ class MetadataMachine(Machine):
 
         settings = world.settings
         needs_features = settings.has_transactions or settings.has_sealing or settings.has_archive
-        held_back = world.seed <= LAST_HELD_BACK_SEED and not needs_features
+        held_back = world.seed <= LAST_HELD_BACK_SEED and not (
+            needs_features or world.tokens.are_sent
+        )
         version_max = 1 if held_back else 0
 
         def consensus(machine: Any) -> ModelConsensus:

@@ -206,6 +206,8 @@ class Plan:
     epoch_max: int = 32_767
     id_expiration_ms: int | None = None
     backup: BackupPlan | None = None
+    # True if its writers send values that policies mask and drop.
+    has_policies: bool = False
 
     @property
     def erases(self) -> bool:

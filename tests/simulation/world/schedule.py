@@ -156,7 +156,8 @@ class _Schedule:
         self._points = Points(world)
         # The bucket and its newest point just before the faults were healed.
         self.remains: tuple[dict[str, bytes], Backup] | None = None
-        if plan.erases:
+        world.tokens.are_sent = plan.has_policies
+        if plan.erases or plan.has_policies:
             world.secrets.topics = {topic.name for topic in plan.topics if not topic.compacted}
         self._keyed = KeyedSends()
         self._findings = Findings(self._invariants.highest_watermark)
@@ -314,6 +315,7 @@ class _Schedule:
         if self._plan.programs:
             self._finish_transactions()
         self._until(self._injector.erasures.are_complete, _ERASURE_S, "erasure-stuck")
+        self._until(self._injector.policies.are_complete, _STABLE_S, "policy-stuck")
         if self._plan.sealing:
             self._wait_for_sealing()
         if self._plan.tiering:
@@ -500,6 +502,8 @@ class _Schedule:
         if self._plan.backup:
             lines += [f"backup: {one.app.backup.progress.error}" for one in serving]
             lines.append(str(self._injector.erasures))
+        if self._plan.has_policies:
+            lines.append(str(self._injector.policies))
         return "\n    ".join([*lines, str(self._groups), str(self._transactions)])
 
     def _leader_of(self, topic: str, partition: int) -> Any:

@@ -20,6 +20,7 @@ from tests.simulation.world.loop import CURRENT, SimLoop
 from tests.simulation.world.network import Network
 from tests.simulation.world.nodes import BrokerMachine, Machine, MetadataMachine, Settings
 from tests.simulation.world.plan import BackupPlan
+from tests.simulation.world.policies.lines import Tokens
 from tests.simulation.world.process import Process
 from tests.simulation.world.quorum import Quorum, QuorumFaults
 
@@ -77,6 +78,7 @@ class World:
         if restores:
             self.settings.restore(brokers)
         self.secrets = Secrets()
+        self.tokens = Tokens()
         self.archive = SimArchive(self)
         self.brokers = [
             BrokerMachine(self, number, f"b{number}") for number in range(1, brokers + 1)

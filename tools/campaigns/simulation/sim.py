@@ -6,8 +6,8 @@ Variables, in addition to those of ``simulated.py``:
 - REPLICAS: the topics' replication factor. By default, each seed chooses 1 or 3.
 - FAULTS=0: runs the schedules without faults.
 - SCHEDULES: runs only ``groups``, ``kafka``, ``kafka-groups``, ``transactions``, ``sealing``,
-  ``archive``, ``backups``, ``clones``, or one scene from a ``scenes.py`` or ``plans.py`` below
-  ``tests/simulation/world``.
+  ``archive``, ``backups``, ``clones``, ``policies``, or one scene from a ``scenes.py`` or
+  ``plans.py`` below ``tests/simulation/world``.
 
 To replay a failing seed, set FIRST_SEED to it and SEEDS to 1.
 """
@@ -15,7 +15,7 @@ To replay a failing seed, set FIRST_SEED to it and SEEDS to 1.
 import os
 import sys
 from collections.abc import Callable
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 
 from tests.simulation.world.archive.plans import ARCHIVE_SCENES, with_archive
@@ -26,6 +26,7 @@ from tests.simulation.world.group_plan import draw_group_plan
 from tests.simulation.world.kafka.plans import with_kafka
 from tests.simulation.world.leader_plan import draw_leader_plan
 from tests.simulation.world.plan import CLASSES, Plan, draw_plan, with_compaction
+from tests.simulation.world.policies.plans import POLICY_SCENES, with_policies
 from tests.simulation.world.power_plan import draw_power_plan
 from tests.simulation.world.scenes import SCENES, draw_scene
 from tests.simulation.world.schedule import Report
@@ -47,8 +48,11 @@ _KINDS = (
     "archive",
     "backups",
     "clones",
+    "policies",
 )
-_ALL_SCENES = SCENES | TRANSACTION_SCENES | SEALING_SCENES | ARCHIVE_SCENES | BACKUP_SCENES
+_ALL_SCENES = (
+    SCENES | TRANSACTION_SCENES | SEALING_SCENES | ARCHIVE_SCENES | BACKUP_SCENES | POLICY_SCENES
+)
 _COMPACTING = (0, 7, 8)
 _WITH_GROUPS = (11, 19)
 _WITH_SCENES = (2, 17)
@@ -62,6 +66,8 @@ _WITH_ARCHIVE, _WITH_ARCHIVE_SCENE = (23, 33, 35, 32), 24
 # Compaction with Kafka, an archive with random faults, sealed transactions, and leader moves.
 _WITH_BACKUPS, _WITH_BACKUP_SCENE = (27, 32, 34, 9), 38
 _WITH_CLONES = 30
+# Of every 200 seeds.
+_WITH_POLICIES = (103, 108, 129, 148, 163, 188)
 
 
 @dataclass
@@ -127,6 +133,12 @@ def schedules_of(kind: str, *, faults: bool, replicas: int = 0) -> Callable[[int
     if kind == "backups":
         usual = _draw_with_any_storage if faults else partial(draw_plan, faults=False)
         return lambda seed: with_backups(usual(seed))
+    if kind == "policies":
+        return (
+            _draw_with_policies
+            if faults
+            else lambda seed: with_policies(with_kafka(draw_plan(seed, faults=False)))
+        )
     if kind:
         scene = partial(draw_scene, kind, scenes=_ALL_SCENES)
         return scene if faults else lambda seed: scene(seed).with_faults(())
@@ -143,6 +155,8 @@ def _draw(seed: int) -> Plan:
     has transactions. Of the others, some compact, seal or archive logs, take backups, or use Kafka
     clients.
     """
+    if seed % 200 in _WITH_POLICIES:
+        return _draw_with_policies(seed)
     if seed % 40 == _WITH_CLONES:
         return draw_clone_plan(seed)
     if seed % 40 == _WITH_SEALING_SCENE:
@@ -160,6 +174,13 @@ def _draw(seed: int) -> Plan:
     elif seed % 40 in _WITH_SEALING:
         plan = with_sealing(plan)
     return with_backups(plan) if seed % 40 in _WITH_BACKUPS else plan
+
+
+def _draw_with_policies(seed: int) -> Plan:
+    """Every other schedule has transactions, and the others have Kafka's producers too."""
+    plan = draw_transaction_plan(seed) if seed % 2 else with_kafka(_draw_without_groups(seed // 2))
+    plan = replace(plan, seed=seed)
+    return with_policies((plan, with_sealing(plan), with_archive(plan))[seed % 3])
 
 
 def _draw_with_any_storage(seed: int) -> Plan:

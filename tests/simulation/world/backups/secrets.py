@@ -1,5 +1,5 @@
-"""The records that erasures remove. They share batches and transactions with ordinary records, but
-the clients' histories ignore them."""
+"""The records that erasures and policies remove. They share batches and transactions with ordinary
+records, but the clients' histories ignore them."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -30,15 +30,15 @@ class Secrets:
         self.topics: set[str] = set()
         # The values that were acknowledged with acks=1.
         self.leader_only: set[bytes] = set()
-        self._count = 0
+        self.count = 0
         self._sent: list[tuple[str, bytes, Callable[[], bool]]] = []
 
     def draw(self, topic: str, random: Random) -> bytes | None:
         """Sometimes return a value that the caller should send next."""
         if topic not in self.topics or random.random() >= _SHARE:
             return None
-        self._count += 1
-        return b"secret%d;" % self._count
+        self.count += 1
+        return b"secret%d;" % self.count
 
     def note(self, topic: str, value: bytes, is_acknowledged: Callable[[], bool]) -> None:
         """Record that a value is being sent."""

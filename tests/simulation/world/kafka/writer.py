@@ -6,7 +6,7 @@ it, it has one request in flight and never retries.
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import islice
 from typing import Any
@@ -15,6 +15,7 @@ from kio.schema.errors import ErrorCode
 
 from tests.checker.history import History, Send
 from tests.fakes.kafka_batches import Sent, kafka_batch
+from tests.simulation.world.backups.secrets import SECRET_KEY
 from tests.simulation.world.clients import client_process
 from tests.simulation.world.compacted_logs import KeyedSends
 from tests.simulation.world.group_history import Place
@@ -44,6 +45,8 @@ _SEQUENCE_ERRORS = (
 class _Batch:
     data: bytes
     sends: list[tuple[History, Send]]
+    # The place of each send among the records, which may include secrets.
+    indexes: list[int]
     deadline_s: float
 
 
@@ -117,6 +120,8 @@ class KafkaWriter:
         records, sends = zip(
             *(self._new_record(place) for _ in range(random.choice((1, 1, 2, 4)))), strict=True
         )
+        records = self._with_secrets(records)
+        indexes = [index for index, one in enumerate(records) if one.key != SECRET_KEY]
         data = kafka_batch(
             records,
             random.choice(_CODECS),
@@ -124,7 +129,16 @@ class KafkaWriter:
             sequence=self._sequences[place] if self._plan.idempotent else -1,
         )
         self._sequences[place] += len(records)
-        return _Batch(data, list(sends), self._world.loop.now + _DELIVERY_TIMEOUT_S)
+        return _Batch(data, list(sends), indexes, self._world.loop.now + _DELIVERY_TIMEOUT_S)
+
+    def _with_secrets(self, records: Sequence[Sent]) -> Sequence[Sent]:
+        """Insert records that policies drop, if the schedule has any."""
+        random, mixed = self.process.random, list(records)
+        for _ in records if self._world.tokens.are_sent else ():
+            if secret := self._world.secrets.draw(self._topic.name, random):
+                record = Sent(secret, SECRET_KEY, self.process.wall_ms())
+                mixed.insert(random.randint(0, len(mixed)), record)
+        return mixed
 
     def _new_record(self, place: Place) -> tuple[Sent, tuple[History, Send]]:
         random, plan = self.process.random, self._plan
@@ -141,7 +155,8 @@ class KafkaWriter:
             key = b"key%d" % random.randrange(plan.keys)
             value = None if random.random() < _TOMBSTONE_SHARE else value
             self._keyed.add(send, key, is_tombstone=value is None)
-        return Sent(value, key, self.process.wall_ms()), (history, send)
+        headers = self._world.tokens.headers(random)
+        return Sent(value, key, self.process.wall_ms(), headers), (history, send)
 
     async def _send_batches(self) -> None:
         while True:
@@ -216,9 +231,10 @@ class KafkaWriter:
         durability = "REPLICATED" if replicated else "LEADER"
         durability += "_DISK" if self._topic.fsync else "_MEMORY"
         if replicated:
-            self._findings.check_committed("ack-above-mark", place, base_offset + len(batch.sends))
-        for offset, (history, send) in enumerate(batch.sends, base_offset):
-            history.acknowledge(send, offset, durability, self._world.loop.now)
+            end_offset = base_offset + batch.indexes[-1] + 1
+            self._findings.check_committed("ack-above-mark", place, end_offset)
+        for index, (history, send) in zip(batch.indexes, batch.sends, strict=True):
+            history.acknowledge(send, base_offset + index, durability, self._world.loop.now)
             self._world.count("acknowledged")
             self._world.count("kafka_acknowledged")
             self._acknowledged(send)

@@ -41,13 +41,15 @@ class SealedLogs:
                 world.count("sealed_catch_ups")
 
     def may_be_erased(self, key: LogKey, offset: int) -> bool:
-        """Return True if an erasure has begun, and the offset had a secret or was never seen."""
+        """Return True if secrets are being removed, and the offset had one or was never seen."""
         known = self._committed.get((key, offset))
-        has_begun = bool(self._world.decisions.newest.backups.erasures)
-        return has_begun and (known is None or is_secret(known.value))
+        return self._removes_secrets() and (known is None or is_secret(known.value))
+
+    def _removes_secrets(self) -> bool:
+        return self._world.tokens.are_sent or bool(self._world.decisions.newest.backups.erasures)
 
     def _are_erased(self, log: Any, start: int, end: int) -> bool:
-        if start >= end or not self._world.decisions.newest.backups.erasures:
+        if start >= end or not self._removes_secrets():
             return start == end
         known = (
             self._matching.get((log.key, at, log.epochs.epoch_of(at))) for at in range(start, end)

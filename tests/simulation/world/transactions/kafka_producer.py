@@ -166,9 +166,12 @@ class KafkaProducer:
         return stored
 
     async def _produce(self, place: Place, writes: list[tuple[Write, bytes]]) -> bool:
-        client, process = self._client, self._client.process
+        client, process, tokens = self._client, self._client.process, self._stage.world.tokens
         batch = kafka_batch(
-            [Sent(value, write.key, process.wall_ms()) for write, value in writes],
+            [
+                Sent(value, write.key, process.wall_ms(), tokens.headers(process.random))
+                for write, value in writes
+            ],
             process.random.choice(_CODECS),
             producer_id=self._identity["producer_id"],
             sequence=self._sequences[place],

@@ -130,8 +130,9 @@ class SdkProgram:
                 for _ in range(random.choice((1, 1, 2))):
                     for write, value in self._stage.new_writes(transaction, plan, random):
                         topic, partition = write.place
+                        headers = self._stage.world.tokens.headers(random)
                         receipt = await producer.send(
-                            topic, value, key=write.key, partition=partition
+                            topic, value, key=write.key, headers=headers, partition=partition
                         )
                         self.process.spawn(self._note(write, receipt))
                     await asyncio.sleep(random.uniform(0, plan.work_s))

@@ -1,0 +1,1 @@
+"""Policies in the simulated cluster: their workers, schedules and checks."""
