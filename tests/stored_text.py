@@ -14,6 +14,10 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from millstream.record import iterate_frames, parse_header
+from millstream_server.sealing.format.placeholders import is_placeholder
+from millstream_server.storage.batches.payloads import uncompressed
+
 if sys.version_info >= (3, 14):
     from compression import zstd
 else:
@@ -23,7 +27,7 @@ _ZSTD, _GZIP = b"\x28\xb5\x2f\xfd", b"\x1f\x8b\x08"
 
 
 def files_with(text: str, *folders: Path) -> list[Path]:
-    """Return the files that have the text in plain bytes, Parquet, zstd or gzip, at any depth."""
+    """Return the files that have the text in plain bytes, batches, Parquet, zstd or gzip."""
     found = []
     for path in [
         Path(root, name) for top in folders for root, _, names in os.walk(top) for name in names
@@ -38,6 +42,11 @@ def _forms(data: bytes) -> Iterator[bytes]:
     yield data
     if data.startswith(b"PAR1") and data.endswith(b"PAR1") and data != b"PAR1":
         yield repr(pq.ParquetFile(pa.BufferReader(data)).read().to_pylist()).encode()
+    with suppress(ValueError):
+        for _, start, end in iterate_frames(data):
+            header = parse_header(data[start:end])
+            if header.codec and not is_placeholder(header):
+                yield uncompressed(data[start:end], header)
     for magic in re.finditer(re.escape(_ZSTD) + b"|" + _GZIP, data):
         is_zstd = magic[0] == _ZSTD
         stream = zstd.ZstdDecompressor() if is_zstd else zlib.decompressobj(31)
