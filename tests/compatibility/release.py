@@ -31,6 +31,7 @@ from tests.compatibility.stored_archive import archive_settings, store_archive
 from tests.compatibility.stored_backups import store_erasure
 from tests.compatibility.stored_by_kafka import store_by_kafka, store_polling_group
 from tests.compatibility.stored_parsers import store_parsers
+from tests.compatibility.stored_policies import store_policies
 from tests.compatibility.stored_pushed import store_pushed
 from tests.compatibility.stored_sealed import store_sealed
 from tests.compatibility.stored_security import store_security
@@ -105,6 +106,7 @@ def keep(name: str, working: Path) -> None:
         store_parsers(node.address)
         stored = store(node.address)
         stored["has_parsers"] = True
+        stored["policy_replacement"] = store_policies(node.address)
         store_by_kafka(node.address, node.kafka_bootstrap, stored)
         _open_producer = store_transactions(node.address, node.kafka_bootstrap, stored)
         store_sealed(node.address, stored)

@@ -24,6 +24,7 @@ from tests.compatibility.stored_archive import ARCHIVED_TOPIC, archive_settings,
 from tests.compatibility.stored_backups import check_backups_continue, check_erased
 from tests.compatibility.stored_by_kafka import assignment_of, polling_group, read_by_kafka
 from tests.compatibility.stored_parsers import check_parsers
+from tests.compatibility.stored_policies import check_policies
 from tests.compatibility.stored_pushed import check_pushed
 from tests.compatibility.stored_sealed import check_sealed, seal_topics
 from tests.compatibility.stored_security import check_security
@@ -156,6 +157,8 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
             check_alerts(node.address, alerts)
         if stored.get("has_parsers"):
             check_parsers(node.address)
+        if replacement := stored.get("policy_replacement"):
+            check_policies(node.address, replacement)
         if transactions := stored.get("transactions"):
             check_transactions(node.address, node.kafka_bootstrap, transactions)
         if sealed := stored.get("sealed"):
@@ -195,6 +198,8 @@ def test_a_stored_backup_is_restored_whole(name: str, tmp_path: Path) -> None:
         check_sealed(node.address, stored["sealed"])
         if stored.get("has_parsers"):
             check_parsers(node.address)
+        if replacement := stored.get("policy_replacement"):
+            check_policies(node.address, replacement)
         check_erased(node.address)
     finally:
         node.stop()

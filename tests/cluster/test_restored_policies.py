@@ -1,0 +1,40 @@
+"""Backups keep the policies, and only a cluster whose nodes all apply them accepts one."""
+
+import pytest
+
+from millstream import Admin, MillstreamError, Policy
+from millstream.testing import Cluster
+from tests.cluster.restored import command, wait_until_restored
+from tests.compatibility.stored_policies import check_policies, store_policies
+from tests.sealing import SEAL_AT_ONCE
+from tests.tiered_topics import archive_settings
+
+
+@pytest.fixture(scope="module")
+def backups(tmp_path_factory):
+    """A folder with both kinds of backup, and the replacement that the policies' key gave."""
+    folder = tmp_path_factory.mktemp("backups")
+    with Cluster(config=archive_settings(folder / "continuous")) as cluster:
+        replacement = store_policies(cluster.bootstrap_servers)
+        command(cluster.bootstrap_servers, "backup")
+        command(cluster.bootstrap_servers, "backup", (folder / "separate").as_uri())
+    return folder, replacement
+
+
+@pytest.mark.parametrize("kind", ["continuous", "separate"])
+def test_a_restored_cluster_has_the_policies_their_keys_and_the_gaps(backups, kind):
+    folder, replacement = backups
+    with Cluster(config=SEAL_AT_ONCE, restore_from=(folder / kind).as_uri()) as cluster:
+        with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+            wait_until_restored(admin)
+        check_policies(cluster.bootstrap_servers, replacement)
+
+
+def test_a_cluster_below_metadata_version_12_rejects_policies():
+    with (
+        Cluster(metadata_version_max=11) as cluster,
+        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
+    ):
+        with pytest.raises(MillstreamError, match="policies need metadata version 12"):
+            admin.apply_policies([Policy("secrets", "logs", mask="email")])
+        assert admin.list_policies() == []

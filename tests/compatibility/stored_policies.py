@@ -1,0 +1,63 @@
+"""Stores policies, a former definition, and plain and sealed batches with gaps."""
+
+import grpc
+
+from millstream import Admin, NewTopic, Policy, Producer
+from millstream.v1.search_service_pb2 import SearchRequest
+from millstream.v1.search_service_pb2_grpc import SearchServiceStub
+from tests.cluster.restored import committed_values
+from tests.sealing import wait_until_sealed
+from tests.waiting import LIMIT_S
+
+_SEALED, _PLAIN = _TOPICS = ("policed.sealed", "policed.plain")
+_FORMER = Policy("former", "policed.*", where="obsolete", drop=True)
+_POLICIES = [
+    Policy("chatty", "policed.*", where="service=cart", sample=0.1),
+    Policy("noise", "policed.*", where="noise", drop=True),
+    Policy(
+        "users", "policed.*", mask="email", mask_fields="pin", mask_regexes=r"id-\d+", hash=True
+    ),
+]
+_SECRET = "ann@example.com"
+# A producer's first batch and its last five never merge.
+_BATCHES = [["kept", "obsolete"], ["noise", _SECRET], ["noise"], ["noise", "kept", "noise"]] * 4
+
+
+def store_policies(address):
+    """Return the replacement of the secret, which depends on the policy's key."""
+    with Admin(bootstrap_servers=address) as admin:
+        for topic, is_sealed in ((_SEALED, "true"), (_PLAIN, "false")):
+            configs = {"retention.ms": "-1", "seal.enable": is_sealed}
+            admin.create_topics([NewTopic(topic, 1, configs=configs)])
+        admin.apply_policies([_FORMER, *_POLICIES])
+        with Producer(bootstrap_servers=address, linger_ms=10_000) as producer:
+            for topic in _TOPICS:
+                for lines in _BATCHES:
+                    for line in lines:
+                        producer.send(topic, line)
+                    producer.flush()
+        admin.delete_policy(_FORMER.name)
+        wait_until_sealed(address, _SEALED)
+        return admin.hash_value("users", _SECRET)
+
+
+def check_policies(address, replacement):
+    """Check the definitions, the key and the records, and that the policies still apply."""
+    stored = {"kept": b"kept", _SECRET: replacement.encode()}
+    sent = [line for lines in _BATCHES for line in lines]
+    kept = {(0, offset): stored[line] for offset, line in enumerate(sent) if line in stored}
+    with Admin(bootstrap_servers=address) as admin:
+        assert [info.policy for info in admin.list_policies()] == _POLICIES
+        assert admin.hash_value("users", _SECRET) == replacement
+    with Producer(bootstrap_servers=address) as producer:
+        for topic in _TOPICS:
+            producer.send(topic, _SECRET)
+    kept[0, len(sent)] = replacement.encode()
+    for topic in _TOPICS:
+        assert committed_values(topic, bootstrap_servers=address) == kept
+    with grpc.insecure_channel(address) as channel:
+        responses = SearchServiceStub(channel).Search(
+            SearchRequest(topics=_TOPICS), timeout=LIMIT_S
+        )
+        names = {one.name for response in responses for one in response.progress.removing_policies}
+    assert names == {"chatty", "former", "noise"}
