@@ -14,7 +14,7 @@ from millstream_server.sealing.format.jobs import (
 from millstream_server.sealing.format.placeholders import is_placeholder
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.worker.files.job_files import reading, writing
-from millstream_server.sealing.worker.files.sources import row_offsets, source_batches
+from millstream_server.sealing.worker.sources import row_offsets, source_batches
 from millstream_server.storage.batches.erased_batches import erased_offsets, without_erased
 from millstream_server.storage.batches.trimmed_batches import trimmed
 

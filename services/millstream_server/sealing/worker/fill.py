@@ -12,7 +12,7 @@ from millstream_server.sealing.parquet.reader import ReadCache, SealedFile
 from millstream_server.sealing.rows.groups import between, concatenated
 from millstream_server.sealing.rows.to_batches import BATCH_COLUMNS, BatchBuilder, missing_rows
 from millstream_server.sealing.worker.files.job_files import reading, writing
-from millstream_server.sealing.worker.files.sources import source_batches
+from millstream_server.sealing.worker.sources import source_batches
 
 
 class PlaceholderFiller:

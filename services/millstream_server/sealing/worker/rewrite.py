@@ -33,15 +33,15 @@ from millstream_server.sealing.rows.groups import RecordRows, is_full
 from millstream_server.sealing.worker.column_choice import columns_for_job
 from millstream_server.sealing.worker.erasure_jobs import remainder
 from millstream_server.sealing.worker.files.job_files import TargetFile, blaming, reading, writing
-from millstream_server.sealing.worker.files.sources import (
+from millstream_server.sealing.worker.fill import PlaceholderFiller
+from millstream_server.sealing.worker.reuse import ReusableGroups
+from millstream_server.sealing.worker.row_output import RowOutput
+from millstream_server.sealing.worker.sources import (
     batches_in,
     row_offsets,
     source_batches,
     source_headers,
 )
-from millstream_server.sealing.worker.fill import PlaceholderFiller
-from millstream_server.sealing.worker.reuse import ReusableGroups
-from millstream_server.sealing.worker.row_output import RowOutput
 from millstream_server.sealing.worker.verify import ExpectedRows
 from millstream_server.storage.batches.aborted_batches import AbortedBatches
 from millstream_server.storage.batches.erased_batches import erased_offsets

@@ -28,7 +28,7 @@ from millstream_server.sealing.rows.decoding import decode_batch
 from millstream_server.sealing.rows.from_batches import BatchConverter
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.sealing.worker.files.job_files import reading
-from millstream_server.sealing.worker.files.sources import chosen_batches
+from millstream_server.sealing.worker.sources import chosen_batches
 from millstream_server.storage.batches.aborted_batches import AbortedBatches
 
 _LINES_MAX = 1024

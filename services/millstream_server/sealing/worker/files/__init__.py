@@ -1,1 +1,1 @@
-"""Reads the sources of a job, and writes its targets."""
+"""Opens the files of a job, and names the one that has failed."""
