@@ -104,7 +104,7 @@ def _ip_addresses(line: str) -> Iterator[str]:
     for word in _words(line, "0-9A-Za-z."):
         if word.count(".") == 3 and _succeeds(ipaddress.IPv4Address, word):
             yield word
-    for word in _words(line.lower().replace("::ffff:", " "), "0-9a-z:"):
+    for word in _words(re.sub("(?i)::ffff:", " ", line), "0-9A-Za-z:"):
         if word.count(":") > 1 and word != "::" and _succeeds(ipaddress.IPv6Address, word):
             yield word
 

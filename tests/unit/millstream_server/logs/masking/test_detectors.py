@@ -1,3 +1,5 @@
+"""The detectors find their secrets, and leave ids, times and versions alone."""
+
 import uuid
 from random import Random
 

@@ -1,3 +1,5 @@
+"""Masks cover every part of a record, named fields and expressions."""
+
 import json
 
 import numpy as np
