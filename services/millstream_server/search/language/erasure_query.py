@@ -55,7 +55,8 @@ class ErasureQuery:
         term = parse_query(query)
         if term is None:
             raise QueryError("the query is empty", 0)
-        self._term = term
+        #: The query as a search reads it.
+        self.term = term
         self._leaves = list(_leaves_of(term))
         #: The reach of the erasure.
         self.reach = Reach.ANYWHERE if anywhere else Reach.HEADERS
@@ -70,7 +71,7 @@ class ErasureQuery:
 
     def _matches_within(self, line: ParsedLine, reach: Reach) -> bool:
         readings = _Readings(line)
-        return _holds(self._term, reach, lambda leaf, limit: readings.reach(leaf, limit) <= limit)
+        return _holds(self.term, reach, lambda leaf, limit: readings.reach(leaf, limit) <= limit)
 
     def reaches_in(
         self, topic: str, pieces: Sequence[LineContent], parsers: ParserSet = NO_PARSERS
@@ -92,23 +93,23 @@ class ErasureQuery:
     def holds_for(self, reaches: bytes, reach: Reach) -> bool:
         """True if a line with this result of ``reaches_in`` matches within a reach."""
         reach_of = dict(zip(self._leaves, reaches, strict=True))
-        return _holds(self._term, reach, lambda leaf, limit: reach_of[leaf] <= limit)
+        return _holds(self.term, reach, lambda leaf, limit: reach_of[leaf] <= limit)
 
     def decide(self, table: CellTable) -> MatchVerdict:
         """Decide the conditions on fields by their columns. Such conditions have no reach."""
-        return self._term.decide(table)
+        return self.term.decide(table)
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
         """Yield the texts to highlight, which are those that a search would find."""
-        return self._term.matched_texts(line)
+        return self.term.matched_texts(line)
 
     def required(self) -> Requirements:
         """Return the literals of a search. The prefilter and the index cover keys and headers."""
-        return self._term.required()
+        return self.term.required()
 
     def conditions(self) -> Iterator[FieldCondition]:
         """Yield the conditions on fields."""
-        return self._term.conditions()
+        return self.term.conditions()
 
 
 def has_vacuous_term(query: str) -> bool:

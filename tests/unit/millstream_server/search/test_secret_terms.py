@@ -58,17 +58,21 @@ def test_the_query_of_a_mask_finds_the_records_that_it_changes(rule):
     term = parse_query(query)
     columns = columns_of(records)
     lines = ParsedLines(RawLines(columns.values, HeaderSets.from_arrow(columns.headers)))
+    erasure = ErasureQuery(f"({query}) NOT absent", anywhere=True)
 
-    verdict = decide_lines(term, lines, topic="logs", read_keys=lambda: columns.keys)
+    verdicts = [
+        decide_lines(each, lines, topic="logs", read_keys=lambda: columns.keys)
+        for each in (term, erasure)
+    ]
 
     assert is_changed.any()
     assert [term.matches(_line(record)) for record in records] == is_changed.tolist()
-    erasure = ErasureQuery(query, anywhere=True)
     assert [erasure.erases(_line(record)) for record in records] == is_changed.tolist()
     assert not has_vacuous_term(query)
     assert not any(term.matches(_line(record)) for record in masked)
-    assert verdict.possible[is_changed].all()
-    assert not verdict.possible.all()
+    for verdict in verdicts:
+        assert verdict.possible[is_changed].all()
+        assert not verdict.possible.all()
 
 
 def test_the_secret_is_highlighted():

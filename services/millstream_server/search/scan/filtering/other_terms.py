@@ -3,6 +3,7 @@
 from millstream_server.logs.columns.cells import MatchVerdict
 from millstream_server.logs.columns.lists import mask_of
 from millstream_server.logs.columns.signatures.line_signatures import signatures_of
+from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.language.secret_terms import HasSecret
 from millstream_server.search.language.templates import HasTemplate
 from millstream_server.search.language.terms import Term
@@ -23,6 +24,8 @@ def other_by_bytes(term: Term, block: LineBlock) -> MatchVerdict:
         return verdict_of_line_filters(term, block.texts)
     if isinstance(term, HasSecret):
         return secrets_by_bytes(term, block)
+    if isinstance(term, ErasureQuery):
+        return secrets_by_bytes(term.term, block)
     return block.undecided()
 
 

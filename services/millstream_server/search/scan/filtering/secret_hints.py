@@ -1,9 +1,11 @@
 """Excludes the lines in which a mask cannot find anything, without reading them in Python."""
 
+from functools import reduce
+
 import numpy as np
 
 from millstream_server.logs.columns import buffers
-from millstream_server.logs.columns.cells import MatchVerdict
+from millstream_server.logs.columns.cells import Mask, MatchVerdict
 from millstream_server.logs.columns.table import group_rows
 from millstream_server.logs.masking.columns import (
     key_candidates,
@@ -11,15 +13,28 @@ from millstream_server.logs.masking.columns import (
     with_masked_headers,
 )
 from millstream_server.search.language.secret_terms import HasSecret
+from millstream_server.search.language.terms import AllOf, AnyOf, Term
 from millstream_server.search.scan.filtering.line_block import LineBlock
 
 
-def secrets_by_bytes(term: HasSecret, block: LineBlock) -> MatchVerdict:
-    """Leave only the lines with a hint in their key, their value or their headers open."""
+def secrets_by_bytes(term: Term, block: LineBlock) -> MatchVerdict:
+    """Exclude the lines without the secrets that a term requires, whatever its other parts say."""
+    return MatchVerdict(np.zeros(len(block), bool), _possible(term, block))
+
+
+def _possible(term: Term, block: LineBlock) -> Mask:
+    if isinstance(term, AllOf | AnyOf):
+        combine = np.logical_and if isinstance(term, AllOf) else np.logical_or
+        return reduce(combine, (_possible(part, block) for part in term.terms))
+    return _candidates(term, block) if isinstance(term, HasSecret) else np.ones(len(block), bool)
+
+
+def _candidates(term: HasSecret, block: LineBlock) -> Mask:
+    """Return the lines with a hint in their key or their value, or a secret in their headers."""
     raw = block.lines.raw
     mask = term.mask_for(raw.parsers)
     sets, examples = group_rows(len(block), [raw.headers.codes])
     headers = buffers.taken(raw.headers.distinct.array, raw.headers.codes[examples])
     is_possible = value_candidates(mask, raw.values) | key_candidates(mask, block.keys)
     is_possible |= with_masked_headers(mask, headers)[sets]
-    return MatchVerdict(np.zeros(len(block), bool), is_possible)
+    return is_possible
