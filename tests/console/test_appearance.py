@@ -5,7 +5,7 @@ import json
 import pytest
 from playwright.sync_api import expect
 
-from millstream import Admin, AlertRule, Parser, Producer, TopicPartition
+from millstream import Admin, AlertRule, Parser, Policy, Producer, TopicPartition
 from tests.console.pages import PHONE, button, field, sign_in
 from tests.fakes.webhook import Webhook
 from tests.security.secured import secured_cluster
@@ -35,6 +35,8 @@ PAGES = {
     "rule": (f"alerts/{RULE}", "Show the lines", ["Edit"]),
     "destinations": ("alerts?tab=destinations", "JSON webhook", ["Add a destination"]),
     "parsers": ("parsers", "1 parser", ["Edit words"]),
+    "policies": ("policies", "2 policies", ["Create a policy", "Edit secrets", "Edit noise"]),
+    "usage": ("usage?by=topic", TOPIC, ["Drop lines like this"]),
     "topics": ("topics", GROUP, ["Create a topic"]),
     "topic": (f"topics/{TOPIC}", GROUP, ["Send a record", "Add partitions", "Trim", "Delete"]),
     "settings": (
@@ -88,6 +90,12 @@ def secured(tmp_path_factory):
                 line = {"level": level, "service": "shop", "message": "word " * 40, "trace_id": "7"}
                 producer.send(TOPIC, json.dumps(line | {"exception": "Error: " + "x" * 200}), "key")
             producer.send_and_wait(TOPIC, "plain text")
+            admin.apply_policies(
+                [
+                    Policy("secrets", [TOPIC], mask_regexes=["plain"]),
+                    Policy("noise", [TOPIC], where="service=shop", drop=True),
+                ]
+            )
             admin.alter_group_offsets(GROUP, {TopicPartition(TOPIC, 0): 1})
         yield secured
 

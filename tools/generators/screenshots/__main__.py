@@ -76,6 +76,8 @@ HEALTHY = (
     Shot("syntax-error", "logs?q=level=>error"),
     Shot("alerts", "alerts"),
     Shot("parsers", "parsers"),
+    Shot("policies", "policies", _click("Create a policy")),
+    Shot("usage", "usage?by=pattern"),
     Shot("topics", "topics"),
     Shot("create", "topics", _click("Create a topic")),
     Shot("settings", "topics/orders?tab=settings"),

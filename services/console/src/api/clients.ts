@@ -8,6 +8,7 @@ import { GroupCoordinatorService } from "@millstream/v1/group_coordinator_servic
 import { MetadataService } from "@millstream/v1/metadata_service_pb";
 import { MonitoringService } from "@millstream/v1/monitoring_service_pb";
 import { ParserService } from "@millstream/v1/parser_service_pb";
+import { PolicyService } from "@millstream/v1/policy_service_pb";
 import { SavedSearchService } from "@millstream/v1/saved_search_service_pb";
 import { SearchService } from "@millstream/v1/search_service_pb";
 import { SecurityService } from "@millstream/v1/security_service_pb";
@@ -38,12 +39,14 @@ export const coordinator = createClient(GroupCoordinatorService, limited);
 export const metadata = createClient(MetadataService, limited);
 export const monitoring = createClient(MonitoringService, limited);
 export const parsers = createClient(ParserService, limited);
+export const policies = createClient(PolicyService, limited);
 export const savedSearches = createClient(SavedSearchService, limited);
 export const security = createClient(SecurityService, limited);
 // A search may run for any length of time.
 export const { search, listFields, listPatterns } = createClient(SearchService, transport());
 export const { testAlertRule } = createClient(AlertService, transport());
 export const { testParser } = createClient(ParserService, transport());
+export const { testPolicy } = createClient(PolicyService, transport());
 
 /** Waits until the broker knows the result of a metadata write, so that the next read shows it. */
 export async function visible(write: Promise<{ version: bigint }>): Promise<void> {

@@ -4,7 +4,9 @@ import { HealthStatus } from "@millstream/v1/monitoring_service_pb";
 import { AclOperation, type DescribeCallerResponse } from "@millstream/v1/security_service_pb";
 import {
   Bell,
+  ChartColumn,
   Compass,
+  Funnel,
   Keyboard,
   Layers,
   Lock,
@@ -32,6 +34,7 @@ import { GroupPage } from "../groups/group_page";
 import { GroupsPage } from "../groups/groups_page";
 import { LogsPage } from "../logs/logs_page";
 import { ParsersPage } from "../parsers/parsers_page";
+import { PoliciesPage } from "../policies/policies_page";
 import { href, navigate, useRoute } from "../route";
 import { useStore } from "../store";
 import { TopicPage } from "../topics/topic_page";
@@ -41,6 +44,7 @@ import { Page } from "../ui/layout";
 import { Empty } from "../ui/states";
 import { theme, toggleTheme } from "../ui/theme";
 import { Toasts } from "../ui/toasts";
+import { UsagePage } from "../usage/usage_page";
 import { Disconnected, Urgent, useOtherBrokers } from "./banners";
 import { CrashGuard } from "./crash_guard";
 import { Logo } from "./logo";
@@ -105,6 +109,20 @@ function useSections(identity: DescribeCallerResponse, name: string) {
       icon: ScanText,
       allowed: onTopics(AclOperation.READ) || onTopics(AclOperation.ALTER),
       content: <ParsersPage />,
+    },
+    {
+      page: "policies",
+      title: "Policies",
+      icon: Funnel,
+      allowed: onTopics(AclOperation.DESCRIBE),
+      content: <PoliciesPage />,
+    },
+    {
+      page: "usage",
+      title: "Usage",
+      icon: ChartColumn,
+      allowed: onTopics(AclOperation.READ),
+      content: <UsagePage />,
     },
   ];
   return sections.filter(({ page }) => page !== "access" || identity.authenticationMode !== "off");

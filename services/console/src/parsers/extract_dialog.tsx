@@ -3,7 +3,6 @@
 import { AclOperation } from "@millstream/v1/security_service_pb";
 import { useQuery } from "@tanstack/react-query";
 import { useMemo, useState } from "react";
-import { parsers } from "../api/clients";
 import { useMayOn } from "../api/permissions";
 import type { Line } from "../logs/model/line";
 import { narrowed } from "../logs/model/query";
@@ -20,6 +19,7 @@ import { markedFormat } from "./model/marked_format";
 import type { Mark } from "./model/marks";
 import { extractTerm, type Scope } from "./model/notations";
 import { partsOf } from "./model/parts";
+import { PolicyEffects, useCheckedSave } from "./policy_effects";
 
 const SCOPES = { search: "For this search", parser: "As a parser" };
 const EFFECTS = {
@@ -48,6 +48,7 @@ export function ExtractDialog({ line, spec, onParserCreated, onClose }: Props) {
   });
   const parts = useMemo(() => partsOf(text.data?.split("\n")[0]?.trimEnd() ?? ""), [text.data]);
   const draft = marks.length ? { ...typed, ...markedFormat(parts, marks, scope) } : typed;
+  const { effects, save } = useCheckedSave([draft, scope]);
 
   function edit(changes: Partial<Draft>) {
     const replacesMarks = "format" in changes || "syntax" in changes;
@@ -60,7 +61,7 @@ export function ExtractDialog({ line, spec, onParserCreated, onClose }: Props) {
       changeSearch({ q: narrowed(spec.query, extractTerm(draft)) });
       return "Added the format to the query.";
     }
-    await parsers.applyParsers({ parsers: [parserOf(draft)], createOnly: true });
+    if (!(await save(parserOf(draft), true))) return undefined;
     onParserCreated();
     return `Created the parser ${draft.name}.`;
   }
@@ -70,11 +71,12 @@ export function ExtractDialog({ line, spec, onParserCreated, onClose }: Props) {
       title="Extract fields"
       action={scope === "search" ? "Use in this search" : "Create the parser"}
       size="full"
+      confirm={effects.length ? draft.name : undefined}
       disabled={!draft.format}
       submit={submit}
       onClose={onClose}
     >
-      <div className="format-scope">
+      <div className="explained-choice">
         {mayCreate && <Choice label="Use" options={SCOPES} value={scope} onChange={setScope} />}
         <span className="muted">{EFFECTS[scope]}</span>
       </div>
@@ -83,6 +85,7 @@ export function ExtractDialog({ line, spec, onParserCreated, onClose }: Props) {
           {() => <Marker parts={parts} marks={marks} onChange={setMarks} />}
         </Loaded>
       </Editor>
+      <PolicyEffects effects={effects} />
     </FormDialog>
   );
 }

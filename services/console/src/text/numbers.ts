@@ -35,8 +35,8 @@ export function percent(share: number): string {
 }
 
 /** Returns, for example, `1 topic` or `1,200 topics`. */
-export function counted(value: number | bigint, noun: string): string {
-  return `${count(value)} ${noun}${Number(value) === 1 ? "" : "s"}`;
+export function counted(value: number | bigint, noun: string, plural = `${noun}s`): string {
+  return `${count(value)} ${Number(value) === 1 ? noun : plural}`;
 }
 
 function rounded(value: number): string {

@@ -1,10 +1,13 @@
 /** What a page shows while its data is missing, stale or empty. */
 
+import type { SearchFailure } from "@millstream/v1/search_service_pb";
 import type { UseQueryResult } from "@tanstack/react-query";
 import { CircleAlert, Info, type LucideIcon, TriangleAlert } from "lucide-react";
 import type { ReactNode } from "react";
+import { sentence } from "../api/failure";
 import { useFailure } from "../api/queries";
 import { escaped } from "../text/escapes";
+import { counted } from "../text/numbers";
 import { clock } from "../text/times";
 
 const ICONS = { info: Info, warning: TriangleAlert, bad: CircleAlert };
@@ -16,6 +19,27 @@ export function Notice({ tone, children }: { tone: keyof typeof ICONS; children:
       <Icon aria-hidden />
       <div>{children}</div>
     </div>
+  );
+}
+
+/** Shows the warnings of a response. */
+export function Warnings({ texts }: { texts: readonly string[] }) {
+  return texts.map((text) => (
+    <Notice key={text} tone="warning">
+      {escaped(sentence(text))}
+    </Notice>
+  ));
+}
+
+/** Says that a preview lacks the lines of some partitions. */
+export function UnreadPartitions({ failures }: { failures: readonly SearchFailure[] }) {
+  return (
+    failures[0] && (
+      <Notice tone="warning">
+        {counted(failures.length, "partition")} could not be read.{" "}
+        {escaped(sentence(failures[0].message))}
+      </Notice>
+    )
   );
 }
 

@@ -38,7 +38,7 @@ const MINOR = ["severity_number", "time", "user_agent", "referer", "stream"];
 /** The fields that the message of an access log already shows. */
 export const REQUEST_FIELDS = ["method", "path", "query", "protocol"];
 // A query treats these names specially, so `attributes.level` is not the same as `level`.
-const SPECIAL_NAME = /^(level|message|@topic|@pattern|@route|)$/;
+const SPECIAL_NAME = /^(level|message|@topic|@pattern|@route|@bytes|)$/;
 // A row shows the exception itself instead of these fields.
 const EXCEPTION_FIELDS = ["exception", "exception.type", "exception.message"];
 const TRACEBACK_HEADING = /(\+ Exception Group )?Traceback \(most recent call last\):$/;

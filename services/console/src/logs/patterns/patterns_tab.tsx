@@ -5,6 +5,10 @@ import {
   PatternChange,
   type PatternSummary,
 } from "@millstream/v1/search_patterns_pb";
+import { useState } from "react";
+import { DropButton } from "../../policies/drop_button";
+import { type Draft, patternDraft } from "../../policies/model/definition";
+import { PolicyDialog } from "../../policies/policy_dialog";
 import type { Params } from "../../route";
 import { escaped } from "../../text/escapes";
 import { compact, count, counted, duration, percent } from "../../text/numbers";
@@ -103,6 +107,17 @@ interface Props {
 }
 
 export function PatternsTab({ scan, search, view }: Props) {
+  const [draft, setDraft] = useState<Draft>();
+  const drop: Column<LogPattern> = {
+    title: "Drop",
+    untitled: true,
+    cell: (pattern) =>
+      pattern.condition && (
+        <span className="filters">
+          <DropButton onClick={() => setDraft(patternDraft(pattern))} />
+        </span>
+      ),
+  };
   const summary = scan.activity === "idle" && scan.responses?.at(-1)?.summary;
   const patterns = scan.responses?.flatMap((response) => response.patterns) ?? [];
   const changed = patterns.filter(({ change }) => change);
@@ -146,7 +161,7 @@ export function PatternsTab({ scan, search, view }: Props) {
         {summary ? (
           <Table
             name="patterns"
-            columns={columnsFor(summary, rangeParams(search.pinned()))}
+            columns={[...columnsFor(summary, rangeParams(search.pinned())), drop]}
             rows={view.onlyNew ? changed : [...changed, ...others]}
             rowKey={({ query }) => query}
             empty={
@@ -159,6 +174,7 @@ export function PatternsTab({ scan, search, view }: Props) {
           <Unfinished scan={scan} />
         )}
       </div>
+      {draft && <PolicyDialog initial={draft} onClose={() => setDraft(undefined)} />}
     </>
   );
 }

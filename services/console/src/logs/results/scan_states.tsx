@@ -5,17 +5,17 @@ import { sentence } from "../../api/failure";
 import { escaped } from "../../text/escapes";
 import { listed } from "../../text/numbers";
 import { Button } from "../../ui/button";
-import { Empty, Notice, Skeleton } from "../../ui/states";
+import { Empty, Notice, Skeleton, Warnings } from "../../ui/states";
 import type { RunningScan } from "../search/scan";
 import type { RunningSearch } from "../search/use_search";
 
-export function ScanNotices({ scan, search }: { scan: RunningScan; search: RunningSearch }) {
+/** Omits what the page already says about the lines of `search`. */
+export function ScanNotices({ scan, search }: { scan: RunningScan; search?: RunningSearch }) {
   const { failure, progress, activity } = scan;
   const gaps = progress?.failures ?? [];
   const partitions = new Set(gaps.map((gap) => `${gap.topic}:${gap.partition}`));
-  // The top of the page has the warnings of the lines.
   const warnings = progress?.warnings.filter(
-    (text) => !search.hits.progress?.warnings.includes(text),
+    (text) => !search?.hits.progress?.warnings.includes(text),
   );
   return (
     <>
@@ -29,14 +29,10 @@ export function ScanNotices({ scan, search }: { scan: RunningScan; search: Runni
         <Notice tone="warning">
           <strong>These figures are incomplete.</strong> {listed([...partitions], 3)} could not be
           searched.{" "}
-          {gaps[0].message !== search.hits.gaps[0]?.message && escaped(sentence(gaps[0].message))}
+          {gaps[0].message !== search?.hits.gaps[0]?.message && escaped(sentence(gaps[0].message))}
         </Notice>
       )}
-      {warnings?.map((text) => (
-        <Notice key={text} tone="warning">
-          {escaped(sentence(text))}
-        </Notice>
-      ))}
+      <Warnings texts={warnings ?? []} />
     </>
   );
 }

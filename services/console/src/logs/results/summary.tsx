@@ -4,6 +4,7 @@ import type { SearchProgress } from "@millstream/v1/search_service_pb";
 import { Square } from "lucide-react";
 import { useEffect, useState } from "react";
 import { sentence } from "../../api/failure";
+import { RemovalNote } from "../../policies/removal_note";
 import { hrefWith } from "../../route";
 import { escaped } from "../../text/escapes";
 import { bytes, count, counted, listed } from "../../text/numbers";
@@ -157,6 +158,7 @@ export function Problems({ search }: { search: RunningSearch }) {
           {escaped(sentence(hint))}
         </Notice>
       ))}
+      <RemovalNote policies={hits.progress?.removingPolicies ?? []} />
     </>
   );
 }

@@ -102,9 +102,10 @@ export class Feed {
         const reported = progress?.failures ?? [];
         if (progress?.following) {
           this.#arrive(linesOf(response));
-          const { hints, warnings } = progress;
-          if (earlier?.hints.join() !== hints.join()) {
-            this.#update({ progress: { ...(earlier ?? progress), hints, warnings } });
+          const { hints, warnings, removingPolicies } = progress;
+          if (!earlier || remarksOf(earlier) !== remarksOf(progress)) {
+            const remarks = { hints, warnings, removingPolicies };
+            this.#update({ progress: { ...(earlier ?? progress), ...remarks } });
           }
           // A tail reports a permanent failure once, and any other for as long as it lasts.
           const current = merged(
@@ -178,6 +179,11 @@ export class Feed {
 }
 
 const DATE_MS_MAX = Date.UTC(9999, 0);
+
+/** Returns a text that changes whenever the notes above the lines must change. */
+function remarksOf({ hints, removingPolicies }: SearchProgress): string {
+  return JSON.stringify([hints, removingPolicies]);
+}
 
 function isComplete(progress: SearchProgress | undefined): boolean {
   return (

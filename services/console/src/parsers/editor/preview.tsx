@@ -3,14 +3,13 @@
 import type { ParserSample, TestParserResponse } from "@millstream/v1/parser_service_pb";
 import { keepPreviousData, useQuery } from "@tanstack/react-query";
 import { testParser } from "../../api/clients";
-import { sentence } from "../../api/failure";
 import { classOf } from "../../logs/model/levels";
 import type { Spec } from "../../logs/model/spec";
 import { escaped, oneLine } from "../../text/escapes";
 import { count, counted, percent } from "../../text/numbers";
 import { dateTime, zone } from "../../text/times";
 import { Badge, Meter } from "../../ui/layout";
-import { Loaded, Notice } from "../../ui/states";
+import { Loaded, UnreadPartitions, Warnings } from "../../ui/states";
 import { useIsSettled } from "../../ui/typing";
 import { type Draft, parserOf } from "../model/definition";
 import type { Scope } from "../model/notations";
@@ -46,17 +45,8 @@ function Result({ result, scope }: { result: TestParserResponse; scope: Scope })
   const share = matchedLines / testedLines;
   return (
     <>
-      {failures[0] && (
-        <Notice tone="warning">
-          {counted(failures.length, "partition")} could not be read.{" "}
-          {escaped(sentence(failures[0].message))}
-        </Notice>
-      )}
-      {warnings.map((warning) => (
-        <Notice key={warning} tone="warning">
-          {escaped(sentence(warning))}
-        </Notice>
-      ))}
+      <UnreadPartitions failures={failures} />
+      <Warnings texts={warnings} />
       <div className="preview">
         {testedLines ? (
           <p role="status">

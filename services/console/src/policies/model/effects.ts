@@ -1,0 +1,38 @@
+/** Describes what a policy does to lines. */
+
+import type { MaskAction, Policy, TestPolicyResponse } from "@millstream/v1/policy_service_pb";
+import { percentText } from "./definition";
+
+const MOST_LINES = 0.5;
+const CONTEXT_LENGTH = 40;
+
+/** Lists the detectors, fields and expressions of a mask. */
+export function maskedValues({ detectors, fields, regexes }: MaskAction): string[] {
+  return [
+    ...detectors,
+    ...fields.map((name) => `field ${name}`),
+    ...regexes.map((regex) => `/${regex}/`),
+  ];
+}
+
+export function actionTitle({ action }: Policy): string {
+  if (action.case === "sample") return `Keep ${percentText(action.value.keptShare)}%`;
+  if (action.case === "mask") return action.value.hash ? "Mask + hash" : "Mask";
+  return "Drop";
+}
+
+/** A policy without a condition needs no stored lines for this, so new topics are covered too. */
+export function removesMostLines({ where, action }: Policy, preview: TestPolicyResponse): boolean {
+  if (action.case === "mask") return false;
+  const keptShare = action.case === "sample" ? action.value.keptShare : 0;
+  if (!where) return 1 - keptShare > MOST_LINES;
+  return Number(preview.affectedLines) > MOST_LINES * Number(preview.testedLines);
+}
+
+/** Shortens a line and its masked form alike, so that the first masked value is near the start. */
+export function excerpts(original: string, masked: string): [original: string, masked: string] {
+  const firstChange = original.split("").findIndex((unit, index) => unit !== masked[index]);
+  const start = firstChange - CONTEXT_LENGTH;
+  if (start <= 0) return [original, masked];
+  return [`…${original.slice(start)}`, `…${masked.slice(start)}`];
+}

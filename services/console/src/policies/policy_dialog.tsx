@@ -1,0 +1,72 @@
+/** Creates or edits a policy, with a preview of its effect. */
+
+import type { Policy } from "@millstream/v1/policy_service_pb";
+import { useState } from "react";
+import { policies } from "../api/clients";
+import { FormDialog } from "../ui/dialog";
+import { Notice } from "../ui/states";
+import { type Draft, policyOf } from "./model/definition";
+import { PolicyFields } from "./policy_fields";
+import { Preview, usePreview } from "./preview";
+import { SavedDialog } from "./saved_dialog";
+import "../styles/policies.css";
+
+interface Props {
+  initial: Draft;
+  /** The dialog replaces the stored policy of this name. */
+  isStored?: boolean;
+  onClose: () => void;
+}
+
+export function PolicyDialog({ initial, isStored = false, onClose }: Props) {
+  const [saved, setSaved] = useState<{ policy: Policy; warnings: string[] }>();
+  const confirmation = (policy: Policy) =>
+    `${isStored ? "Saved" : "Created"} the policy ${policy.name}`;
+
+  async function save(policy: Policy) {
+    const request = { policies: [policy], createOnly: !isStored };
+    const { warnings } = await policies.applyPolicies(request);
+    if (policy.action.case !== "mask" && !warnings.length) return `${confirmation(policy)}.`;
+    setSaved({ policy, warnings });
+    return undefined;
+  }
+
+  return saved ? (
+    <SavedDialog title={confirmation(saved.policy)} {...saved} onClose={onClose} />
+  ) : (
+    <PolicyForm initial={initial} isStored={isStored} save={save} onClose={onClose} />
+  );
+}
+
+interface FormProps extends Required<Props> {
+  save: (policy: Policy) => Promise<string | undefined>;
+}
+
+function PolicyForm({ initial, isStored, save, onClose }: FormProps) {
+  const [draft, setDraft] = useState(initial);
+  const policy = policyOf(draft);
+  const preview = usePreview(policy);
+  return (
+    <FormDialog
+      title={isStored ? `Edit ${initial.name}` : "Create a policy"}
+      action={isStored ? "Save the policy" : "Create the policy"}
+      size="wide"
+      confirm={preview.risk && policy.name ? policy.name : undefined}
+      disabled={draft.action !== "mask" && preview.isPending}
+      submit={() => save(policy)}
+      onClose={onClose}
+    >
+      <PolicyFields
+        draft={draft}
+        isStored={isStored}
+        onChange={(changes) => setDraft({ ...draft, ...changes })}
+      />
+      {preview.risk && (
+        <Notice tone="warning">
+          {preview.risk} Removed lines cannot be restored, so confirm it below.
+        </Notice>
+      )}
+      <Preview policy={policy} preview={preview} />
+    </FormDialog>
+  );
+}

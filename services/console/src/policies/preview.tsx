@@ -1,0 +1,110 @@
+/** Shows what a policy would have done to recent lines, while the user edits it. */
+
+import type { Policy, PolicyExample, TestPolicyResponse } from "@millstream/v1/policy_service_pb";
+import { failureOf } from "../api/failure";
+import { oneLine } from "../text/escapes";
+import { count, counted, percent } from "../text/numbers";
+import { Meter } from "../ui/layout";
+import { Loaded, UnreadPartitions, Warnings } from "../ui/states";
+import { useIsSettled } from "../ui/typing";
+import { excerpts, maskedValues, removesMostLines } from "./model/effects";
+import { usePolicyTest } from "./queries";
+
+const TYPING_PAUSE_MS = 400;
+const TEXT_LENGTH_MAX = 160;
+const EXAMPLES_MAX = 3;
+const VERBS = { mask: "masked values in", drop: "dropped", sample: "dropped about" };
+
+export function usePreview(policy: Policy) {
+  const { action } = policy;
+  const isEmptyMask = action.case === "mask" && !maskedValues(action.value).length;
+  // Typing the name must not repeat the searches, so the examples show MASKED-NAME.
+  const unnamed = { ...policy, name: "NAME" };
+  const isSettled = useIsSettled(JSON.stringify(unnamed), TYPING_PAUSE_MS);
+  const query = usePolicyTest(unnamed, "1d", isSettled && !isEmptyMask);
+  const isPending = query.isPending || query.isPlaceholderData;
+
+  /** Returns the reason why the user must confirm the policy, if there is one. */
+  function risk(): string | undefined {
+    if (action.case === "mask" || isPending) return undefined;
+    if (query.data && removesMostLines(policy, query.data)) {
+      return "This policy would remove most lines of its topics.";
+    }
+    if (query.data && !query.data.failures.length) return undefined;
+    if (query.error && failureOf(query.error).reason === "INVALID_REQUEST") return undefined;
+    return "This policy could not be tested on all lines.";
+  }
+
+  return { query, isEmptyMask, isPending, risk: risk() };
+}
+
+export function Preview(props: { policy: Policy; preview: ReturnType<typeof usePreview> }) {
+  const { query, isEmptyMask } = props.preview;
+  if (isEmptyMask) {
+    return (
+      <div className="preview muted">
+        <p>Once you choose values to mask, a preview on the last 24 hours appears here.</p>
+      </div>
+    );
+  }
+  return (
+    <section className="form" aria-label="Preview" aria-busy={query.isPlaceholderData}>
+      <Loaded query={query}>{(result) => <Result policy={props.policy} result={result} />}</Loaded>
+    </section>
+  );
+}
+
+function Result({ policy, result }: { policy: Policy; result: TestPolicyResponse }) {
+  const { testedLines, affectedLines, examples, warnings, failures } = result;
+  const share = Number(affectedLines) / Number(testedLines);
+  return (
+    <>
+      <UnreadPartitions failures={failures} />
+      <Warnings texts={warnings} />
+      <div className="preview">
+        {testedLines ? (
+          <p role="status">
+            In the last 24 hours, it would have{" "}
+            <b>
+              {VERBS[policy.action.case ?? "drop"]} {count(affectedLines)} of{" "}
+              {counted(testedLines, "line")}
+            </b>{" "}
+            ({percent(share)})
+            <Meter fraction={share} />
+          </p>
+        ) : (
+          <p role="status">The last 24 hours have no lines to try the policy on.</p>
+        )}
+        <ol className="samples policy-examples">
+          {examples.slice(0, EXAMPLES_MAX).map((example, index) => (
+            // biome-ignore lint/suspicious/noArrayIndexKey: lines can be equal.
+            <Example key={index} example={example} />
+          ))}
+        </ol>
+      </div>
+    </>
+  );
+}
+
+function Example({ example: { original, masked, maskedEnvelope } }: { example: PolicyExample }) {
+  const [before, after] = masked === undefined ? [original] : excerpts(original, masked);
+  return (
+    <li>
+      <code className="muted">{oneLine(before, TEXT_LENGTH_MAX)}</code>
+      {after !== undefined && after !== before && <MaskedText text={after} />}
+      {Object.entries(maskedEnvelope).map(([name, value]) => (
+        <MaskedText key={name} text={`${name}: ${value}`} />
+      ))}
+    </li>
+  );
+}
+
+function MaskedText({ text }: { text: string }) {
+  const pieces = oneLine(text, TEXT_LENGTH_MAX).split(/(MASKED-[\w.-]*\w)/);
+  return (
+    <code>
+      {/* biome-ignore lint/suspicious/noArrayIndexKey: the pieces have no other identity. */}
+      {pieces.map((piece, index) => (index % 2 ? <mark key={index}>{piece}</mark> : piece))}
+    </code>
+  );
+}

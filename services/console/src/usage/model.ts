@@ -1,0 +1,113 @@
+/**
+ * Turns counts by time into the daily volume of each group of lines, by the rules of
+ * `millstream usage`.
+ *
+ * A *day* is 24 hours, counted back from now, so the last day is complete. Only the first day of a
+ * group may be *partial*, because the stored lines or the group's own lines begin within it.
+ */
+
+import type { SearchCount } from "@millstream/v1/search_service_pb";
+import { count, decimal, sum, UNKNOWN } from "../text/numbers";
+import { DAY_MS } from "../text/times";
+
+export const DAYS = 7;
+const LAST_DAY = DAYS - 1;
+const ALL_DAYS = [...Array(DAYS).keys()];
+
+export interface Week {
+  endMs: number;
+  /** The first day that the stored lines cover from its start. `DAYS` if there is none. */
+  firstWholeDay: number;
+}
+
+export interface Volume {
+  /** The bytes of the whole week. */
+  sizeBytes: number;
+  /** A few hours are not extrapolated: without a whole day, the averages are the sums. */
+  linesPerDay: number;
+  bytesPerDay: number;
+  /** Oldest first. */
+  dailyBytes: number[];
+  /** The bytes of the last day, divided by the earlier daily average. Infinity for a group that
+   * began in the last two days. Undefined if no earlier day is certainly whole. */
+  growth?: number;
+}
+
+export interface GroupVolume extends Volume {
+  value: string;
+  condition: string;
+}
+
+/** `totals` count all lines, also before the week, in buckets short enough to date the first line. */
+export function weekOf(totals: readonly SearchCount[], endMs: number): Week {
+  const firstMs = Math.min(endMs, ...totals.map(({ bucketStartMs }) => Number(bucketStartMs)));
+  const wholeDays = Math.floor((endMs - firstMs) / DAY_MS);
+  return { endMs, firstWholeDay: Math.max(0, DAYS - wholeDays) };
+}
+
+function mean(numbers: readonly number[], days: readonly number[]): number {
+  return days.length && sum(days, (day) => numbers[day]) / days.length;
+}
+
+export function volumeOf(counts: readonly SearchCount[], { endMs, firstWholeDay }: Week): Volume {
+  const dayOf = ({ bucketStartMs }: SearchCount) =>
+    DAYS + Math.floor((Number(bucketStartMs) - endMs) / DAY_MS);
+  const byDay = ALL_DAYS.map((day) => counts.filter((bucket) => dayOf(bucket) === day));
+  const dailyLines = byDay.map((buckets) => sum(buckets, (bucket) => bucket.count));
+  const dailyBytes = byDay.map((buckets) => sum(buckets, ({ statistics }) => statistics[0]?.value));
+  const firstDay = dailyLines.findIndex(Boolean);
+  const ownDays = firstDay < 0 ? [] : ALL_DAYS.slice(firstDay);
+  const mayBePartial = firstDay !== 0 || firstWholeDay > 0;
+
+  /** A partial day would lower an average, so it counts only if it is alone or has a burst. */
+  function averaged(days: number[]): number[] {
+    if (days.length < 2 || !mayBePartial) return days;
+    const later = days.slice(1);
+    return (dailyBytes[firstDay] ?? 0) > mean(dailyBytes, later) ? days : later;
+  }
+
+  function growth(): number | undefined {
+    if (firstDay > firstWholeDay && firstDay >= LAST_DAY - 1) return Infinity;
+    const earlier = averaged(ownDays.slice(0, -1));
+    if (mayBePartial && earlier.every((day) => day === firstDay)) return undefined;
+    const usual = mean(dailyBytes, earlier);
+    return usual ? (dailyBytes[LAST_DAY] ?? 0) / usual : undefined;
+  }
+
+  return {
+    sizeBytes: sum(dailyBytes, Number),
+    linesPerDay: mean(dailyLines, averaged(ownDays)),
+    bytesPerDay: mean(dailyBytes, averaged(ownDays)),
+    dailyBytes,
+    growth: growth(),
+  };
+}
+
+/** Returns the groups with the most bytes first. */
+export function groupVolumes(counts: readonly SearchCount[], week: Week): GroupVolume[] {
+  const groups = new Map<string, SearchCount[]>();
+  for (const bucket of counts) {
+    groups.set(bucket.condition, [...(groups.get(bucket.condition) ?? []), bucket]);
+  }
+  return [...groups]
+    .map(([condition, own]) => ({
+      ...volumeOf(own, week),
+      value: own[0]?.values[0] ?? "",
+      condition,
+    }))
+    .sort((a, b) => b.sizeBytes - a.sizeBytes);
+}
+
+export function hasDoubled(growth: number | undefined): boolean {
+  return growth !== undefined && growth >= 2;
+}
+
+export function growthText(growth: number | undefined): string {
+  if (growth === undefined) return UNKNOWN;
+  if (growth === Infinity) return "new";
+  if (hasDoubled(growth))
+    return `×${growth < 10 ? decimal(Math.round(10 * growth) / 10) : count(growth)}`;
+  const change = Math.round(100 * (growth - 1));
+  if (!change) return "0%";
+  return change > 0 ? `+${change}%` : `−${-change}%`;
+}

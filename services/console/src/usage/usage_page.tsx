@@ -1,0 +1,198 @@
+/** Shows which lines fill the disk. */
+
+import { useState } from "react";
+import { valueName } from "../logs/chart/series";
+import { LOG_TOPICS, topicList } from "../logs/model/query";
+import { ScanNotices, Unfinished } from "../logs/results/scan_states";
+import { DropButton } from "../policies/drop_button";
+import { type Draft, dropDraft } from "../policies/model/definition";
+import { PolicyDialog } from "../policies/policy_dialog";
+import { RemovalNote } from "../policies/removal_note";
+import { href, type Params, setParams, useRoute } from "../route";
+import { bytes, count, counted, percent } from "../text/numbers";
+import { Choice } from "../ui/fields";
+import { Card, Meter, Page, Stat, Stats } from "../ui/layout";
+import { type Column, Table } from "../ui/table";
+import { DailyBars } from "./daily_bars";
+import {
+  DAYS,
+  type GroupVolume,
+  groupVolumes,
+  growthText,
+  hasDoubled,
+  type Volume,
+  volumeOf,
+  type Week,
+  weekOf,
+} from "./model";
+import { type UsageScans, useUsage } from "./use_usage";
+import "../styles/usage.css";
+
+const TITLES = { service: "Service", level: "Level", topic: "Topic", pattern: "Pattern" };
+const FIELDS = { service: "service", level: "level", topic: "@topic", pattern: "@pattern" };
+
+type Grouping = keyof typeof TITLES;
+
+function countsOf(scan: UsageScans["totals"]) {
+  return scan.responses?.flatMap(({ counts }) => counts) ?? [];
+}
+
+export function UsagePage() {
+  const { params } = useRoute();
+  const wanted = params.get("by") ?? "";
+  const grouping = Object.hasOwn(TITLES, wanted) ? (wanted as Grouping) : "service";
+  const named = topicList(params.get("topics") ?? "");
+  const topics = named.length ? named : [LOG_TOPICS];
+  const { endMs, range, totals, groups } = useUsage(topics, FIELDS[grouping]);
+  const [draft, setDraft] = useState<Draft>();
+
+  const hasTotals = totals.activity === "idle";
+  const week = weekOf(countsOf(totals), endMs);
+  const total = volumeOf(countsOf(totals), week);
+  // The groups are counted last. Their scan stands for both, unless the totals are incomplete.
+  const scan = hasTotals ? groups : totals;
+  const reported = totals.progress?.failures.length && !scan.failure ? totals : scan;
+  const drop: Column<GroupVolume> = {
+    title: "Actions",
+    cell: ({ value, condition }) => (
+      <DropButton
+        onClick={() =>
+          setDraft(
+            grouping === "topic"
+              ? dropDraft(value, [value], "")
+              : dropDraft(value, topics, condition),
+          )
+        }
+      />
+    ),
+    numeric: true,
+    untitled: true,
+  };
+  const search = { topics: topics.join(","), ...range };
+  return (
+    <Page title="Usage" actions={<TopicsBox key={search.topics} topics={search.topics} />}>
+      <ScanNotices scan={reported} />
+      {hasTotals && <Totals total={total} week={week} />}
+      <Card
+        title={`The last ${DAYS} days`}
+        aside={
+          <Choice
+            label="Group by"
+            options={TITLES}
+            value={grouping}
+            onChange={(by) => setParams({ by, "usage.sort": "", "usage.page": "" })}
+          />
+        }
+      >
+        {scan.activity === "idle" ? (
+          <div className="usage">
+            <Table
+              name="usage"
+              columns={[...columnsFor(grouping, total, search), drop]}
+              rows={groupVolumes(countsOf(groups), week)}
+              rowKey={({ condition }) => condition}
+              sort="-Share"
+              empty={`These topics have no lines from the last ${DAYS} days.`}
+            />
+          </div>
+        ) : (
+          <Unfinished scan={scan} />
+        )}
+      </Card>
+      {groups.progress?.cut && (
+        <p className="muted">
+          Only the {count(groups.progress.cut.returnedSeries)} largest groups are listed.
+        </p>
+      )}
+      <RemovalNote policies={groups.progress?.removingPolicies ?? []} />
+      {draft && <PolicyDialog initial={draft} onClose={() => setDraft(undefined)} />}
+    </Page>
+  );
+}
+
+function TopicsBox({ topics }: { topics: string }) {
+  const [typed, setTyped] = useState(topics);
+  const apply = () => setParams({ topics: typed });
+  return (
+    <label className="usage-topics">
+      Topics
+      <input
+        value={typed}
+        autoCapitalize="off"
+        spellCheck={false}
+        onChange={({ target }) => setTyped(target.value)}
+        onBlur={apply}
+        onKeyDown={({ key }) => key === "Enter" && apply()}
+      />
+    </label>
+  );
+}
+
+function Totals({ total, week }: { total: Volume; week: Week }) {
+  const period = week.firstWholeDay < DAYS ? "per day" : "so far";
+  return (
+    <Stats>
+      <Stat name={`Bytes ${period}`} value={bytes(total.bytesPerDay)} note="Before compression" />
+      <Stat name={`Lines ${period}`} value={count(total.linesPerDay)} />
+      <Stat name="Last 24 hours" value={bytes(total.dailyBytes.at(-1))} />
+      <Stat
+        name="Trend"
+        value={growthText(total.growth)}
+        note="Last 24 hours against the earlier daily average"
+      />
+    </Stats>
+  );
+}
+
+function columnsFor(grouping: Grouping, total: Volume, search: Params): Column<GroupVolume>[] {
+  const shareOf = ({ sizeBytes }: Volume) => sizeBytes / total.sizeBytes;
+  return [
+    {
+      title: TITLES[grouping],
+      cell: ({ value, condition }) => (
+        <a className="name" href={href("logs", "", { ...search, q: condition })}>
+          {grouping === "pattern" ? <code>{valueName(value)}</code> : valueName(value)}
+        </a>
+      ),
+      sortKey: ({ value }) => value,
+    },
+    {
+      title: "Per day",
+      cell: ({ bytesPerDay, linesPerDay }) => (
+        <span className="figure">
+          <b>{bytes(bytesPerDay)}</b>
+          <small>{linesText(linesPerDay)}</small>
+        </span>
+      ),
+      sortKey: ({ bytesPerDay }) => bytesPerDay,
+      numeric: true,
+    },
+    {
+      title: "Share",
+      cell: (group) => (
+        <>
+          {percent(shareOf(group))}
+          <Meter fraction={shareOf(group)} />
+        </>
+      ),
+      sortKey: ({ sizeBytes }) => sizeBytes,
+      numeric: true,
+      minor: true,
+    },
+    {
+      title: "Trend",
+      cell: ({ dailyBytes, growth }) => (
+        <span className="usage-trend">
+          <DailyBars dailyBytes={dailyBytes} />
+          <span className={hasDoubled(growth) ? "rising" : "muted"}>{growthText(growth)}</span>
+        </span>
+      ),
+      sortKey: ({ growth }) => growth && Math.min(growth, Number.MAX_VALUE),
+      numeric: true,
+    },
+  ];
+}
+
+function linesText(perDay: number): string {
+  return perDay < 1 ? "<1 line" : counted(Math.round(perDay), "line");
+}
