@@ -8,7 +8,6 @@ from millstream.v1 import search_fields_pb2 as fields_pb
 from millstream.v1 import search_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.search.gather.size_field import check_size_field
 from millstream_server.search.older_versions.derived_fields import (
     check_derived_fields,
 )
@@ -30,7 +29,6 @@ async def list_fields(
     problem = _problem_with(request)
     if problem:
         raise ServiceError(Reason.INVALID_REQUEST, problem)
-    check_size_field(searches.metadata_version, "", request.fields)
     check_derived_fields(searches.metadata_version, "", request.fields)
     search = pb.SearchRequest(
         topics=request.topics,

@@ -20,7 +20,6 @@ from millstream_server.search.gather.removals import Removals
 from millstream_server.search.gather.request import check_query, starting_position
 from millstream_server.search.gather.scope import Scope
 from millstream_server.search.gather.search import Search
-from millstream_server.search.gather.size_field import check_size_field
 from millstream_server.search.older_versions.derived_fields import (
     check_derived_fields,
     check_hit_fields,
@@ -119,11 +118,10 @@ class Searches:
         position = starting_position(request, context.clock.wall_ms())
         await self._select_topics(request, scope, position, caller)
         count = request.count
-        names = [*count.fields, *request.fields]
-        check_size_field(self.metadata_version, request.query, names, count.statistics)
-        check_derived_fields(self.metadata_version, request.query, count.fields, count.statistics)
         if request.fields:
             check_hit_fields(self.metadata_version)
+        names = [*count.fields, *request.fields]
+        check_derived_fields(self.metadata_version, request.query, names, count.statistics)
         principal = principal_text(caller.principal)
         hints += scope.hints(self._routing.image, principal)
         leaders = Leaders(context, caller)

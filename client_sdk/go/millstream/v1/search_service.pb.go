@@ -1323,7 +1323,7 @@ func (x *SearchProgress) GetRemovingPolicies() []*RemovingPolicy {
 // A policy because of which a search may lack lines.
 type RemovingPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the policy.
+	// Name of the policy. It is empty in the entry for former policies whose definitions are no longer kept.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// A sentence for people that names the policy, its condition and its period.
 	Description   string `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`

@@ -159,8 +159,8 @@ async def _check_derived_fields(operation: Operation, rules: Iterable[pb.AlertRu
         return  # Such a broker still warns that no line has the field.
     if quorum.metadata_version in _WITHOUT_DERIVED_FIELDS:
         raise UnsupportedError(
-            "a rule can use @route or group by @pattern only if all nodes are newer than version "
-            "0.4.0: upgrade them, and check their metadata.version.max"
+            "a rule can use @route, @bytes or groups by @pattern only if all nodes are newer than "
+            "version 0.4.0: upgrade them, and check their metadata.version.max"
         )
 
 

@@ -794,7 +794,7 @@ class AsyncAdmin:
         validate_only: bool = False,
         timeout: float | None = None,
     ) -> PolicyChanges:
-        """Create and replace policies atomically, and wait for the brokers like ``create_policy``."""
+        """Create and replace policies atomically, and wait as ``create_policy`` does."""
         return await _policies.apply_policies(
             self._operation(timeout), policies, create_only=False, validate_only=validate_only
         )

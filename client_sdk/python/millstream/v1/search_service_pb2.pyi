@@ -834,7 +834,7 @@ class RemovingPolicy(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     DESCRIPTION_FIELD_NUMBER: _builtins.int
     name: _builtins.str
-    """Name of the policy."""
+    """Name of the policy. It is empty in the entry for former policies whose definitions are no longer kept."""
     description: _builtins.str
     """A sentence for people that names the policy, its condition and its period."""
     def __init__(

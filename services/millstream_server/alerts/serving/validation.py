@@ -14,7 +14,6 @@ from millstream.v1.search_service_pb2 import SearchRequest
 from millstream_server.catalog.limits import ITEM_BYTES_MAX
 from millstream_server.catalog.names import NAME_LENGTH_MAX, check_name, check_topics, invalid
 from millstream_server.search.gather.request import check_query, starting_position
-from millstream_server.search.gather.size_field import check_size_field
 from millstream_server.search.older_versions.derived_fields import check_derived_fields
 
 DAY_MS = 86_400_000
@@ -66,7 +65,6 @@ def checked_rule(requested: pb.AlertRule) -> pb.AlertRule:
 
 def check_supported(rule: pb.AlertRule, metadata_version: int) -> None:
     """Check that every node can evaluate a valid rule."""
-    check_size_field(metadata_version, rule.query, rule.group_by, [rule.statistic])
     check_derived_fields(metadata_version, rule.query, rule.group_by, [rule.statistic])
 
 

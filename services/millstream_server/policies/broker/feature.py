@@ -12,9 +12,9 @@ from millstream_server.broker.state.appends import Append
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.cluster.topic_policies import policies_of
 from millstream_server.logs.ingestion.whole_lines import WholeLine
+from millstream_server.policies.broker.append_queue import AppendQueue
 from millstream_server.policies.broker.brokers import BROKER_POLICY_SERVICE, PolicyBrokers
 from millstream_server.policies.broker.counts import PolicyCounters
-from millstream_server.policies.broker.rewrite_queue import RewriteQueue
 from millstream_server.policies.definitions import current_rules
 from millstream_server.policies.previews import PolicyPreviews
 from millstream_server.policies.records import PlainRecord, failure_of, rewritten_records
@@ -47,7 +47,7 @@ class BrokerPolicies:
             "policy-preview", WORKER_MODULE, 1, _PREVIEW_NICENESS, idle_s=_PREVIEW_IDLE_S
         )
         self.counters = PolicyCounters()
-        self._queue = RewriteQueue(self._workers, self.counters)
+        self._queue = AppendQueue(self._workers, self.counters)
         self._topic_ids: set[bytes] = set()
         self.topic_ids: Container[bytes] = self._topic_ids
         # The rules of the topics that have had an append since their last change.

@@ -35,6 +35,7 @@ from millstream_server.search.derived_fields.fields import (
     DerivedField,
     ExtractedField,
     RouteField,
+    SizeField,
     derived_field,
 )
 from millstream_server.search.derived_fields.routes import PATH, PATH_PARAMETERS, routes_in
@@ -94,6 +95,7 @@ class _Derivation:
             return self._extracted(field)
         if isinstance(field, RouteField):
             return self._route(field)
+        assert not isinstance(field, SizeField), "a block has the sizes of its lines"
         return self._pattern()
 
     def _extracted(self, field: ExtractedField) -> Cells:

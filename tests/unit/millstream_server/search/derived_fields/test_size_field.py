@@ -11,7 +11,7 @@ from millstream_metadata.metadata_version import POLICIES_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_server.alerts.serving.validation import check_supported
 from millstream_server.sealing.parquet.reader import SealedFile
-from millstream_server.search.gather.size_field import check_size_field
+from millstream_server.search.older_versions.size_field import check_size_field
 from millstream_server.search.results.fields.merge import FieldTotals
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster

@@ -866,7 +866,7 @@ export const SearchProgressSchema: GenMessage<SearchProgress> = /*@__PURE__*/
  */
 export type RemovingPolicy = Message<"millstream.v1.RemovingPolicy"> & {
   /**
-   * Name of the policy.
+   * Name of the policy. It is empty in the entry for former policies whose definitions are no longer kept.
    *
    * @generated from field: string name = 1;
    */

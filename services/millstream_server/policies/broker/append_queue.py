@@ -42,7 +42,7 @@ class _WaitingAppend(Struct):
     done: Callable[[ServiceError | None], None]
 
 
-class RewriteQueue:
+class AppendQueue:
     """Runs on the event loop. The budget for bytes in flight bounds its length."""
 
     def __init__(self, workers: RewriteWorkers, counters: PolicyCounters) -> None:
