@@ -23,8 +23,8 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// The definition of a policy. Policies that drop or sample apply first, and then the masks, each in the order of their names. Every
-// condition tests the line as it was sent.
+// The definition of a policy. Policies that drop or sample apply first, then the masks with `hash`, and then the other masks, each in
+// the order of their names. Every condition tests the line as it was sent.
 type Policy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Up to 100 ASCII letters, digits, dots, underscores and hyphens. Unique in the cluster.

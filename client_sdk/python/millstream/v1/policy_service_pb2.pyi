@@ -21,8 +21,8 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class Policy(_message.Message):
-    """The definition of a policy. Policies that drop or sample apply first, and then the masks, each in the order of their names. Every
-    condition tests the line as it was sent.
+    """The definition of a policy. Policies that drop or sample apply first, then the masks with `hash`, and then the other masks, each in
+    the order of their names. Every condition tests the line as it was sent.
     """
 
     DESCRIPTOR: _descriptor.Descriptor

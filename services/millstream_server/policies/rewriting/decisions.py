@@ -50,7 +50,8 @@ def decide_rows(rules: TopicRules, rows: Rows, *, may_grow: bool) -> DecidedRows
             affected[rule.name] = selector.removed_by(rule, is_kept)
             is_kept = is_kept & ~affected[rule.name]
     columns = RecordColumns(rows[schema.KEY], rows[schema.VALUE], rows[schema.HEADERS])
-    for rule in rules.rules:
+    # A value that another mask has replaced could no longer be followed by its hash.
+    for rule in sorted(rules.rules, key=lambda each: not (each.mask and each.mask.hash_key)):
         if rule.mask is not None:
             is_selected = selector.masked_by(rule, is_kept)
             columns, affected[rule.name] = mask_columns(

@@ -14,7 +14,7 @@ from millstream_server.logs.columns.buffers import listed, taken
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
 from millstream_server.logs.columns.lists import integers_of
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.line.fields import ZERO_IDS, LineField
+from millstream_server.logs.line.fields import LineField
 from millstream_server.logs.line.split_lines import SPLIT_HEADER
 from millstream_server.search.scan.selected_rows import SelectedRows
 
@@ -31,7 +31,10 @@ GROUPING_FIELDS = (
     SPLIT_HEADER,
 )
 _FIELDS = tuple(map(LineField, GROUPING_FIELDS))
-_NO_IDS = frozenset((None, "", "-", "null", ZERO_IDS["trace_id"]))
+# Programs write these outside of requests, and also zeros or hyphens.
+_PLACEHOLDERS = frozenset(
+    ("none", "null", "nil", "n/a", "na", "undefined", "unknown", "unset", "norequestid", "?")
+)
 _NO_GROUP = -1
 
 
@@ -67,9 +70,10 @@ def _group_of_cell(cell: Cell) -> int:
 
 def _group_of(text: str | None) -> int:
     """Programs write the same ID with and without hyphens, and in either letter case."""
-    if text is None or text in _NO_IDS:
+    plain = (text or "").lower().replace("-", "")
+    if not plain.strip("0") or plain.strip("<>()[]") in _PLACEHOLDERS:
         return _NO_GROUP
-    return crc32(text.lower().replace("-", "").encode("utf-8", "replace"))
+    return crc32(plain.encode("utf-8", "replace"))
 
 
 def _spread(numbers: Integers) -> NDArray[np.float64]:

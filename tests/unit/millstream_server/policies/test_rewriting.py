@@ -2,11 +2,13 @@
 
 import json
 from random import Random
+from uuid import UUID
 
 import pytest
 from msgspec import msgpack
 
 from millstream.record import parse_header
+from millstream_server.logs.masking.replacements import replacement_of
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.policies.rewriting import appends, worker
 from millstream_server.policies.rewriting.messages import (
@@ -124,6 +126,12 @@ def test_the_pieces_from_a_sender_are_masked_even_if_the_condition_is_met_in_ano
     assert values == [b"MASKED-pii", ADDRESS, ADDRESS]
 
 
+def test_a_mask_with_a_hash_wins_over_another_mask():
+    users = PolicyRule("users", "", 1.0, MaskRule("users", (), ("user",), (), b"key"))
+    [masked] = stored([EMAIL, users], b"user=%s to=%s" % (ADDRESS, ADDRESS))
+    assert masked.decode() == f"user={replacement_of(users.mask, ADDRESS.decode())} to=MASKED-pii"
+
+
 def test_kafka_records_with_distant_timestamps_keep_them():
     records = [
         (0, 5, None, ADDRESS, []),
@@ -148,6 +156,12 @@ def test_a_sample_keeps_its_share_of_identical_lines():
     kept = stored([PolicyRule("few", "path=/healthz", 0.1)], *[HEALTHY] * 5000, b"other")
     assert 400 < kept.count(HEALTHY) < 600
     assert kept[-1] == b"other"
+
+
+@pytest.mark.parametrize("placeholder", ["-", "None", "N/A", "0", "<nil>", str(UUID(int=0))])
+def test_lines_with_a_placeholder_for_their_id_are_sampled_independently(placeholder):
+    line = json.dumps({"request_id": placeholder}).encode()
+    assert 60 < len(stored([PolicyRule("few", "", 0.1)], *[line] * 1000)) < 140
 
 
 def test_a_sample_keeps_or_drops_all_lines_of_a_trace_in_any_format():
