@@ -34,6 +34,8 @@ class Column:
     # Only shown with `--format wide`.
     wide: bool = False
     right: bool = False
+    # If false, a narrow terminal wraps only the other columns.
+    wraps: bool = True
 
 
 @dataclass(frozen=True)
@@ -173,7 +175,10 @@ class Output:
         drawn = RichTable(title=title, title_justify="left", box=box.SIMPLE_HEAD, pad_edge=False)
         for column in columns:
             drawn.add_column(
-                column.title, justify="right" if column.right else "left", overflow="fold"
+                column.title,
+                justify="right" if column.right else "left",
+                overflow="fold",
+                no_wrap=not column.wraps,
             )
         for row in cells:
             drawn.add_row(*(Text(cell) for cell in row))

@@ -12,8 +12,9 @@ import typer
 from millstream_server.cli.commands.alerts.reports import note_changes
 from millstream_server.cli.commands.parsers import reports as parser_reports
 from millstream_server.cli.commands.parsers.affected_policies import warn_about_policies
+from millstream_server.cli.commands.policies import approval
 from millstream_server.cli.commands.policies import reports as policy_reports
-from millstream_server.cli.commands.policies.time_limits import CHANGE_S, limit_s
+from millstream_server.cli.commands.policies.time_limits import CHANGE_S, FILE_PREVIEWS_S, limit_s
 from millstream_server.cli.commands.security import acl_output
 from millstream_server.cli.commands.security.resources import USER_PREFIX
 from millstream_server.cli.commands.security.users import (
@@ -24,7 +25,7 @@ from millstream_server.cli.commands.security.users import (
 from millstream_server.cli.invocation.invocation import Invocation
 
 if TYPE_CHECKING:
-    from millstream import Acl, Admin, PolicyEffect
+    from millstream import Acl, Admin, Policy, PolicyEffect
 
 _PAUSE_S = 2.0
 
@@ -39,8 +40,8 @@ def apply(
 
     You can run the command repeatedly. It removes no topic, setting, user, ACL, parser or policy
     that the file omits. It waits for up to `--timeout` for a cluster that is still starting. In a
-    terminal, it asks before a lower retention deletes records, or a parser changes the lines that
-    a policy matches. For example:
+    terminal, it asks before a lower retention deletes records, a parser changes the lines that a
+    policy matches, or a policy drops errors or most lines of a topic. For example:
 
         topics:
         - name: otlp-logs
@@ -69,7 +70,8 @@ def apply(
     and `regex`, `nginx`, `python` or `logback` instead of `pattern`.
 
     A policy can also have `where`, `fields`, `regexes` and `hash: true`, or `drop: true` or
-    `sample: 10%` instead of a mask. Policies are not previewed, and are in force before the file's
+    `sample: 10%` instead of a mask. New and changed policies are previewed as by
+    `millstream policy create`, for up to 20 seconds in all. Policies are in force before the file's
     topics and users exist.
 
     The key `alerts` holds the content of a file for `millstream alert apply`. There, `prune: true`
@@ -110,9 +112,10 @@ def apply(
         if has_alerts:
             _when_ready(invocation, deadline_s, lambda: apply_alerts(validate_only=True))
         if policies:
-            _when_ready(
+            planned = _when_ready(
                 invocation, deadline_s, lambda: admin.apply_policies(policies, validate_only=True)
             )
+            _confirm_policies(invocation, admin, policies, planned.actions, bool(parsers))
         if parsers:
             effects = _when_ready(invocation, deadline_s, lambda: admin.preview_parsers(parsers))
             _confirm_policy_effects(invocation, effects)
@@ -166,11 +169,35 @@ def _when_ready(invocation: Invocation, deadline_s: float, step: Callable[[], T]
         time.sleep(_PAUSE_S)
 
 
+def _confirm_policies(
+    invocation: Invocation,
+    admin: "Admin",
+    policies: Sequence["Policy"],
+    actions: Mapping[str, str],
+    has_parsers: bool,
+) -> None:
+    """Preview the new and changed policies, and ask unless a script runs the command."""
+    changed = [policy for policy in policies if actions[policy.name] != "unchanged"]
+    deadline_s = time.monotonic() + FILE_PREVIEWS_S
+    risky = []
+    for policy in changed:
+        invocation.output.note(f"previewing policy {policy.name}")
+        if approval.preview(invocation, admin, policy, actions[policy.name], deadline_s).is_risky:
+            risky.append(policy.name)
+    if changed and has_parsers:
+        invocation.output.note("The previews use the stored parsers, not those of the file.")
+    if _has_terminal():
+        approval.confirm(invocation, risky)
+
+
+def _has_terminal() -> bool:
+    return all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout))
+
+
 def _confirm_policy_effects(invocation: Invocation, effects: Sequence["PolicyEffect"]) -> None:
     """Show how the parsers change what policies match, and ask unless a script runs the command."""
     warn_about_policies(invocation.output, effects)
-    has_terminal = all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout))
-    if effects and has_terminal and not invocation.dry_run:
+    if effects and _has_terminal() and not invocation.dry_run:
         invocation.confirm("Store the parsers?")
 
 

@@ -1,5 +1,6 @@
 """The commands that create, alter and delete a policy."""
 
+import time
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
@@ -9,7 +10,7 @@ import typer
 from millstream_server.cli.commands.logs import arguments
 from millstream_server.cli.commands.policies import approval, options, reports
 from millstream_server.cli.commands.policies.stored_values import report_stored_values
-from millstream_server.cli.commands.policies.time_limits import CHANGE_S, limit_s
+from millstream_server.cli.commands.policies.time_limits import CHANGE_S, PREVIEW_S, limit_s
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
@@ -35,9 +36,9 @@ def create(
 ) -> None:
     """Create a policy, which masks, drops or samples new lines.
 
-    The command first previews the policy on the last day, and asks before it would drop most
-    lines. For a mask, it then counts the stored lines that still have such values. It needs the
-    permission ALTER on the topics. For example:
+    The command first previews the policy on the last day, and asks before it would drop errors or
+    most lines of a topic. For a mask, it then counts the stored lines that still have such values.
+    It needs the permission ALTER on the topics. For example:
 
         millstream policy create secrets @logs --mask email,bearer-token
         millstream policy create users @logs --field user_id --hash
@@ -122,14 +123,13 @@ def _store(invocation: Invocation, admin: "Admin", policy: "Policy", *, replaces
     )
     changes = store(validate_only=True)
     action = changes.actions[policy.name]
-    if action == "updated":
-        _warn_about_unmasked(invocation, admin.describe_policy(policy.name).policy, policy)
-    preview = None
+    trial = None
     if action != "unchanged":
-        preview = approval.preview(invocation, admin, policy)
-        question = approval.question_about(policy, preview)
-        if question and not invocation.dry_run:
-            invocation.confirm(question)
+        deadline_s = time.monotonic() + limit_s(invocation, PREVIEW_S)
+        preview = approval.preview(invocation, admin, policy, action, deadline_s)
+        trial = preview.trial
+        if preview.is_risky:
+            approval.confirm(invocation, [policy.name])
     if not invocation.dry_run:
         # Also if nothing changes, because an earlier attempt may not have reached every broker.
         changes = store(timeout=limit_s(invocation, CHANGE_S))
@@ -138,19 +138,11 @@ def _store(invocation: Invocation, admin: "Admin", policy: "Policy", *, replaces
         "name": policy.name,
         "action": changes.actions[policy.name],
         "warnings": list(changes.warnings),
-        "testedLines": preview.tested_lines if preview else None,
-        "affectedLines": preview.affected_lines if preview else None,
+        "testedLines": trial.tested_lines if trial else None,
+        "affectedLines": trial.affected_lines if trial else None,
     }
     if not invocation.dry_run and action != "unchanged":
         reports.warn_about_skipped_topics(invocation.output, admin, [policy.name])
         if policy.masks:
-            result |= report_stored_values(invocation, admin, policy, preview)
+            result |= report_stored_values(invocation, admin, policy, trial)
     invocation.output.show(result)
-
-
-def _warn_about_unmasked(invocation: Invocation, old: "Policy", new: "Policy") -> None:
-    """A user may expect that ``--mask`` adds to the detectors."""
-    kept = reports.masked_values(new)
-    if lost := [value for value in reports.masked_values(old) if value not in kept]:
-        warning = f"The policy {old.name} will no longer mask: {', '.join(lost)}."
-        reports.warn(invocation.output, [warning])

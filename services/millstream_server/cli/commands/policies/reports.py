@@ -1,10 +1,12 @@
 """Prints policies, and their effects on lines."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
+from millstream_server.cli.commands.logs.rendering.terminal_text import clipped, width_of
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Output, Table
 from millstream_server.cli.invocation.wrapping import wrapped_for
@@ -15,8 +17,9 @@ if TYPE_CHECKING:
     from millstream import Admin, Policy, PolicyChanges, PolicyExample, PolicyInfo, PolicyTrial
 
 _COLUMNS = (
-    *(Column(key, key) for key in ("name", "topics", "where", "action")),
-    *(Column(key, key, right=True) for key in ("lines", "size")),
+    Column("name", "name", wraps=False),
+    *(Column(key, key) for key in ("topics", "where", "action")),
+    *(Column(key, key, right=True, wraps=False) for key in ("lines", "size")),
     Column("updated", "updated", wide=True),
 )
 _DETECTOR_COLUMNS = (Column("detector", "name"), Column("finds", "description"))
@@ -79,16 +82,22 @@ def show_detectors(output: Output, descriptions: Mapping[str, str]) -> None:
     output.show(rows, Table(_DETECTOR_COLUMNS, rows))
 
 
-def example_lines(example: "PolicyExample", *, shows_secrets: bool) -> list[str]:
-    """Return an example in the notation of a diff."""
-    lines = []
-    is_changed = example.masked != example.original
-    if example.masked is None or (shows_secrets and is_changed):
-        lines.append(f"- {example.original}")
-    if example.masked is not None:
-        lines.append(f"{'+' if is_changed else ' '} {example.masked}")
-    lines += [f"+   {name}: {value}" for name, value in example.masked_envelope.items()]
-    return list(map(visible, lines))
+def example_lines(example: "PolicyExample", width: int, *, shows_secrets: bool) -> list[str]:
+    """Return an example in the notation of a diff. Of a line that exceeds the width, the part
+    around the first change is shown."""
+    original = visible(example.original)
+    if example.masked is None:
+        return [clipped(f"- {original}", width)]
+    masked = visible(example.masked)
+    if masked == original:
+        lines = [f"  {masked}"]
+    else:
+        start = _start_of_excerpt(original, masked, width)
+        cut = "…" if start else ""
+        lines = [f"- {cut}{original[start:]}"] if shows_secrets else []
+        lines.append(f"+ {cut}{masked[start:]}")
+    lines += [visible(f"+   {name}: {value}") for name, value in example.masked_envelope.items()]
+    return [clipped(line, width) for line in lines]
 
 
 def note_example_hashes(output: Output, policy: "Policy", trial: "PolicyTrial") -> None:
@@ -117,6 +126,19 @@ def masked_values(policy: "Policy") -> list[str]:
         *(f"field {name}" for name in policy.mask_fields),
         *(f"regex {regex}" for regex in policy.mask_regexes),
     ]
+
+
+def _start_of_excerpt(original: str, masked: str, width: int) -> int:
+    """Return a position that puts the first change into the first third of a row, unless the rest
+    of both lines fits."""
+    pairs = enumerate(zip_longest(original, masked))
+    change = next(index for index, (old, new) in pairs if old != new)
+    for start in range(max(0, change - width), change):
+        lead_width = width_of(masked[start:change])
+        rest_width = max(width_of(text[start:]) for text in (original, masked))
+        if lead_width <= width // 3 or len("+ …") + rest_width <= width:
+            return start
+    return change
 
 
 def _skipped_topics_warnings(infos: Iterable["PolicyInfo"]) -> list[str]:

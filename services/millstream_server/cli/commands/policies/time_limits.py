@@ -6,6 +6,9 @@ from millstream_server.cli.invocation.invocation import DEFAULT_TIMEOUT_S, Invoc
 CHANGE_S = 60
 #: For the searches before and after a change, which succeeds without them.
 PREVIEW_S = 30
+#: For all previews of a file. `--timeout` does not raise it, because a job sets that to wait for a
+#: starting cluster.
+FILE_PREVIEWS_S = 20
 TEST_S = 600
 
 

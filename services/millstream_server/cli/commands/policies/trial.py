@@ -14,6 +14,7 @@ from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_policy, complete_topic
 from millstream_server.cli.invocation.wall_clock import now_ms
+from millstream_server.cli.invocation.wrapping import terminal_width
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 
 # The most that a broker accepts.
@@ -91,8 +92,9 @@ def try_policy(
     output = invocation.output
     output.show(document(trial))
     if output.prints_tables:
+        width = terminal_width(output.stdout)
         for example in trial.examples:
-            output.line("\n".join(reports.example_lines(example, shows_secrets=True)))
+            output.line("\n".join(reports.example_lines(example, width, shows_secrets=True)))
         if trial.examples:
             output.line("")
         source = "from the file" if file else f"in {', '.join(policy.topics)}"

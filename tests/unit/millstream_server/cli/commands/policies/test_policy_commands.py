@@ -7,9 +7,18 @@ from dataclasses import replace
 
 import pytest
 
-from millstream import Admin, InvalidRequestError, NewTopic, Policy, Producer, TimedOutError
+from millstream import (
+    Admin,
+    InvalidRequestError,
+    NewTopic,
+    Policy,
+    PolicyExample,
+    Producer,
+    TimedOutError,
+)
 from millstream._client.async_client import AsyncClient
 from millstream.testing import Cluster
+from millstream_server.cli.commands.policies.reports import example_lines
 from millstream_server.cli.main import main
 from tests.cluster.manual import ROOT
 
@@ -146,6 +155,49 @@ def test_a_risky_policy_needs_a_confirmation(run, admin, arguments, risk):
     assert "policy alter" in run(command, succeeds=False)
 
 
+def test_a_drop_of_most_lines_of_one_topic_needs_a_confirmation(run, address, topic):
+    send(address, topic, ["noise"])
+    send(address, "state.users", ["noise"], key=b"compacted")
+    printed = run(f"create p '@logs,{topic},future,state.*' --where noise --drop", succeeds=False)
+    assert "would drop 1 of 5 lines of the last day" in printed
+    assert f"would drop most lines of {topic}: 1 of 1." in printed
+    assert "state.users" not in printed
+
+
+@pytest.mark.parametrize(("action", "loss"), [("--drop", ""), ("--sample 10%", "90% of ")])
+def test_a_policy_that_removes_errors_needs_a_confirmation(run, action, loss):
+    printed = run(f"create p @logs --where path=/pay {action}", succeeds=False)
+    assert f"would drop {loss}1 error line." in printed
+    assert "most lines" not in printed
+    assert "created" in run(f"create p @logs --where 'path=/pay NOT level>=error' {action}")
+
+
+def test_a_misspelled_field_is_reported_although_another_field_matches(run, address, topic):
+    send(address, topic, ['{"user": {"password": "x", "ssn": 7, "ssns": 8}}'])
+    printed = run(f"create p {topic} --field pasword,ssn --dry-run")
+    assert "has the field pasword. Did you mean password?" in printed
+    assert printed.count("Did you mean") == 1
+
+
+def test_a_long_example_is_shortened_around_its_change():
+    line = "a" * 100 + " to=%s " + "z" * 100
+    example = PolicyExample("", line % "ann@example.com", line % "MASKED-m", {})
+    assert example_lines(example, 36, shows_secrets=True) == [
+        "- …aaaaaaaa to=ann@example.com zzzz…",
+        "+ …aaaaaaaa to=MASKED-m zzzzzzzzzzz…",
+    ]
+    assert example_lines(example, 300, shows_secrets=False) == [f"+ {example.masked}"]
+
+
+def test_a_narrow_list_keeps_names_whole(run, monkeypatch):
+    name = "drop-connection-from-closed"
+    run(f"create {name} @logs --where '{'word ' * 30}' --drop")
+    monkeypatch.setenv("COLUMNS", "80")
+    monkeypatch.setattr("sys.stdout", terminal := Terminal())
+    run("list")
+    assert name in terminal.getvalue()
+
+
 def test_a_drop_that_cannot_be_previewed_needs_a_confirmation(run, monkeypatch):
     fail_searches(monkeypatch)
     command = "create health @logs --where path=/healthz --drop"
@@ -166,7 +218,7 @@ def test_alter_changes_only_the_given_options_and_asks_like_create(run, admin):
     assert admin.describe_policy("p").policy == replace(before, mask="jwt", mask_regexes=())
     run("alter p --no-hash")
     assert not admin.describe_policy("p").policy.hash
-    run("alter p --sample 0.7% --topics logs.shop")
+    run("alter p --sample 0.7% --topics logs.shop --yes")
     assert "would drop most lines" in run("alter p --where ''", succeeds=False)
     expected = Policy("p", "logs.shop", where="level=error", sample=0.007)
     assert admin.describe_policy("p").policy == expected
@@ -284,6 +336,48 @@ def test_cluster_apply_stores_policies_before_topics(run, admin, tmp_path):
         Policy("a", "declared", mask=["email", "jwt"], mask_regexes="x{1,2}", hash=True),
         Policy("b", "@logs", where="level=info", sample=0.1),
     ]
+
+
+@pytest.fixture
+def risky_file(admin, tmp_path):
+    admin.create_policy(Policy("secrets", "@logs", mask=["email", "jwt"]))
+    file = tmp_path / "cluster.yaml"
+    file.write_text(
+        "policies:\n"
+        "- {name: oops, topics: logs.shop, drop: true}\n"
+        "- {name: secrets, topics: '@logs', mask: [email]}\n"
+        "- {name: typo, topics: '@logs', where: levle!=error, drop: true}\n"
+    )
+    return file
+
+
+def test_cluster_apply_warns_about_changed_policies_and_a_script_continues(run, risky_file):
+    for options in ("--dry-run", ""):
+        printed = run(f"apply {risky_file} {options}", group="cluster")
+        assert "oops would drop most lines of logs.shop: 4 of 4." in printed
+        assert "secrets will no longer mask: jwt." in printed
+        assert "Did you mean level?" in printed
+    assert "policy oops created" in printed
+    assert "warning" not in run(f"apply {risky_file}", group="cluster")
+
+
+def test_cluster_apply_asks_about_risky_policies_in_a_terminal(run, admin, risky_file, monkeypatch):
+    monkeypatch.setattr("sys.stdout", Terminal())
+    printed = run(f"apply {risky_file}", group="cluster", typed="n\n", succeeds=False)
+    assert "Apply the policies oops" in printed
+    assert [info.policy.mask for info in admin.list_policies()] == [("email", "jwt")]
+    assert "policy oops created" in run(f"apply {risky_file} --yes", group="cluster", typed="")
+
+
+@pytest.mark.parametrize("is_slow", [False, True])
+def test_cluster_apply_continues_without_a_preview(run, risky_file, monkeypatch, is_slow):
+    if is_slow:
+        monkeypatch.setattr("millstream_server.cli.commands.declarative.apply.FILE_PREVIEWS_S", 0)
+    else:
+        fail_searches(monkeypatch)
+    printed = run(f"apply {risky_file} --timeout 600", group="cluster")
+    assert "oops could not be tested" in printed
+    assert "policy oops created" in printed
 
 
 @pytest.mark.parametrize(
