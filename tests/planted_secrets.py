@@ -85,6 +85,7 @@ def _api_key(random: Random) -> PlantedSecret:
         ("", "xoxb-1234567890-" + _word(random, 24)),
         ("?key=", "AIza" + _word(random, 35)),
         ("X-Api-Key: ", _word(random, 32, "0123456789abcdef")),
+        ("[(b'x-api-key', b'", _word(random, 32), "')]"),
     ]
     return PlantedSecret(*random.choice(keys))
 
@@ -102,6 +103,13 @@ def _password(random: Random) -> PlantedSecret:
             PlantedSecret("postgres://shop:", f"{word}%40x", "@db/shop"),
             PlantedSecret("<password>", f"{word} x", "</password>"),
             PlantedSecret("ALTER USER ann PASSWORD '", word, "';"),
+            PlantedSecret("['login', '--password', '", word, "']"),
+            PlantedSecret('[["user", "ann"], ["password", "', word, '"]]'),
+            PlantedSecret('{"name": "DB_PASSWORD", "value": "', word, '"}'),
+            PlantedSecret("insert into u(password, name) values('", word, "', 'ann')"),
+            PlantedSecret("curl -u ann:", word, " localhost"),
+            PlantedSecret("mysql -uroot -p", word, " shop"),
+            PlantedSecret("postgres://shop:", f"a/{word}", "@db/shop"),
         ]
     )
 

@@ -11,6 +11,11 @@ from ipaddress import IPv6Address
 from typing import NamedTuple
 
 from millstream_server.logs.masking.expressions import Span, compile_hint
+from millstream_server.logs.masking.sql_passwords import (
+    SQL_HINT,
+    copies_of_sql_passwords,
+    find_sql_passwords,
+)
 
 
 class SecretNames(NamedTuple):
@@ -34,6 +39,8 @@ class Detector(NamedTuple):
     names: SecretNames | None = None
     #: True if punctuation ends the secret, so that its escaped punctuation must not be decoded.
     is_delimited: bool = False
+    #: Finds further copies of the secrets in a whole line, with its escapes. They need no hint.
+    find_copies: Callable[[bytes], list[Span]] | None = None
 
 
 @cache  # Compiling on first use keeps the start of a node fast.
@@ -132,6 +139,8 @@ def _find_cards(text: bytes) -> Iterator[Span]:
 # These match text in lower case, since ``re`` is much faster if a pattern begins with a literal.
 _BEARER = r"bearer(?<![a-z]{7})[ \t+]{1,8}+([\w.~+/|:-]*[\w~+/-]=*+)"
 _BASIC = r"authorization[\"']?[ :=>]{1,4}[\"']?(?:basic|token)[ +]([\w+/-]{8,}+=*+)"
+# The whole value of a header, whose name is in another string.
+_CREDENTIALS = r"""%s(?<![^\0"'\[].{5}) ([\w+/-]{8,}+=*+)(?![^\0"'\]])"""
 
 
 def _is_token(value: bytes) -> bool:
@@ -143,6 +152,13 @@ def _is_token(value: bytes) -> bool:
     return len(value) >= 20 or not _compiled(r"[A-Z]?[a-z_.:-]++|[A-Z_]++").fullmatch(value)
 
 
+def _is_bearer_token(name: bytes, value: bytes) -> bool:
+    """A header ``Authorization`` may lack a scheme, but the word also precedes names and states."""
+    if name.lower() == b"authorization" and not _compiled(r"(?=.*[0-9])[^:]{20}").match(value):
+        return False
+    return _is_token(value)
+
+
 def _find_bearer_tokens(text: bytes) -> Iterator[Span]:
     lowered = text.lower()
     for start, end in _spans(_BEARER, lowered):
@@ -150,6 +166,10 @@ def _find_bearer_tokens(text: bytes) -> Iterator[Span]:
         if _is_token(token) or (len(token) > 3 and _compiled("[0-9]").search(token)):
             yield start, end
     yield from _spans(_BASIC, lowered)
+    for scheme in ("basic", "token"):
+        for start, end in _spans(_CREDENTIALS % scheme, lowered):
+            if _is_token(text[start:end]):
+                yield start, end
 
 
 _JWT = (
@@ -182,29 +202,63 @@ _API_KEYS = "|".join(
 _WEBHOOK = r"hooks\.slack\.com/services/([A-Za-z0-9/]{20,})"
 _PRIVATE_KEY_START = r"PRIVATE KEY-----"
 _PRIVATE_KEY = rf"{_PRIVATE_KEY_START}\s*+([A-Za-z0-9+/=]{{16,}}+(?:\s++[A-Za-z0-9+/=]++)*+)"
+# A key in a plain file is stored as one record for each line. A full line has 64 characters, or 70
+# in OpenSSH's format. It is the whole text, or follows the prefix of CRI or of syslog.
+_KEY_LINE_START = r"[0-9a-f]{0,15}[A-Zg-z+/][A-Za-z0-9+/]{46}"
+_KEY_LINE_HINT = rf"(?:(?m:^)|[^\nA-Za-z0-9+/]){_KEY_LINE_START}"
+_KEY_LINE = (
+    rf"(?:(?<![^\0])|(?<= F )|(?<=\]: ))(?={_KEY_LINE_START})"
+    r"([A-Za-z0-9+/=]{64}(?:[A-Za-z0-9+/=]{6})?)\r?\n?(?![^\0])"
+)
+_KEY_LINE_LETTERS_MIN = 10
+
+
+def _is_random(line: bytes) -> bool:
+    """False for a hexadecimal digest, a path or a long name."""
+    counts = (len(_compiled(letter).findall(line)) for letter in ("[A-Z]", "[a-z]"))
+    return min(counts) >= _KEY_LINE_LETTERS_MIN and not line.isalpha()
 
 
 def _find_api_keys(text: bytes) -> Iterator[Span]:
-    if compile_hint(_API_KEYS).search(text):
+    if compile_hint(f"{_API_KEYS}|{_KEY_LINE_HINT}").search(text):
         yield from _spans(f"(?<![A-Za-z0-9])(?:{_API_KEYS})", text)
+        yield from (span for span in _spans(_KEY_LINE, text) if _is_random(text[slice(*span)]))
     yield from _spans(_WEBHOOK, text)
     yield from _spans(_PRIVATE_KEY, text)
 
 
 _URL_PASSWORD = r"://[^\s/:\"<>]{0,256}+:([^\s/\"<>]{1,256})@(?=[\w\[/])"
-_STATED_PASSWORDS = (
-    r"password '((?:[^'\n]|'')++)'",
-    r"identified by '((?:[^'\n]|'')++)'",
-    r"--password ++(?!-)([^\s\"'\\]++)",
+# With other schemes, or after a port, a slash more probably begins a path.
+_URL_PASSWORD_WITH_SLASH = (
+    r"(?:postgres|mysql|mariadb|mongodb|redis|amqp)[\w+]{0,16}+://[\w.%-]{0,256}+:"
+    r"(?![0-9]++[/,])([^\s?@:\"<>]{1,256}+)@(?=[\w\[])"
+)
+_PASSWORD_OPTION = r"--password ++(?!-)([^\s\"'\\]++)"
+_ARGUMENTS = r"(?= )(?:(?!&&|[|;] )[^\n]){0,256}?"
+_ARGUMENT = r"""(?:'([^'\n]{1,256}+)'|"([^"\\\n]{1,256}+)"|([^\s"'\\]++))"""
+_CURL_USER = rf"curl{_ARGUMENTS} (?:-u ?|--user )"
+_COMMAND_PASSWORDS = (
+    rf"""{_CURL_USER}(?:'[^\s:']*+:([^'\n]{{1,256}}+)'|"[^\s:"]*+:([^"\\\n]{{1,256}}+)"|"""
+    rf"""[^\s:"'\\]*+:{_ARGUMENT})""",
+    # Other commands have -p too, as in "find /var/lib/mysql -print" and "--name mysql -p80:80".
+    rf"m(?:ysql|ariadb)(?:-?dump|-?admin)?(?={_ARGUMENTS} (?:-u(?!ser )|--user)){_ARGUMENTS}"
+    rf" -p(?![0-9.]++:[0-9]){_ARGUMENT}",
+)
+_PASSWORD_HINT = (
+    r"""://[^\s/:"<>]*:(?:[^\s/"<>]+|[^\s:"<>]+)@|(?i:--password )| -p\S| -u| --user """
 )
 _NOT_PASSWORDS = (b"yes", b"no", b"true", b"false", b"null", b"none", b"nil", b"undefined")
 
 
 def _find_passwords(text: bytes) -> Iterator[Span]:
     yield from _spans(_URL_PASSWORD, text)
-    lowered = text.lower()
-    for pattern in _STATED_PASSWORDS:
-        yield from _spans(pattern, lowered)
+    yield from find_sql_passwords(text)
+    yield from _spans(_PASSWORD_OPTION, text.lower())
+    if b"@" in text and b"://" in text:
+        yield from _spans(_URL_PASSWORD_WITH_SLASH, text)
+    if b" -" in text:
+        for pattern in _COMMAND_PASSWORDS:
+            yield from _spans(pattern, text)
 
 
 def _is_password(name: bytes, value: bytes) -> bool:
@@ -297,12 +351,12 @@ DETECTORS: Mapping[str, Detector] = {
         "tokens after Bearer or Basic, and in fields such as access_token",
         r"(?i:bearer[ \t+\\]|(?:basic|token)[ +][\w+/-]{8})",
         _find_bearer_tokens,
-        SecretNames("token", lambda _, value: _is_token(value)),
+        SecretNames("token|authorization", _is_bearer_token),
     ),
     "jwt": Detector("JSON Web Tokens", r"eyJ[\w-]{7}", _find_jwts),
     "api-key": Detector(
         "private keys, the API keys of well-known services, and fields such as api_key",
-        f"{_API_KEYS}|{_WEBHOOK}|{_PRIVATE_KEY_START}",
+        f"{_API_KEYS}|{_WEBHOOK}|{_PRIVATE_KEY_START}|{_KEY_LINE_HINT}",
         _find_api_keys,
         SecretNames(
             "(?:api|secret|access|private)[_-]?key|(?:client|api|app)[_-]?secret",
@@ -310,14 +364,15 @@ DETECTORS: Mapping[str, Detector] = {
         ),
     ),
     "password": Detector(
-        "passwords in URLs, in SQL, and in fields such as password",
-        r"""://[^\s/:"<>]*:[^\s/"<>]+@|(?i:(?:password|identified by) \\*'|--password )""",
+        "passwords in URLs, in SQL, in commands, and in fields such as password",
+        f"{_PASSWORD_HINT}|{SQL_HINT}",
         _find_passwords,
         SecretNames(
             "pass(?:word|wd|phrase)(?:[12]|_?confirm(?:ation)?)?|pwd|(?:db|smtp|admin|user)_pass",
             _is_password,
         ),
         is_delimited=True,
+        find_copies=copies_of_sql_passwords,
     ),
     "ip-address": Detector(
         "IPv4 and IPv6 addresses",

@@ -43,6 +43,7 @@ from millstream_server.logs.masking.expressions import (
 )
 from millstream_server.logs.masking.findings import Finding, findings_at, in_source, shifted
 from millstream_server.logs.masking.json_text import QUOTE
+from millstream_server.logs.masking.listed_pairs import listed_value_start
 from millstream_server.logs.masking.names import MaskedNames
 from millstream_server.logs.masking.pair_values import value_after
 
@@ -64,6 +65,7 @@ class SecretFinder:
         chosen = [DETECTORS[name] for name in detectors]
         self._shapes = [each.find for each in chosen if not each.is_delimited]
         self._delimited = [each.find for each in chosen if each.is_delimited]
+        self._copies = [each.find_copies for each in chosen if each.find_copies]
         self._regexes = list(map(compile_expression, regexes))
         self.names = MaskedNames(fields, [each.names for each in chosen if each.names])
         self._names_hint = compile_hint(self.names.hint) if self.names.hint else None
@@ -82,11 +84,17 @@ class SecretFinder:
         """False if a text certainly has no secret."""
         return any(hint.search(text) for hint in self.hints)
 
-    def find(self, text: bytes, depth: int = 0) -> list[Finding]:
+    def find(self, text: bytes) -> list[Finding]:
         """Return the secrets in a text. They may overlap."""
+        findings = self._in_text(text, 0)
+        if findings:
+            findings += findings_at(text, [span for find in self._copies for span in find(text)])
+        return findings
+
+    def _in_text(self, text: bytes, depth: int) -> list[Finding]:
         may_descend = depth < LEVELS_MAX
         if may_descend and (visible := without_controls(text)):
-            return in_source(self.find(visible.text, depth + 1), visible)
+            return in_source(self._in_text(visible.text, depth + 1), visible)
         objects = json_text.json_spans(text) if may_descend else []
         if objects == [(0, len(text))]:
             return self._in_json(text, depth)
@@ -107,7 +115,7 @@ class SecretFinder:
             return findings_at(text, [span for find in self._shapes for span in find(text)])
         if not self.may_find(level.text):
             return []
-        return in_source(self.find(level.text, depth + 1), level)
+        return in_source(self._in_text(level.text, depth + 1), level)
 
     def _delimited_in(self, text: bytes, objects: list[Span]) -> list[Finding]:
         """Return the matches of expressions and delimited detectors that begin outside of JSON."""
@@ -153,7 +161,7 @@ class SecretFinder:
     def _in_parent(self, name: re.Match[bytes], value: bytes, depth: int) -> list[Finding]:
         """Search the value of ``user`` for the rest of a field such as ``user.email``."""
         fields = self.names.inner_fields(name)
-        return finder_for((), fields, ()).find(value, depth + 1) if fields else []
+        return finder_for((), fields, ())._in_text(value, depth + 1) if fields else []
 
     def _in_json(self, text: bytes, depth: int) -> list[Finding]:
         hits = sorted(found.span() for hint in self.hints for found in hint.finditer(text))
@@ -167,12 +175,14 @@ class SecretFinder:
                 findings += self._in_number(text, start, end)
                 continue
             findings += self._in_string(text, start, end, depth)
-            value_start = json_text.member_value_start(text, end)
+            member_start = json_text.member_value_start(text, end)
+            value_start = member_start or listed_value_start(text, end)
             if value_start is None:
                 continue
             key = _content_of(text[start:end])
             name = self.names.match(key)
-            value = json_text.value_at(text, value_start) if name or key == _BYTES_KEY else b""
+            may_be_bytes = member_start is not None and key == _BYTES_KEY
+            value = json_text.value_at(text, value_start) if name or may_be_bytes else b""
             if not value or _EMPTY_VALUE.fullmatch(value):
                 continue
             read_bytes += len(value)
@@ -180,8 +190,9 @@ class SecretFinder:
             if is_too_nested or (name and self.names.masks(name, _content_of(value))):
                 findings += shifted(_whole_json_value(value), value_start)
                 masked_end = value_start + len(value)
-            elif key == _BYTES_KEY and (array := ByteArray.of(value)):
-                findings += shifted(array.in_source(self.find(array.text, depth + 1)), value_start)
+            elif may_be_bytes and (array := ByteArray.of(value)):
+                inner = self._in_text(array.text, depth + 1)
+                findings += shifted(array.in_source(inner), value_start)
             elif name:
                 findings += shifted(self._in_parent(name, value, depth), value_start)
         return findings
@@ -192,7 +203,7 @@ class SecretFinder:
             spans = self._in_numeric(text, start + 1, end - 1)
             return shifted(findings_at(content, spans), start + 1)
         level = Unescaped(content, BACKSLASHES)
-        findings = self.find(level.text, depth + 1)
+        findings = self._in_text(level.text, depth + 1)
         return shifted(in_source(findings, level, _json_escaped), start + 1)
 
     def _in_number(self, text: bytes, start: int, end: int) -> list[Finding]:

@@ -11,7 +11,7 @@ from millstream_server.logs.masking.expressions import Span
 
 _STRING = rb'"[^"\\]*+(?:\\.[^"\\]*+)*+"'
 _SCALAR = rb"-?[0-9][0-9.eE+-]*+|true|false|null|NaN|-?Infinity"
-_START = re.compile(rb'\{\s*+"|\[\s*+["{]')
+_START = re.compile(rb'\{\s*+"|\[\s*+(?:["{]|\[\s*+")')
 _ARRAY_OF_TEXTS = re.compile(rb'\[\s*+"')
 _WHOLE_START = re.compile(rb'(?:\xef\xbb\xbf)?\s*+(?=[\[{"])')
 _NEXT_BRACKET = re.compile(rb"(?:[:,\s]++|%s|%s)*+([\[\]{}])?" % (_STRING, _SCALAR), re.DOTALL)

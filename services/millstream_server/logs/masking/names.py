@@ -11,6 +11,8 @@ from millstream_server.logs.masking.detectors import SecretNames
 from millstream_server.logs.masking.pair_values import SEPARATOR, SEPARATOR_HINT
 
 _NOTHING = "(?!)"
+_FLAT_LIST = re.compile(rb"\[[^\[\]{}]*+\]")
+_LIST_ITEM = re.compile(rb"""[^\s,"'\[\]]++""")
 
 
 class MaskedNames:
@@ -46,11 +48,13 @@ class MaskedNames:
         return self._has_fields and name["field"] is not None
 
     def masks(self, name: re.Match[bytes], value: bytes) -> bool:
-        """True if this value of a name is masked as a whole."""
+        """True if this value of a name is masked as a whole. One secret in a list suffices."""
+        items = _LIST_ITEM.findall(value) if _FLAT_LIST.fullmatch(value) else []
         return self.is_field(name) or any(
-            secret.accepts(ending, value)
+            secret.accepts(ending, each)
             for number, secret in enumerate(self._secrets)
             if (ending := name[f"secret{number}"])
+            for each in (value, *items)
         )
 
     def inner_fields(self, name: re.Match[bytes]) -> tuple[str, ...]:

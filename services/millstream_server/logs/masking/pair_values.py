@@ -10,14 +10,16 @@ import re
 from typing import NamedTuple
 
 from millstream_server.logs.masking.escapes import BACKSLASH_START
+from millstream_server.logs.masking.listed_pairs import listed_value_start
 
 #: Follows a name. A space after ``=`` means an empty value, unless there is also one before it.
+#: Before a comma, ``listed_value_start`` decides whether a value follows.
 SEPARATOR = (
-    r"""(?P<quote>["']?)\]?(?: ?=> ?|=(?!=)|[ \t]{1,8}=[ \t]{1,8}| ?:(?!:|//)[ \t]{0,8}"""
-    r"|>(?P<element>)(?=[^<]{1,1024}+</))"
+    r"""(?P<quote>["']?)[\]`]?(?: ?=> ?|=(?!=)|[ \t]{1,8}=[ \t]{1,8}| ?:(?!:|//)[ \t]{0,8}"""
+    r"""|>(?P<element>)(?=[^<]{1,1024}+</)|(?<=["'])(?P<listed>)(?=\s*+,))"""
 )
 #: An RE2 expression for ``SEPARATOR`` and for JSON's colon, also with escaped quotes.
-SEPARATOR_HINT = r"""(?:\\*["'])?\]?(?:\s|\\+[nrt])*[=:>]"""
+SEPARATOR_HINT = r"""(?:(?:\\*["'])?[\]`]?(?:\s|\\+[nrt])*[=:>]|\\*["'](?:\s|\\+[nrt])*,)"""
 
 _QUOTED = re.compile(
     rb"""[bu]?(?:"((?:[^"\\]++|\\.)*+)("?)|'((?:[^'\\]++|\\.)*+)('?))""", re.DOTALL
@@ -49,7 +51,9 @@ class PairValue(NamedTuple):
 def value_after(name: re.Match[bytes]) -> PairValue | None:
     """Return the value after a match that ends with ``SEPARATOR``, unless it is empty."""
     text = name.string
-    start = name.end()
+    start = name.end() if name["listed"] is None else listed_value_start(text, name.end())
+    if start is None:
+        return None
     if name["element"] is not None:
         return PairValue(start, text.index(b"<", start), is_quoted=True)
     if quoted := _QUOTED.match(text, start):

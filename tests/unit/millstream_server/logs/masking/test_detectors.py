@@ -1,5 +1,6 @@
 """The detectors find their secrets, and leave ids, times and versions alone."""
 
+import base64
 import uuid
 from random import Random
 
@@ -11,6 +12,7 @@ from tests.masked_records import masked_lines
 from tests.planted_secrets import with_check_digit
 
 ALL = MaskRule("x", tuple(DETECTORS))
+KEY_LINE = base64.b64encode(Random(1).randbytes(48)).decode()
 
 
 @pytest.mark.parametrize(
@@ -32,6 +34,28 @@ ALL = MaskRule("x", tuple(DETECTORS))
         'token=x(password="«a b»")',
         '{"message":"cut off","password":"«hunt',
         "/«10.0.0.1»:80 «10.0.0.1».51234 > «10.0.0.2».80: ::ffff:«10.0.0.1» «fe80::1»%eth0",
+        "map[Accept:[text/html] X-Api-Key:«[key12345678]»]",
+        "[('user', 'ann'), ('password', '«a b»'), (b'x-api-key', b'«key12345678»')]",
+        '[["accept","*/*"],["authorization","Basic «YW5uOnNlY3JldA==»"],["password","«abc»"]]',
+        '[["authorization","«9944b09199c62bcf9418ad84»"]]',
+        "{'Authorization': ['Token «9944b09199c62bcf»']}",
+        "Command '['false', '--password', '«abc»']' returned non-zero exit status 1.",
+        '{"process.command_args":["x","--password","«abc»","--api-key","«key12345678»","y"]}',
+        '{"name":"DB_PASSWORD","value":"«abc»"}',
+        "env: [{'name': 'DB_PASSWORD', 'value': '«abc»'}]",
+        f"«{KEY_LINE}»",
+        f"«{KEY_LINE}Ab3dE=»\r",
+        f'{{"log":"«{KEY_LINE}»\\n"}}',
+        f"2026-01-31T12:00:00.1Z stdout F «{KEY_LINE}»",
+        f"Jan 31 12:00:00 web app[7]: «{KEY_LINE}»",
+        "update u set password='«hunter2»' where name='a'; args=['«hunter2»', 'a']",
+        "UPDATE `u` SET `password` = '«hunter2»'; args=('«hunter2»',)",
+        r"""{"sql":"UPDATE u SET \"password\" = '«h\u00e9llo»'","params":["«h\u00e9llo»",1]}""",
+        "insert into u(name,password) values('a','«hunter2»'); args=['a', '«hunter2»']",
+        """INSERT INTO "u" ("a", "password") VALUES (f(1, ','), '«it''s»'), ('x', '«y»')""",
+        "curl -s -u ann:«abc» https://example.com; curl --user 'ann:«a b»' x",
+        "mysql -uroot -p«abc» shop; mysqldump -P3306 -p'«a b»' --user=root",
+        "postgres://u:«a/bc»@db/x",
     ],
 )
 def test_a_detector_replaces_exactly_the_marked_text(marked):
@@ -55,10 +79,41 @@ def test_a_detector_replaces_exactly_the_marked_text(marked):
         'msg="enter password:" user="ann"',
         '{"password":null,"m":"password=","token":"expired","tokens":12345678,"n":1}',
         "Bearer token is missing; unexpected token: }",
+        "['username', 'password', 'role'] ['password', 'role'] ('password', 'email')",
+        '{"fields":["username","password","role"],"a":"--password","b":"x","token":["expired"]}',
+        "['psql', '--no-password', 'shop'] ['mysql', '--password', '--host', 'db']",
+        '{"message":"reset password","value":3}',
+        "0123456789abcdef" * 4,
+        "0123456789ABCDEF" * 4,
+        "/api/v1/Customers/12345678/orders/87654321/shipments/12345/label",
+        "insert into u(name,password) values(%s,%s) returning 'a', 'b'",
+        "curl -s x && docker run -u 1000:1000 y",
+        "find /var/lib/mysql -user mysql -print; docker run --name mysql -u 1 -p3306:3306",
+        "http://host:8080/a@b postgres://db:5432/x?user=a@b",
+        '{"message":"Basic authentication","authorization":"InsufficientPermissions"}',
     ],
 )
 def test_harmless_text_stays(line):
     assert masked_lines(ALL, [line]) == [line]
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ('{"header.x-api-key": ["key12345678"]}', '{"header.x-api-key": "MASKED-x"}'),
+        ("<QueryDict: {'token': ['a', 'key12345678']}>", "<QueryDict: {'token': 'MASKED-x'}>"),
+    ],
+)
+def test_a_list_with_a_secret_is_replaced_as_a_whole(line, expected):
+    assert masked_lines(ALL, [line]) == [expected]
+
+
+def test_a_named_field_is_masked_in_tuples_arguments_and_objects():
+    line = """[('pin', %s)] ['--pin', %s] {"name":"pin","value":%s} ['pin', 'a', 'b']"""
+
+    masked = masked_lines(MaskRule("x", fields=("pin",)), [line % (1234, "'1'", 1234)])
+
+    assert masked == [line % ("'MASKED-x'", "'MASKED-x'", '"MASKED-x"')]
 
 
 def test_ids_and_times_stay_even_if_they_pass_luhn():

@@ -1,0 +1,77 @@
+"""Finds the passwords in SQL statements, and their copies in the same line."""
+
+import re
+from collections.abc import Iterator
+
+from millstream_server.logs.masking.escapes import fully_unescaped
+from millstream_server.logs.masking.expressions import Span
+
+#: An RE2 expression with a match in each text in which ``find_sql_passwords`` finds anything.
+SQL_HINT = r"""(?i:(?:password|identified by) \\*'|passw(?:or)?d[\\"`\]]*(?:\s|\\+[nrt])*[,)])"""
+
+# These match text in lower case, since ``re`` is much faster if a pattern begins with a literal.
+_CONTENT = rb"'((?:[^'\n]|'')++)'"
+_STATED = (re.compile(rb"password " + _CONTENT), re.compile(rb"identified by " + _CONTENT))
+_ASSIGNED = re.compile(rb"""passw(?:or)?d["`\]]? ?= ?""" + _CONTENT)
+_INSERT = re.compile(rb"insert\s[^()]{1,256}+\(([^()]++)\)\s*+values\s*+(?=\()")
+_PASSWORD_COLUMN = re.compile(rb"""passw(?:or)?d["`\]]?\s*+\Z""")
+# MySQL escapes a quote with a backslash. In standard SQL, a text may end with a backslash.
+_ROW_TOKEN = re.compile(
+    rb"[^'(),\\]*+(?:'(?P<text>(?:[^'\\]++|''|\\\\|\\'(?![,)])|\\)*+)'|(?P<mark>[(),]))"
+)
+_NEXT_ROW = re.compile(rb"\s*+,\s*+\(")
+# The punctuation between two strings of JSON is not a quoted text, and a member's name stays.
+_QUOTED = re.compile(
+    rb"""["'](?![\s,:\]}])((?:[^"'\\]++|\\++[^"'\\])++)(?<![\s\[{])(?=\\*+["'](?!\s*+:))"""
+)
+_COPY_BYTES_MIN = 4
+
+
+def find_sql_passwords(text: bytes) -> Iterator[Span]:
+    """Yield the texts after PASSWORD and IDENTIFIED BY, and those that INSERT puts into a column
+    for passwords."""
+    lowered = text.lower()
+    for pattern in _STATED:
+        yield from (found.span(1) for found in pattern.finditer(lowered))
+    position = 0
+    while insert := _INSERT.search(lowered, position):
+        position = insert.end()
+        names = insert[1].split(b",")
+        if columns := {index for index, name in enumerate(names) if _PASSWORD_COLUMN.search(name)}:
+            spans, position = _texts_in_rows(lowered, position, columns)
+            yield from spans
+
+
+def copies_of_sql_passwords(line: bytes) -> list[Span]:
+    """Return the quoted texts that equal a password in the SQL of a line. Django, for example,
+    logs the arguments of a statement again after it."""
+    if b"'" not in line:
+        return []
+    text = fully_unescaped(line)
+    assigned = (found.span(1) for found in _ASSIGNED.finditer(text.lower()))
+    spans = [*find_sql_passwords(text), *assigned]
+    passwords = {text[start:end] for start, end in spans if end - start >= _COPY_BYTES_MIN}
+    if not passwords:
+        return []
+    return [
+        each.span(1) for each in _QUOTED.finditer(line) if fully_unescaped(each[1]) in passwords
+    ]
+
+
+def _texts_in_rows(text: bytes, position: int, columns: set[int]) -> tuple[list[Span], int]:
+    """Return the texts in some columns of the rows after VALUES, and the end of those rows."""
+    spans = []
+    depth = column = 0
+    while token := _ROW_TOKEN.match(text, position):
+        position = token.end()
+        if token["mark"] == b"(":
+            depth += 1
+        elif token["mark"] == b")":
+            depth -= 1
+            if not depth and not _NEXT_ROW.match(text, position):
+                break
+        elif token["mark"] and depth <= 1:
+            column = column + 1 if depth else 0
+        elif token["text"] and column in columns:
+            spans.append(token.span("text"))
+    return spans, position
