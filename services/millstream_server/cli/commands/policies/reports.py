@@ -9,7 +9,7 @@ from millstream_server.cli.commands.logs.rendering.local_time import describe_ti
 from millstream_server.cli.commands.logs.rendering.terminal_text import clipped, width_of
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Output, Table
-from millstream_server.cli.invocation.wrapping import wrapped_for
+from millstream_server.cli.invocation.wrapping import terminal_width, wrapped_for
 from millstream_server.runtime.text.control_characters import visible
 from millstream_server.runtime.text.quantities import counted, format_size
 
@@ -22,6 +22,8 @@ _COLUMNS = (
     *(Column(key, key, right=True, wraps=False) for key in ("lines", "size")),
     Column("updated", "updated", wide=True),
 )
+# A narrower terminal omits the size, to leave space for conditions and actions.
+_ALL_COLUMNS_WIDTH = 100
 _DETECTOR_COLUMNS = (Column("detector", "name"), Column("finds", "description"))
 
 
@@ -56,7 +58,9 @@ def warn_about_skipped_topics(output: Output, admin: "Admin", names: Collection[
 def show_policies(output: Output, infos: Sequence["PolicyInfo"]) -> None:
     """Print a row for each policy."""
     empty = "No policies. `millstream policy create` creates one."
-    output.show(document(infos), Table(_COLUMNS, list(map(_facts, infos)), empty=empty))
+    is_narrow = output.form == "table" and terminal_width(output.stdout) < _ALL_COLUMNS_WIDTH
+    columns = [column for column in _COLUMNS if not (is_narrow and column.key == "size")]
+    output.show(document(infos), Table(columns, list(map(_facts, infos)), empty=empty))
     if infos and output.prints_tables:
         output.note("The counts are of the lines masked or dropped since the brokers last started.")
     warn(output, _skipped_topics_warnings(infos))
