@@ -70,6 +70,14 @@ class SearchSession:
             self.topics, self.query, on_progress=self._on_progress, **options, **self._settings()
         )
 
+    def first_time_ms(self, query: str, **time_range: int) -> int | None:
+        """Return the time of the first hit of another query in the same topics, if it has one."""
+        other = SearchSession(self.invocation, self.screen, self.topics, query)
+        hit_lists = other.hit_lists(limit=1, interpret=False, **time_range)
+        times_ms = [hit.timestamp_ms for hits in hit_lists for hit in hits]
+        self.screen.erase_progress()
+        return min(times_ms, default=None)
+
     def can_read(self, pattern: str) -> bool:
         """Return True unless the cluster reports that the pattern selects no topic."""
         try:

@@ -72,8 +72,8 @@ def usage(
         millstream usage
         millstream usage @logs service=cart --by pattern --since 30d
     """
+    from millstream_server.cli.commands.logs import usage_hints
     from millstream_server.cli.commands.logs.hints import conclude
-    from millstream_server.cli.commands.logs.rendering.usage import drop_command
     from millstream_server.cli.commands.logs.session import open_session
     from millstream_server.cli.commands.logs.usage_report import print_usage
 
@@ -85,14 +85,24 @@ def usage(
             f"--by {by} is unknown: use one of {', '.join(_FIELDS)}; for other fields, use "
             "`millstream search` with --count-by FIELD --stats 'sum(@bytes)'"
         )
-    times_ms = _times_ms(since, until, now_ms())
+    present_ms = now_ms()
+    times_ms = _times_ms(since, until, present_ms)
     limit = limit or (_LIMIT_ON_TERMINAL if screen.is_terminal else _LIMIT_IN_PIPE)
     with open_session(invocation, screen, topics_of(topics), query_of(query)) as session:
         groups = print_usage(session, times_ms, by, _FIELDS[by], limit, form)
-    conclude(session, query or ())
-    if form != "jsonl":
-        command = drop_command(groups[0], by, session.topics, session.query)
-        screen.hint(f"To stop storing the lines of the largest group: {command}")
+        older_lines = usage_hints.older_lines_hint(session, times_ms.start, present_ms)
+    try:
+        conclude(session, query or ())
+    finally:
+        if older_lines:
+            screen.note(older_lines)
+    if form == "jsonl":
+        return
+    if by != "pattern":
+        times = [*(["--since", since] * (since != _SINCE)), *(["--until", until] * bool(until))]
+        screen.hint(usage_hints.patterns_hint(session, groups[0], by, times))
+    elif hint := usage_hints.policy_hint(session, groups, times_ms):
+        screen.hint(hint)
 
 
 def _times_ms(since: str, until: str, present_ms: int) -> range:

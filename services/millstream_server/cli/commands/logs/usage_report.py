@@ -8,6 +8,7 @@ from millstream_server.cli.commands.logs.rendering.daily_usage import (
     SIZE_STATISTIC,
     GroupUsage,
     UsagePeriod,
+    total_of,
     usage_of,
 )
 from millstream_server.cli.commands.logs.rendering.json_lines import json_lines
@@ -27,7 +28,8 @@ def print_usage(
     totals = _totals(session, times_ms, counts)
     period = _period(session, times_ms, [*counts, *totals])
     groups = usage_of(counts, period)
-    [total] = usage_of(totals, period)
+    [whole] = usage_of(totals, period)
+    total = total_of(groups, whole)
     session.hits = total.lines
     if form == "jsonl":
         screen.write(json_lines(usage_object(group, total, by) for group in groups))
@@ -69,9 +71,8 @@ def _totals(session: SearchSession, times_ms: range, counts: SearchCounts) -> li
 def _period(session: SearchSession, times_ms: range, counts: Sequence[SearchCount]) -> UsagePeriod:
     """Leave out the time before the first line of the topics, whether or not it matches the query.
     A line in the day before the time range shows that the whole range counts."""
-    unfiltered = SearchSession(session.invocation, session.screen, session.topics, "")
-    hit_lists = unfiltered.hit_lists(since=times_ms.start - DAY_MS, limit=1, interpret=False)
-    first_times_ms = [hit.timestamp_ms for hits in hit_lists for hit in hits]
+    first_ms = session.first_time_ms("", since=times_ms.start - DAY_MS)
     # The period includes every counted day, even if this search finds nothing or a wrong time.
     last_start_ms = min(count.bucket_start_ms or 0 for count in counts) + DAY_MS - 1
-    return UsagePeriod(max(times_ms.start, min([last_start_ms, *first_times_ms])), times_ms.stop)
+    start_ms = last_start_ms if first_ms is None else min(last_start_ms, first_ms)
+    return UsagePeriod(max(times_ms.start, start_ms), times_ms.stop)

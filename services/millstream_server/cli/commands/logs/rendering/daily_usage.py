@@ -6,7 +6,7 @@ because the time range, the stored lines or the group's own lines begin within i
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from statistics import fmean
 
 from millstream import SearchCount
@@ -74,11 +74,16 @@ class GroupUsage:
     def change(self) -> float | None:
         """How much the bytes of the last day exceed the average of the earlier days, such as 0.5
         for 50% more. None if the group has no earlier day that is certainly whole."""
+        usual = self.usual_bytes
+        return self.daily_bytes[-1] / usual - 1 if usual else None
+
+    @property
+    def usual_bytes(self) -> float | None:
+        """The daily average before the last day, if one of those days is certainly whole."""
         earlier = self._averaged_days(self.period.day_count - 1)
         if not earlier or (len(earlier) == 1 and self._may_be_partial(earlier[0])):
             return None
-        usual = fmean(self.daily_bytes[day] for day in earlier)
-        return self.daily_bytes[-1] / usual - 1 if usual else None
+        return fmean(self.daily_bytes[day] for day in earlier)
 
     @property
     def is_new(self) -> bool:
@@ -108,6 +113,51 @@ class GroupUsage:
         if not self.period.whole_day_count:
             return None
         return fmean(numbers[day] for day in self._averaged_days(self.period.day_count))
+
+
+@dataclass(frozen=True)
+class _TotalUsage(GroupUsage):
+    """All lines. Each group is averaged from its own first line, so the total adds up the averages
+    of its parts. It is scaled down if lines are in several parts."""
+
+    parts: Sequence[GroupUsage]
+
+    @property
+    def lines_per_day(self) -> float | None:
+        overlap = sum(part.lines for part in self.parts) / self.lines
+        return _sum_of([part.lines_per_day for part in self.parts], overlap)
+
+    @property
+    def bytes_per_day(self) -> float | None:
+        return _sum_of([part.bytes_per_day for part in self.parts], self._overlap)
+
+    @property
+    def usual_bytes(self) -> float | None:
+        return _sum_of([part.usual_bytes for part in self.parts], self._overlap)
+
+    @property
+    def _overlap(self) -> float:
+        return max(1, sum(part.size_bytes for part in self.parts)) / max(1, self.size_bytes)
+
+
+def total_of(groups: Sequence[GroupUsage], whole: GroupUsage) -> GroupUsage:
+    """Return the usage of all lines, with averages that agree with those of the listed groups."""
+    rest = replace(
+        whole,
+        daily_lines=_unlisted(whole.daily_lines, [group.daily_lines for group in groups]),
+        daily_bytes=_unlisted(whole.daily_bytes, [group.daily_bytes for group in groups]),
+    )
+    parts = [*groups, rest] if rest.lines else groups
+    return _TotalUsage("", "", whole.period, whole.daily_lines, whole.daily_bytes, parts)
+
+
+def _sum_of(averages: Sequence[float | None], divisor: float) -> float | None:
+    known = [average for average in averages if average is not None]
+    return sum(known) / divisor if known else None
+
+
+def _unlisted(totals: Sequence[int], listed: Sequence[Sequence[int]]) -> list[int]:
+    return [max(0, total - sum(parts)) for total, *parts in zip(totals, *listed, strict=True)]
 
 
 def usage_of(counts: Iterable[SearchCount], period: UsagePeriod) -> list[GroupUsage]:

@@ -1,6 +1,5 @@
 """Shows the usage of groups as a table, or as JSON objects."""
 
-import re
 import shlex
 from collections.abc import Iterator, Sequence
 
@@ -23,11 +22,12 @@ from millstream_server.runtime.text.quantities import format_size
 
 _GAP = "  "
 _LABEL_WIDTH_MIN = 12
+# These columns are omitted, in this order, while values would be cut to less than this width.
+_MINOR_TITLES = ("total", "trend")
+_LABEL_WIDTH_WANTED = 60
 _TREND_WIDTH_MAX = 15
 # From this change on, a rise is highlighted, and shown as a factor.
 _DOUBLING = 1.0
-_NAME_WORDS_MAX = 3
-_NAME_WORD = re.compile(r"[a-z0-9]{1,30}")
 
 
 def usage_object(group: GroupUsage, total: GroupUsage, by: str) -> dict[str, object]:
@@ -61,14 +61,17 @@ def usage_rows(
     label_width = max(map(width_of, [by, "total", *labels]))
     if not is_wide:
         free_width = width - sum(widths.values()) - len(_GAP) * len(widths)
+        for title in _MINOR_TITLES:
+            if title in widths and free_width < min(label_width, _LABEL_WIDTH_WANTED):
+                free_width += widths.pop(title) + len(_GAP)
         label_width = min(label_width, max(_LABEL_WIDTH_MIN, free_width))
 
     def table_row(label: Fragment, cells: dict[str, Fragment]) -> list[Fragment]:
         return [
             Fragment(padded(label.text, label_width), label.style),
             *(
-                Fragment(_GAP + cell.text.rjust(widths[title]), cell.style)
-                for title, cell in cells.items()
+                Fragment(_GAP + cells[title].text.rjust(cell_width), cells[title].style)
+                for title, cell_width in widths.items()
             ),
         ]
 
@@ -88,19 +91,6 @@ def footnote(period: UsagePeriod) -> str:
     if period.whole_day_count == 1:
         return f"{since} That is too short for a trend."
     return f"{since} The last 24h are compared with the earlier daily average."
-
-
-def drop_command(group: GroupUsage, by: str, topics: Sequence[str], query: str) -> str:
-    """Return the command that creates a policy against the lines of a group."""
-    terms = [f"({query})"] if query.strip() else []
-    if by == "topic":
-        topics = [group.value]
-    else:
-        terms.append(group.condition)
-    words = _NAME_WORD.findall(group.value.lower())[:_NAME_WORDS_MAX]
-    name = "-".join(["drop", *(words or ["lines"])])
-    where = ["--where", " ".join(terms)] if terms else []
-    return shlex.join(["millstream", "policy", "create", name, ",".join(topics), *where, "--drop"])
 
 
 def _figures(group: GroupUsage, total: GroupUsage) -> dict[str, Fragment]:

@@ -8,6 +8,7 @@ import pytest
 import millstream
 from millstream import Admin, NewTopic, Policy, Producer, SearchFailure, SearchProgress
 from millstream.testing import Cluster
+from millstream_server.cli.commands.logs.screen import Screen
 from millstream_server.cli.main import main
 
 pytestmark = pytest.mark.slow
@@ -28,7 +29,7 @@ def address():
     with Cluster() as cluster:
         with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
             admin.create_topics(
-                [NewTopic(name, partitions=1) for name in ("logs", "logs.a", "two")]
+                [NewTopic(name, partitions=1) for name in ("logs", "logs.a", "two", "old")]
             )
         with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
             for hour in range(1, 85):
@@ -39,6 +40,8 @@ def address():
                     producer.send("logs", added, timestamp_ms=time_ms)
             producer.send("logs", "no service", timestamp_ms=END_MS - 1)
             producer.send("two", line(["a", "b"], "info", ""), timestamp_ms=END_MS - HOUR_MS)
+            for days in (100, 4000, 10):
+                producer.send("old", "late", timestamp_ms=END_MS - days * 24 * HOUR_MS)
         yield cluster.bootstrap_servers
 
 
@@ -79,12 +82,10 @@ def test_the_table_has_trends_and_a_total(run):
         "cart            40     4.0 kB   13.2 kB    61%    ▃▃█      3.0x",
         "shop            24     2.4 kB    8.4 kB    39%    ███        0%",
         "(none)           1   10 bytes  10 bytes    <1%    ··█       new",
-        "total           64     6.4 kB   21.6 kB   100%    ▄▄█      2.0x",
+        "total           65     6.4 kB   21.6 kB   100%    ▄▄█      2.0x",
     ]
     assert "since 2026-01-28 01:00:00 CET." in err
-    assert err.endswith(
-        ": millstream policy create drop-cart @logs --where service===cart --drop\n"
-    )
+    assert f": millstream usage @logs service===cart --by pattern {' '.join(WEEK)}\n" in err
 
 
 @pytest.mark.parametrize(
@@ -94,14 +95,55 @@ def test_the_table_has_trends_and_a_total(run):
         ("level", "", 132),
         ("topic", "", 133),
         ("topic", "service=cart", 132),
-        ("pattern", "level=error", 84),
     ],
 )
-def test_the_suggested_policy_selects_exactly_the_largest_group(run, by, query, lines):
+def test_the_hint_leads_to_the_patterns_of_exactly_the_largest_group(run, by, query, lines):
     err = run("@logs", query, "--by", by, "--format", "text")[2]
-    _, topics, *where, action = shlex.split(err.partition("millstream policy create")[2])
-    assert action == "--drop"
-    assert run(topics, *where[1:], "--count", command="search")[1] == f"{lines}\n"
+    out = run(*shlex.split(err.partition("millstream usage")[2]))[1]
+    assert sum(json.loads(row)["lines"] for row in out.splitlines()) == lines
+
+
+def test_the_suggested_policy_spares_errors_and_does_not_exist_yet(run, address):
+    def suggestion():
+        err = run("--by", "pattern", "--format", "text")[2]
+        return shlex.split(err.partition("millstream policy create")[2])
+
+    name, topics, _, where, action = suggestion()
+    assert (name, action) == ("drop-added-item", "--drop")
+    assert where.endswith(" NOT level>=warning")
+    assert run(topics, where, "--count", command="search")[1] == "132\n"
+    with Admin(bootstrap_servers=address) as admin:
+        taken = Policy("drop-no-service", topics, mask="jwt")
+        admin.apply_policies([Policy(name, topics, where=where, drop=True), taken])
+        next_name = suggestion()[0]
+        admin.delete_policy(name)
+        admin.delete_policy(taken.name)
+    assert next_name == "drop-no-service-2"
+
+
+@pytest.mark.parametrize(("topics", "code", "lines"), [("old", 1, 3), ("old,logs.a", 0, 87)])
+def test_a_note_names_the_time_range_that_includes_older_lines(run, topics, code, lines):
+    actual_code, _, err = run(topics)
+    assert actual_code == code
+    _, out, err = run(topics, *err.split("`")[1].split())
+    assert sum(json.loads(row)["lines"] for row in out.splitlines()) == lines
+    assert "Older lines" not in err
+
+
+@pytest.mark.parametrize("limit", ["1", "2"])
+def test_the_total_per_day_is_not_diluted_by_old_lines_of_another_group(run, limit):
+    out = run("old,logs.a", "--since", "9000d", "-n", limit, "--format", "text")[1]
+    _, shop, *_, total = map(str.split, out.splitlines())
+    assert (shop[:2], total[:2]) == (["shop", "24"], ["total", "24"])
+    assert shop[-1] == total[-1] == "0%"
+
+
+def test_a_narrow_table_omits_columns_before_it_cuts_values(run, monkeypatch):
+    monkeypatch.setattr(Screen, "width", 56)
+    rows = run("--by", "pattern", "--format", "text")[1].splitlines()
+    assert rows[0].split() == ["pattern", "lines/day", "bytes/day", "share", "last", "24h"]
+    assert "…" not in rows[1]
+    assert max(map(len, rows)) <= 56
 
 
 def test_shares_include_the_groups_that_were_cut(run):
@@ -119,7 +161,7 @@ def test_less_than_a_day_has_no_daily_figures_and_each_line_once_in_its_total(ru
     assert "too short for daily figures" in err
 
 
-def test_a_failed_partition_is_named_and_no_policy_is_suggested(run, monkeypatch):
+def test_a_failed_partition_is_named_and_nothing_is_suggested(run, monkeypatch):
     search_counts = millstream.search_counts
 
     def failing(*arguments, on_progress, **options):
@@ -131,7 +173,7 @@ def test_a_failed_partition_is_named_and_no_policy_is_suggested(run, monkeypatch
     code, out, err = run("-n", "1", "--format", "text")
     assert (code, len(out.splitlines())) == (2, 3)
     assert err.count("logs.b:0 could not be searched completely: down") == 1
-    assert "policy create" not in err
+    assert "Hint" not in err
 
 
 @pytest.mark.parametrize(
