@@ -2,7 +2,7 @@ import { create } from "@bufbuild/protobuf";
 import { SearchCountSchema } from "@millstream/v1/search_service_pb";
 import { expect, test } from "vitest";
 import { DAY_MS, HOUR_MS } from "../src/text/times";
-import { groupVolumes, growthText, volumeOf, weekOf } from "../src/usage/model";
+import { groupVolumes, growthText, totalVolume, volumeOf, weekOf } from "../src/usage/model";
 
 const END_MS = 1_000 * DAY_MS + 12_345;
 
@@ -26,7 +26,9 @@ test("the week's average includes its days without lines, and no earlier lines",
     sizeBytes: 700,
     linesPerDay: 10,
     bytesPerDay: 100,
+    dailyLines: [60, 0, 0, 0, 0, 0, 10],
     dailyBytes: [600, 0, 0, 0, 0, 0, 100],
+    usualBytes: 100,
     growth: 1,
   });
 });
@@ -62,6 +64,25 @@ test("groups are sorted by size, and are averaged from their own first line", ()
     { value: "fresh", linesPerDay: 6, growth: Infinity },
     { value: "gone", linesPerDay: 1, growth: 0 },
   ]);
+});
+
+test("the total adds up the averages of listed and unlisted groups", () => {
+  const old = bucket(168, 7, "old");
+  const steady = [72, 48, 24].map((hours) => bucket(hours, 100, "cart"));
+  const week = weekOf([old], END_MS);
+  const whole = volumeOf([old, ...steady], week);
+  for (const listed of [steady, [old, ...steady]]) {
+    const total = totalVolume(whole, groupVolumes(listed, week), week);
+    expect([total.linesPerDay, total.bytesPerDay]).toEqual([101, 1010]);
+    expect(growthText(total.growth)).toBe("−1%");
+  }
+});
+
+test("the total counts a line once although it is in two groups", () => {
+  const counts = [bucket(24, 5, "a"), bucket(24, 5, "b")];
+  const week = weekOf(counts, END_MS);
+  const whole = volumeOf([bucket(24, 5)], week);
+  expect(totalVolume(whole, groupVolumes(counts, week), week).linesPerDay).toBe(5);
 });
 
 test.each([

@@ -27,7 +27,10 @@ export interface Volume {
   linesPerDay: number;
   bytesPerDay: number;
   /** Oldest first. */
+  dailyLines: number[];
   dailyBytes: number[];
+  /** The daily average before the last day. 0 if no such day is certainly whole. */
+  usualBytes: number;
   /** The bytes of the last day, divided by the earlier daily average. Infinity for a group that
    * began in the last two days. Undefined if no earlier day is certainly whole. */
   growth?: number;
@@ -49,12 +52,20 @@ function mean(numbers: readonly number[], days: readonly number[]): number {
   return days.length && sum(days, (day) => numbers[day]) / days.length;
 }
 
-export function volumeOf(counts: readonly SearchCount[], { endMs, firstWholeDay }: Week): Volume {
+export function volumeOf(counts: readonly SearchCount[], week: Week): Volume {
   const dayOf = ({ bucketStartMs }: SearchCount) =>
-    DAYS + Math.floor((Number(bucketStartMs) - endMs) / DAY_MS);
+    DAYS + Math.floor((Number(bucketStartMs) - week.endMs) / DAY_MS);
   const byDay = ALL_DAYS.map((day) => counts.filter((bucket) => dayOf(bucket) === day));
   const dailyLines = byDay.map((buckets) => sum(buckets, (bucket) => bucket.count));
   const dailyBytes = byDay.map((buckets) => sum(buckets, ({ statistics }) => statistics[0]?.value));
+  return volumeOfDays(dailyLines, dailyBytes, week);
+}
+
+function growthOf(dailyBytes: readonly number[], usualBytes: number): number | undefined {
+  return usualBytes ? (dailyBytes[LAST_DAY] ?? 0) / usualBytes : undefined;
+}
+
+function volumeOfDays(dailyLines: number[], dailyBytes: number[], { firstWholeDay }: Week): Volume {
   const firstDay = dailyLines.findIndex(Boolean);
   const ownDays = firstDay < 0 ? [] : ALL_DAYS.slice(firstDay);
   const mayBePartial = firstDay !== 0 || firstWholeDay > 0;
@@ -66,20 +77,37 @@ export function volumeOf(counts: readonly SearchCount[], { endMs, firstWholeDay 
     return (dailyBytes[firstDay] ?? 0) > mean(dailyBytes, later) ? days : later;
   }
 
-  function growth(): number | undefined {
-    if (firstDay > firstWholeDay && firstDay >= LAST_DAY - 1) return Infinity;
-    const earlier = averaged(ownDays.slice(0, -1));
-    if (mayBePartial && earlier.every((day) => day === firstDay)) return undefined;
-    const usual = mean(dailyBytes, earlier);
-    return usual ? (dailyBytes[LAST_DAY] ?? 0) / usual : undefined;
-  }
-
+  const earlier = averaged(ownDays.slice(0, -1));
+  const lacksWholeDay = mayBePartial && earlier.every((day) => day === firstDay);
+  const usualBytes = lacksWholeDay ? 0 : mean(dailyBytes, earlier);
+  const isNew = firstDay > firstWholeDay && firstDay >= LAST_DAY - 1;
   return {
     sizeBytes: sum(dailyBytes, Number),
     linesPerDay: mean(dailyLines, averaged(ownDays)),
     bytesPerDay: mean(dailyBytes, averaged(ownDays)),
+    dailyLines,
     dailyBytes,
-    growth: growth(),
+    usualBytes,
+    growth: isNew ? Infinity : growthOf(dailyBytes, usualBytes),
+  };
+}
+
+/** Each group is averaged from its own first line, so the total adds up the averages of the groups
+ * and of the unlisted lines. It is scaled down if lines are in several groups. */
+export function totalVolume(whole: Volume, groups: readonly Volume[], week: Week): Volume {
+  const unlisted = (key: "dailyLines" | "dailyBytes") =>
+    whole[key].map((all, day) => Math.max(0, all - sum(groups, (group) => group[key][day])));
+  const parts = [...groups, volumeOfDays(unlisted("dailyLines"), unlisted("dailyBytes"), week)];
+  function added(key: "linesPerDay" | "bytesPerDay" | "usualBytes", size: (of: Volume) => number) {
+    return size(whole) && (sum(parts, (part) => part[key]) * size(whole)) / sum(parts, size);
+  }
+  const usualBytes = added("usualBytes", ({ sizeBytes }) => sizeBytes);
+  return {
+    ...whole,
+    linesPerDay: added("linesPerDay", ({ dailyLines }) => sum(dailyLines, Number)),
+    bytesPerDay: added("bytesPerDay", ({ sizeBytes }) => sizeBytes),
+    usualBytes,
+    growth: growthOf(whole.dailyBytes, usualBytes) ?? whole.growth,
   };
 }
 

@@ -20,6 +20,7 @@ import {
   groupVolumes,
   growthText,
   hasDoubled,
+  totalVolume,
   type Volume,
   volumeOf,
   type Week,
@@ -48,7 +49,8 @@ export function UsagePage() {
 
   const hasTotals = totals.activity === "idle";
   const week = weekOf(countsOf(totals), endMs);
-  const total = volumeOf(countsOf(totals), week);
+  const rows = groupVolumes(countsOf(groups), week);
+  const total = totalVolume(volumeOf(countsOf(totals), week), rows, week);
   // The groups are counted last. Their scan stands for both, unless the totals are incomplete.
   const scan = hasTotals ? groups : totals;
   const reported = totals.progress?.failures.length && !scan.failure ? totals : scan;
@@ -89,7 +91,7 @@ export function UsagePage() {
             <Table
               name="usage"
               columns={[...columnsFor(grouping, total, search), drop]}
-              rows={groupVolumes(countsOf(groups), week)}
+              rows={rows}
               rowKey={({ condition }) => condition}
               sort="-Share"
               empty={`These topics have no lines from the last ${DAYS} days.`}
