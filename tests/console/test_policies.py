@@ -113,6 +113,8 @@ def test_usage_ranks_the_groups_and_leads_to_their_lines(page, cluster):
     )
     button(rows(page, "usage").last, DROP).click()
     expect(field(page.get_by_role("dialog"), "Preview")).to_contain_text("dropped 2 of 16 lines")
+    condition = field(page.get_by_role("dialog"), "Condition")
+    expect(condition).to_have_value("service===auth NOT level>=warning")
     button(page, "Cancel").click()
 
     button(page, "Topic").click()

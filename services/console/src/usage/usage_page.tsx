@@ -29,6 +29,9 @@ import {
 import { type UsageScans, useUsage } from "./use_usage";
 import "../styles/usage.css";
 
+// A large group is mostly noise, but its warnings and errors are not.
+const SPARING_WARNINGS = "NOT level>=warning";
+
 const TITLES = { service: "Service", level: "Level", topic: "Topic", pattern: "Pattern" };
 const FIELDS = { service: "service", level: "level", topic: "@topic", pattern: "@pattern" };
 
@@ -61,8 +64,12 @@ export function UsagePage() {
         onClick={() =>
           setDraft(
             grouping === "topic"
-              ? dropDraft(value, [value], "")
-              : dropDraft(value, topics, condition),
+              ? dropDraft(value, [value], SPARING_WARNINGS)
+              : dropDraft(
+                  value,
+                  topics,
+                  grouping === "level" ? condition : `${condition} ${SPARING_WARNINGS}`,
+                ),
           )
         }
       />
