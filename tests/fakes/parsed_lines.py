@@ -1,9 +1,9 @@
 """Random parsers, and lines for which they compete with one another and with built-in formats."""
 
 import json
-from types import SimpleNamespace
 
 from millstream.v1 import parser_service_pb2 as pb
+from millstream_metadata.catalog import Catalog
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord
 from millstream_server.cluster.topic_parsers import encode_rule
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
@@ -66,7 +66,7 @@ def catalog_with(parsers):
         each.name: ParserRecord(parser={"topics": ["*"]}, rule=encode_rule(each))
         for each in parsers.rules
     }
-    return SimpleNamespace(parsers=records)
+    return Catalog(parsers=records)
 
 
 def random_parsers(random, earlier=None):
