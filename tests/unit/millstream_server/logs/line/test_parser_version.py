@@ -21,7 +21,7 @@ from tests.fakes.other_tables import modules_with
 GOLDEN = Path(__file__).parents[2] / "sealing" / "golden" / "other-table" / "golden.parquet"
 # The digest of each version's results. Add an entry for a new version. Replace one only if
 # ``FIELDS`` or the names of classes and their fields have changed, but not the parser.
-DIGESTS = {1: "5ab4bafd21ce7073"}
+DIGESTS = {1: "e1f5371c9609dd90"}
 
 
 def golden_records():
@@ -42,7 +42,7 @@ def test_the_results_for_one_table_change_only_with_the_version_of_the_parser():
     results = []
     for value, headers in golden_records():
         line = fields.ParsedLine("", None, value, headers)
-        names = sorted({*FIELDS, *line.names()})
+        names = sorted({*FIELDS, *line.names()} - {"message"})  # No file has a column for it.
         results.append([(name, cells.cell_of(field_named(name), line)) for name in names])
         results.append(
             fine_time.nanos_of(value and value.replace(b".123", b".1234"), 1769860800123)
