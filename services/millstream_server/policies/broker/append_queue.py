@@ -1,14 +1,17 @@
 """Holds back appends until a worker has applied their policies.
 
 There is one queue and one worker, so the appends of a partition keep their order. The appends that
-arrive while the worker is busy go to it together, and share the fixed cost of the bulk parser.
+arrive while the worker is busy go to it together, and share the fixed cost of a task, which
+is about that of 150 lines. Concurrent senders therefore also wait briefly for each other.
 """
 
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from contextvars import Context
 from functools import partial
+from itertools import islice
 
 import structlog
 from msgspec import Struct
@@ -33,6 +36,8 @@ _TASK_BYTES_MAX = 1024 * 1024
 _TASK_RECORDS_MAX = 8192
 # A worker that takes longer is replaced, and the senders retry.
 _TASK_TIMEOUT_S = 60
+# The longest time for which an append waits for those of other senders.
+_LINGER_S = 0.02
 _log = structlog.get_logger()
 
 
@@ -51,12 +56,16 @@ class AppendQueue:
         self._waiting: deque[_WaitingAppend] = deque()
         self._task: asyncio.Task[None] | None = None
         self._logged_problem = ""
+        # The length of the queue at the end of the last task, which tells the number of senders.
+        self._expected_count = 1
+        self._has_arrival = asyncio.Event()
 
     def add(
         self, append: Append, rules: TopicRules, done: Callable[[ServiceError | None], None]
     ) -> None:
         """Queue an append. ``done`` is called once its batches may be stored, or with an error."""
         self._waiting.append(_WaitingAppend(append, rules, done))
+        self._has_arrival.set()
         if self._task is None or self._task.done():
             # The work is for all senders, so it must not count as that of the first.
             self._task = asyncio.create_task(
@@ -73,22 +82,37 @@ class AppendQueue:
 
     async def _run(self) -> None:
         while self._waiting:
-            for result in await self._results(self._next_requests()):
+            await self._linger()
+            results = await self._results(self._next_requests())
+            self._expected_count = len(self._waiting)
+            for result in results:
                 self._finish(self._take(self._waiting[0], result))
+
+    async def _linger(self) -> None:
+        """Wait for the senders of the last task, unless the next task is already full."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_LINGER_S):
+                while len(self._waiting) < self._expected_count and not self._full_count():
+                    self._has_arrival.clear()
+                    await self._has_arrival.wait()
 
     def _next_requests(self) -> list[RewriteRequest]:
         """Return the requests for the first appends. These stay in the queue until they finish."""
-        requests = []
+        return [
+            RewriteRequest(waiting.rules, [batch.data for batch in waiting.append.batches])
+            for waiting in islice(self._waiting, self._full_count())
+        ]
+
+    def _full_count(self) -> int | None:
+        """Return the number of waiting appends that fill a task, or None if all of them do not."""
         size_bytes = 0
         record_count = 0
-        for waiting in self._waiting:
-            batches = waiting.append.batches
-            requests.append(RewriteRequest(waiting.rules, [batch.data for batch in batches]))
-            size_bytes += sum(batch.header.size for batch in batches)
-            record_count += sum(batch.header.record_count for batch in batches)
+        for count, waiting in enumerate(self._waiting, 1):
+            size_bytes += sum(batch.header.size for batch in waiting.append.batches)
+            record_count += sum(batch.header.record_count for batch in waiting.append.batches)
             if size_bytes >= _TASK_BYTES_MAX or record_count >= _TASK_RECORDS_MAX:
-                break
-        return requests
+                return count
+        return None
 
     async def _results(self, requests: Sequence[RewriteRequest]) -> list[RewriteResult]:
         try:

@@ -9,6 +9,7 @@ from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
 from millstream_server.broker.state.partition import Role
+from millstream_server.policies.broker import append_queue
 from millstream_server.policies.rewriting.worker import run_task
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 from tests.fakes.cluster import FakeMetadata
@@ -106,6 +107,21 @@ async def test_appends_keep_their_order_when_the_policies_are_deleted(node, work
     worker.is_running.set()
     await asyncio.gather(first, second)
     assert await stored(node, topic_id) == [(0, b"MASKED-pii"), (1, b"bo@example.org")]
+
+
+async def test_concurrent_senders_share_a_task(node, worker, monkeypatch):
+    monkeypatch.setattr(append_queue, "_LINGER_S", 3600)
+    topic_id = await node.lead("logs")
+    worker.is_running.clear()
+    sent = [asyncio.create_task(produce(node, topic_id, b"first"))]
+    await until(lambda: worker.task_count == 1)
+    sent.append(asyncio.create_task(produce(node, topic_id, b"second")))
+    await until(lambda: node.replica("logs").rewriting == 2)
+    worker.is_running.set()
+    await sent[0]
+    await asyncio.gather(sent[1], produce(node, topic_id, b"third"))
+    assert worker.task_count == 2
+    assert await stored(node, topic_id) == list(enumerate([b"first", b"second", b"third"]))
 
 
 async def test_other_topics_and_compacted_topics_never_reach_the_worker(node, worker):
