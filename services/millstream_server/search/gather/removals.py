@@ -1,7 +1,7 @@
 """Finds the policies because of which a search may lack lines. No I/O.
 
-A policy acts when a line arrives, whereas a search selects lines by their own times. A line can
-arrive after its time, so a policy also concerns the day before it began.
+A policy acts when a line arrives, whereas a search selects lines by their own times. An old file
+can be imported at any time, so a policy also concerns all times before it began.
 """
 
 from collections import defaultdict
@@ -25,7 +25,6 @@ from millstream_server.search.gather.scope import Scope
 from millstream_server.search.language.parser import QueryError, required_terms
 from millstream_server.search.language.terms import ComparesLevel
 
-_LATE_ARRIVAL_MS = 86_400_000
 # Brokers delete whole segments, so a record can stay for this many times the retention.
 _RETENTION_FACTOR = 2
 _CONDITION_LENGTH_MAX = 200
@@ -79,7 +78,6 @@ class Removals:
         self, image: Image, topics: Sequence[TopicState], progress: SearchProgress
     ) -> Iterator[RemovingPolicy]:
         first_ms = self._first_ms(image, topics, progress.since_ms)
-        until_ms = progress.until_ms if progress.HasField("until_ms") else None
 
         @cache
         def has_searched_topic(entries: tuple[str, ...]) -> bool:
@@ -89,7 +87,7 @@ class Removals:
         for period in _periods(image.catalog):
             policy = period.policy
             if (
-                _overlaps(period, first_ms, until_ms)
+                (period.end_ms is None or period.end_ms >= first_ms)
                 and has_searched_topic(tuple(policy.topics))
                 and not _are_disjoint(self._query, policy.where)
             ):
@@ -124,12 +122,6 @@ def _periods(catalog: Catalog) -> Iterator[_Period]:
             yield _Period(record.policy, record.updated_ms, None)
     for ended in reversed(catalog.ended_policies):
         yield _Period(ended.policy, ended.start_ms, ended.end_ms)
-
-
-def _overlaps(period: _Period, first_ms: int, until_ms: int | None) -> bool:
-    if period.end_ms is not None and period.end_ms < first_ms:
-        return False
-    return until_ms is None or period.start_ms <= until_ms + _LATE_ARRIVAL_MS
 
 
 def _are_disjoint(query: str, condition: str) -> bool:

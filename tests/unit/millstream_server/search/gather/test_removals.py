@@ -81,9 +81,11 @@ def test_only_the_policies_that_apply_to_a_searched_topic_are_mentioned(topic, n
 
 @pytest.mark.parametrize(
     ("since", "until", "is_mentioned"),
-    [(None, None, True), (3.1, None, True), (2.9, None, False), (9, 5.9, True), (9, 6.1, False)],
+    [(None, None, True), (3.1, None, True), (2.9, None, False), (900, 800, True)],
 )
-def test_a_policy_concerns_its_period_and_the_day_before(since, until, is_mentioned):
+def test_a_policy_concerns_its_period_and_the_earlier_times_of_imported_lines(
+    since, until, is_mentioned
+):
     image = image_of(ended=[former(5, 3)])
     assert bool(mentioned(image, since=since, until=until)) == is_mentioned
 

@@ -59,7 +59,7 @@ def test_a_search_for_dropped_lines_explains_why_it_has_no_hits(run):
     assert (code, SENTENCE in err) == (1, True)
 
 
-@pytest.mark.parametrize("words", ["logs level>=error", "logs --until 2d", "users"])
+@pytest.mark.parametrize("words", ["logs level>=error", "users"])
 def test_a_search_that_no_policy_can_affect_has_no_note(run, words):
     assert "policy" not in run("search", *words.split())[2]
 
