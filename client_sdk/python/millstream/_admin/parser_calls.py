@@ -1,17 +1,17 @@
 """The calls of ``ParserService``."""
 
 from collections.abc import Iterable
-from typing import Any
 
-from millstream._admin.alerts.messages import build
+from millstream._admin.catalog_calls import actions_by_name, call_for, lines_to_test
 from millstream._admin.operation import Operation
 from millstream._admin.parsers import messages
 from millstream._admin.parsers.types import Parser, ParserInfo, ParserTrial, PolicyEffect
-from millstream._client.methods import Method, Q, R, method_of
-from millstream._errors import InvalidRequestError, UnknownResourceError, UnsupportedError
+from millstream._client.methods import method_of
+from millstream._errors import UnknownResourceError
 from millstream._search.request import Time, time_text
 from millstream.v1 import parser_service_pb2 as pb
 
+_FEATURE = "parsers"
 _APPLY = method_of(pb.ApplyParsersRequest, pb.ApplyParsersResponse)
 _LIST = method_of(pb.ListParsersRequest, pb.ListParsersResponse)
 _TEST = method_of(pb.TestParserRequest, pb.TestParserResponse)
@@ -26,23 +26,21 @@ async def apply_parsers(
 ) -> dict[str, str]:
     """Create and replace parsers atomically, and return the outcome for each name."""
     definitions = list(map(messages.parser_message, parsers))
-    response = await _call(
+    response = await call_for(
+        _FEATURE,
         operation,
         _CREATE if create_only else _APPLY,
         parsers=definitions,
         create_only=create_only,
         validate_only=validate_only,
     )
-    return {
-        **{definition.name: "unchanged" for definition in definitions},
-        **dict.fromkeys(response.created, "created"),
-        **dict.fromkeys(response.updated, "updated"),
-    }
+    names = (definition.name for definition in definitions)
+    return actions_by_name(names, response.created, response.updated)
 
 
 async def list_parsers(operation: Operation, topic: str) -> list[ParserInfo]:
     """Return the visible parsers of one topic or of all topics."""
-    response = await _call(operation, _LIST, topic=topic)
+    response = await call_for(_FEATURE, operation, _LIST, topic=topic)
     return list(map(messages.info_of, response.parsers))
 
 
@@ -62,13 +60,11 @@ async def test_parser(
     lines: Iterable[str] | None,
 ) -> ParserTrial:
     """Try a definition, or the stored parser with this name."""
-    if lines is not None:
-        lines = [lines] if isinstance(lines, str) else list(lines)
-        if not lines:  # The broker would try stored lines instead.
-            raise InvalidRequestError("there are no lines to test")
+    lines = lines_to_test(lines)
     if isinstance(parser, str):
         parser = (await describe_parser(operation, parser)).parser
-    response = await _call(
+    response = await call_for(
+        _FEATURE,
         operation,
         _TEST,
         parser=messages.parser_message(parser),
@@ -82,27 +78,16 @@ async def test_parser(
 async def preview_parsers(operation: Operation, parsers: Iterable[Parser]) -> list[PolicyEffect]:
     """Return the effect on policies of creating and replacing parsers."""
     definitions = list(map(messages.parser_message, parsers))
-    response = await _call(operation, _APPLY, parsers=definitions, validate_only=True)
+    response = await call_for(_FEATURE, operation, _APPLY, parsers=definitions, validate_only=True)
     return list(map(messages.effect_of, response.policy_effects))
 
 
 async def preview_parser_deletion(operation: Operation, name: str) -> list[PolicyEffect]:
     """Return the effect on policies of deleting a parser."""
-    response = await _call(operation, _PREVIEW_DELETION, name=name, validate_only=True)
+    response = await call_for(_FEATURE, operation, _PREVIEW_DELETION, name=name, validate_only=True)
     return list(map(messages.effect_of, response.policy_effects))
 
 
 async def delete_parser(operation: Operation, name: str) -> None:
     """Delete a parser."""
-    await _call(operation, _DELETE, name=name)
-
-
-async def _call(operation: Operation, method: Method[Q, R], /, **values: Any) -> R:
-    try:
-        return await operation.call(method, build(method.request, **values))
-    except UnsupportedError as error:
-        if "retry" in error.details:  # a node that has the service explains the problem itself
-            raise
-        raise UnsupportedError(
-            f"parsers need brokers that are newer than version 0.4.0 ({error.message})"
-        ) from None
+    await call_for(_FEATURE, operation, _DELETE, name=name)
