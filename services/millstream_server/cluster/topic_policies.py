@@ -23,6 +23,11 @@ def names_topic_of(policy: Policy, topic: TopicState, log_topics: LogTopics) -> 
     return not topic.internal and selects(tuple(policy.topics), topic.name, log_topics)
 
 
+def removes_lines(policy: Policy) -> bool:
+    """True for a drop or a sample."""
+    return not policy.HasField("mask")
+
+
 def is_compacted(topic: TopicState) -> bool:
     """True for a topic that holds state. A masked key would merge the values of different keys, and
     a dropped record would leave an old value in force."""

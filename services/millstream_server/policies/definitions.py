@@ -9,7 +9,7 @@ from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
 from millstream_server.catalog.limits import ITEM_BYTES_MAX, POLICY_TOPICS_MAX
 from millstream_server.catalog.names import check_topics, invalid
 from millstream_server.cluster.topic_parsers import rules_for
-from millstream_server.cluster.topic_policies import is_compacted, policies_of
+from millstream_server.cluster.topic_policies import is_compacted, policies_of, removes_lines
 from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.logs.line.parsers.rule import ParserRule
 from millstream_server.logs.masking.rule import MaskRule, check_rule
@@ -51,11 +51,6 @@ def _check_topics(policy: pb.Policy, image: Image) -> None:
         topic = image.topic(entry)
         if topic is not None and is_compacted(topic):
             raise invalid(f"topics: {entry} is compacted, and policies skip such topics")
-
-
-def removes_lines(policy: pb.Policy) -> bool:
-    """True for a drop or a sample."""
-    return not policy.HasField("mask")
 
 
 def mask_rule(policy: pb.Policy, hash_key: bytes) -> MaskRule:

@@ -16,7 +16,8 @@ from millstream.v1.policy_service_pb2 import Policy
 from millstream_metadata.image import Image
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord, PolicyRecord
 from millstream_server.cluster.topic_parsers import decode_rule, selects
-from millstream_server.policies.definitions import removes_lines, topic_rules
+from millstream_server.cluster.topic_policies import removes_lines
+from millstream_server.policies.definitions import topic_rules
 from millstream_server.policies.previews import PolicyPreviews
 from millstream_server.policies.records import PlainRecord
 from millstream_server.runtime.rpc.callers import Caller

@@ -15,10 +15,10 @@ from millstream_server.catalog.limits import POLICIES_MAX, POLICY_TOPICS_MAX
 from millstream_server.catalog.names import check_name, invalid, printable_name
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.catalog.topic_permissions import TopicItemPermissions
-from millstream_server.cluster.topic_policies import is_compacted, names_topic_of
+from millstream_server.cluster.topic_policies import is_compacted, names_topic_of, removes_lines
 from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.replacements import replacement_of
-from millstream_server.policies.definitions import checked_policy, mask_rule, removes_lines
+from millstream_server.policies.definitions import checked_policy, mask_rule
 from millstream_server.policies.previews import PolicyPreviews
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,

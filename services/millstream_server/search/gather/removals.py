@@ -17,7 +17,7 @@ from millstream_metadata.default_retention import LOG_RETENTION_MS, NO_LIMIT, as
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.topics.topic_config import settings
 from millstream_server.cluster.topic_parsers import selects
-from millstream_server.cluster.topic_policies import is_compacted
+from millstream_server.cluster.topic_policies import is_compacted, removes_lines
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.levels import LEVEL, LEVELS
 from millstream_server.runtime.text.log_topics import LogTopics
@@ -118,7 +118,7 @@ class Removals:
 def _periods(catalog: Catalog) -> Iterator[_Period]:
     """Yield the current definitions by name, and then the former ones, the latest first."""
     for _, record in sorted(catalog.policies.items()):
-        if not record.policy.HasField("mask"):
+        if removes_lines(record.policy):
             yield _Period(record.policy, record.updated_ms, None)
     for ended in reversed(catalog.ended_policies):
         yield _Period(ended.policy, ended.start_ms, ended.end_ms)
