@@ -38,7 +38,7 @@ _LINES_PER_VALUE_MIN = 2
 
 
 class _SourceColumns(NamedTuple):
-    """What the sealed sources of a job record about their field columns."""
+    """The field columns and parsers that the sealed sources of a job record."""
 
     #: The columns and the row count of each source whose row groups may be copied.
     known: list[tuple[list[FieldColumn], int]]
