@@ -2,6 +2,7 @@
 
 import json
 import shlex
+from contextlib import contextmanager
 
 import pytest
 
@@ -23,8 +24,8 @@ def line(service, level, message):
     return json.dumps({"service": service, "level": level, "message": message}).ljust(100)
 
 
-@pytest.fixture(scope="module")
-def address():
+@contextmanager
+def node_with_lines():
     """The lines begin three and a half days before the end. The cart triples on the last day."""
     with Cluster() as cluster:
         with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
@@ -43,6 +44,12 @@ def address():
             for days in (100, 4000, 10):
                 producer.send("old", "late", timestamp_ms=END_MS - days * 24 * HOUR_MS)
         yield cluster.bootstrap_servers
+
+
+@pytest.fixture(scope="module")
+def address():
+    with node_with_lines() as address:
+        yield address
 
 
 @pytest.fixture
@@ -103,22 +110,29 @@ def test_the_hint_leads_to_the_patterns_of_exactly_the_largest_group(run, by, qu
     assert sum(json.loads(row)["lines"] for row in out.splitlines()) == lines
 
 
-def test_the_suggested_policy_spares_errors_and_does_not_exist_yet(run, address):
-    def suggestion():
-        err = run("--by", "pattern", "--format", "text")[2]
-        return shlex.split(err.partition("millstream policy create")[2])
+class TestWithADropPolicy:
+    @pytest.fixture
+    def address(self):
+        """Searches mention a policy even after its deletion, so the node is not shared."""
+        with node_with_lines() as address:
+            yield address
 
-    name, topics, _, where, action = suggestion()
-    assert (name, action) == ("drop-added-item", "--drop")
-    assert where.endswith(" NOT level>=warning")
-    assert run(topics, where, "--count", command="search")[1] == "132\n"
-    with Admin(bootstrap_servers=address) as admin:
-        taken = Policy("drop-no-service", topics, mask="jwt")
-        admin.apply_policies([Policy(name, topics, where=where, drop=True), taken])
-        next_name = suggestion()[0]
-        admin.delete_policy(name)
-        admin.delete_policy(taken.name)
-    assert next_name == "drop-no-service-2"
+    def test_the_suggested_policy_spares_errors_and_does_not_exist_yet(self, run, address):
+        def suggestion():
+            err = run("--by", "pattern", "--format", "text")[2]
+            return shlex.split(err.partition("millstream policy create")[2])
+
+        name, topics, _, where, action = suggestion()
+        assert (name, action) == ("drop-added-item", "--drop")
+        assert where.endswith(" NOT level>=warning")
+        assert run(topics, where, "--count", command="search")[1] == "132\n"
+        with Admin(bootstrap_servers=address) as admin:
+            taken = Policy("drop-no-service", topics, mask="jwt")
+            admin.apply_policies([Policy(name, topics, where=where, drop=True), taken])
+            next_name = suggestion()[0]
+            admin.delete_policy(name)
+            admin.delete_policy(taken.name)
+        assert next_name == "drop-no-service-2"
 
 
 @pytest.mark.parametrize(("topics", "code", "lines"), [("old", 1, 3), ("old,logs.a", 0, 87)])
