@@ -23,6 +23,8 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
   messages of `SearchSpan`, and format 2 of sealed segments.
 - Version 11 (release 0.5.0) adds parsers to the catalog.
 - Version 12 (release 0.5.0) adds policies to the catalog. Every leader must apply them.
+- Version 13 (release 0.5.0) adds the delays and reminders of alert rules, and the kinds of
+  destination after Alertmanager.
 """
 
 from collections.abc import Mapping
@@ -59,8 +61,10 @@ HEADER_SETS_VERSION = 10
 PARSERS_VERSION = 11
 #: The version that stores policies.
 POLICIES_VERSION = 12
+#: The version that stores the delays and reminders of rules, and the newer kinds of destination.
+ALERT_OPTIONS_VERSION = 13
 #: The highest version that this software supports.
-LATEST_VERSION = 12
+LATEST_VERSION = 13
 
 #: The metadata version that introduced each field of ``MetadataCommand.kind``.
 COMMAND_VERSIONS: Mapping[str, int] = {
@@ -136,6 +140,11 @@ def check_parsers_allowed(version: int) -> None:
 def check_policies_allowed(version: int) -> None:
     """Raise ServiceError UNSUPPORTED if a cluster with this version cannot store policies."""
     _check_allowed("policies", POLICIES_VERSION, version)
+
+
+def check_alert_options_allowed(options: str, version: int) -> None:
+    """Raise ServiceError UNSUPPORTED if this version cannot store the named options of alerts."""
+    _check_allowed(options, ALERT_OPTIONS_VERSION, version)
 
 
 def _check_allowed(features: str, needed: int, version: int) -> None:

@@ -141,7 +141,7 @@ func (AlertState) EnumDescriptor() ([]byte, []int) {
 	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{1}
 }
 
-// The format of a destination's notifications.
+// The format of a destination's notifications. The kinds after ALERTMANAGER need metadata version 13.
 type AlertDestinationKind int32
 
 const (
@@ -153,6 +153,18 @@ const (
 	AlertDestinationKind_ALERT_DESTINATION_KIND_SLACK AlertDestinationKind = 2
 	// Version 2 of the API of Prometheus' Alertmanager.
 	AlertDestinationKind_ALERT_DESTINATION_KIND_ALERTMANAGER AlertDestinationKind = 3
+	// An e-mail over SMTP.
+	AlertDestinationKind_ALERT_DESTINATION_KIND_EMAIL AlertDestinationKind = 4
+	// An Adaptive Card for a webhook of a Microsoft Teams workflow.
+	AlertDestinationKind_ALERT_DESTINATION_KIND_TEAMS AlertDestinationKind = 5
+	// A message for a webhook of a Google Chat space.
+	AlertDestinationKind_ALERT_DESTINATION_KIND_GOOGLE_CHAT AlertDestinationKind = 6
+	// A message for a webhook of a Discord channel.
+	AlertDestinationKind_ALERT_DESTINATION_KIND_DISCORD AlertDestinationKind = 7
+	// Version 2 of PagerDuty's Events API.
+	AlertDestinationKind_ALERT_DESTINATION_KIND_PAGERDUTY AlertDestinationKind = 8
+	// A POST whose body is `AlertDestination.body_template` with the values of the notification.
+	AlertDestinationKind_ALERT_DESTINATION_KIND_TEMPLATE AlertDestinationKind = 9
 )
 
 // Enum value maps for AlertDestinationKind.
@@ -162,12 +174,24 @@ var (
 		1: "ALERT_DESTINATION_KIND_WEBHOOK",
 		2: "ALERT_DESTINATION_KIND_SLACK",
 		3: "ALERT_DESTINATION_KIND_ALERTMANAGER",
+		4: "ALERT_DESTINATION_KIND_EMAIL",
+		5: "ALERT_DESTINATION_KIND_TEAMS",
+		6: "ALERT_DESTINATION_KIND_GOOGLE_CHAT",
+		7: "ALERT_DESTINATION_KIND_DISCORD",
+		8: "ALERT_DESTINATION_KIND_PAGERDUTY",
+		9: "ALERT_DESTINATION_KIND_TEMPLATE",
 	}
 	AlertDestinationKind_value = map[string]int32{
 		"ALERT_DESTINATION_KIND_UNSPECIFIED":  0,
 		"ALERT_DESTINATION_KIND_WEBHOOK":      1,
 		"ALERT_DESTINATION_KIND_SLACK":        2,
 		"ALERT_DESTINATION_KIND_ALERTMANAGER": 3,
+		"ALERT_DESTINATION_KIND_EMAIL":        4,
+		"ALERT_DESTINATION_KIND_TEAMS":        5,
+		"ALERT_DESTINATION_KIND_GOOGLE_CHAT":  6,
+		"ALERT_DESTINATION_KIND_DISCORD":      7,
+		"ALERT_DESTINATION_KIND_PAGERDUTY":    8,
+		"ALERT_DESTINATION_KIND_TEMPLATE":     9,
 	}
 )
 
@@ -347,7 +371,14 @@ type AlertRule struct {
 	// Labels of the notifications, such as `severity`, by which Alertmanager routes them.
 	Labels map[string]string `protobuf:"bytes,11,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// A text for the people who are notified.
-	Description   string `protobuf:"bytes,12,opt,name=description,proto3" json:"description,omitempty"`
+	Description string `protobuf:"bytes,12,opt,name=description,proto3" json:"description,omitempty"`
+	// How long the condition must hold without interruption before a group fires, milliseconds. Zero: it fires at once. Not for
+	// NEW_PATTERN. This field and the next two need metadata version 13.
+	ForMs uint64 `protobuf:"varint,13,opt,name=for_ms,json=forMs,proto3" json:"for_ms,omitempty"`
+	// How long the condition must be absent without interruption before a group resolves, milliseconds. Zero: it resolves at once.
+	KeepFiringMs uint64 `protobuf:"varint,14,opt,name=keep_firing_ms,json=keepFiringMs,proto3" json:"keep_firing_ms,omitempty"`
+	// The time between two reminders of a group that keeps firing, milliseconds; at least a minute. Zero: no reminders.
+	RemindMs      uint64 `protobuf:"varint,15,opt,name=remind_ms,json=remindMs,proto3" json:"remind_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -464,6 +495,27 @@ func (x *AlertRule) GetDescription() string {
 		return x.Description
 	}
 	return ""
+}
+
+func (x *AlertRule) GetForMs() uint64 {
+	if x != nil {
+		return x.ForMs
+	}
+	return 0
+}
+
+func (x *AlertRule) GetKeepFiringMs() uint64 {
+	if x != nil {
+		return x.KeepFiringMs
+	}
+	return 0
+}
+
+func (x *AlertRule) GetRemindMs() uint64 {
+	if x != nil {
+		return x.RemindMs
+	}
+	return 0
 }
 
 // A stored rule with its state.
@@ -605,6 +657,11 @@ type AlertStatus struct {
 	FiringTotal uint32 `protobuf:"varint,8,opt,name=firing_total,json=firingTotal,proto3" json:"firing_total,omitempty"`
 	// Why a notification has not been delivered yet. Empty: no delivery is failing.
 	DeliveryError string `protobuf:"bytes,9,opt,name=delivery_error,json=deliveryError,proto3" json:"delivery_error,omitempty"`
+	// The groups whose condition holds, but not yet for `AlertRule.for_ms`. They do not change `state`. Their `since_ms` is the time
+	// at which the condition began to hold. A long list is cut.
+	Pending []*AlertFiring `protobuf:"bytes,10,rep,name=pending,proto3" json:"pending,omitempty"`
+	// The number of these groups.
+	PendingTotal  uint32 `protobuf:"varint,11,opt,name=pending_total,json=pendingTotal,proto3" json:"pending_total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -702,6 +759,20 @@ func (x *AlertStatus) GetDeliveryError() string {
 	return ""
 }
 
+func (x *AlertStatus) GetPending() []*AlertFiring {
+	if x != nil {
+		return x.Pending
+	}
+	return nil
+}
+
+func (x *AlertStatus) GetPendingTotal() uint32 {
+	if x != nil {
+		return x.PendingTotal
+	}
+	return 0
+}
+
 // A period in which a rule fires for one group.
 type AlertFiring struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -791,8 +862,21 @@ type AlertDestination struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The format.
 	Kind AlertDestinationKind `protobuf:"varint,2,opt,name=kind,proto3,enum=millstream.v1.AlertDestinationKind" json:"kind,omitempty"`
-	// An HTTP or HTTPS URL. It is a secret, and is never returned. Empty in a request: keep the stored URL.
-	Url           string `protobuf:"bytes,3,opt,name=url,proto3" json:"url,omitempty"`
+	// An HTTP or HTTPS URL. It is a secret, and is never returned. Empty in a request: keep the stored URL and headers.
+	//
+	// For EMAIL, it is `smtp://USER:PASSWORD@HOST:PORT`, which uses STARTTLS, or `smtps://` for implicit TLS. For PAGERDUTY, it is
+	// the integration key, or `https://KEY@HOST/v2/enqueue` for another service region.
+	Url string `protobuf:"bytes,3,opt,name=url,proto3" json:"url,omitempty"`
+	// Only for EMAIL: the addresses of the recipients.
+	Recipients []string `protobuf:"bytes,4,rep,name=recipients,proto3" json:"recipients,omitempty"`
+	// Only for EMAIL: the address of the sender.
+	Sender string `protobuf:"bytes,5,opt,name=sender,proto3" json:"sender,omitempty"`
+	// Only for TEMPLATE: the body, with placeholders such as `{{summary}}`. Each value is escaped for its place.
+	BodyTemplate string `protobuf:"bytes,6,opt,name=body_template,json=bodyTemplate,proto3" json:"body_template,omitempty"`
+	// Only for TEMPLATE: the media type of the body, which decides how values are escaped. Empty: `application/json`.
+	ContentType string `protobuf:"bytes,7,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	// Only for TEMPLATE: further HTTP headers, such as `Authorization`. They are secrets, and are never returned.
+	Headers       map[string]string `protobuf:"bytes,8,rep,name=headers,proto3" json:"headers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -846,6 +930,41 @@ func (x *AlertDestination) GetUrl() string {
 		return x.Url
 	}
 	return ""
+}
+
+func (x *AlertDestination) GetRecipients() []string {
+	if x != nil {
+		return x.Recipients
+	}
+	return nil
+}
+
+func (x *AlertDestination) GetSender() string {
+	if x != nil {
+		return x.Sender
+	}
+	return ""
+}
+
+func (x *AlertDestination) GetBodyTemplate() string {
+	if x != nil {
+		return x.BodyTemplate
+	}
+	return ""
+}
+
+func (x *AlertDestination) GetContentType() string {
+	if x != nil {
+		return x.ContentType
+	}
+	return ""
+}
+
+func (x *AlertDestination) GetHeaders() map[string]string {
+	if x != nil {
+		return x.Headers
+	}
+	return nil
 }
 
 // The request of `ApplyAlerts`.
@@ -1475,7 +1594,9 @@ type TestAlertRuleResponse struct {
 	// The highest count or statistic of any window, which helps to choose a threshold. Unset: there is none.
 	PeakValue *float64 `protobuf:"fixed64,6,opt,name=peak_value,json=peakValue,proto3,oneof" json:"peak_value,omitempty"`
 	// Sentences for people about probable mistakes, and about lines that the test could not count. Always show them.
-	Warnings      []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Options with which the rule would have fired far less often. Unset: the rule does not flap.
+	Suggestion    *AlertSuggestion `protobuf:"bytes,8,opt,name=suggestion,proto3" json:"suggestion,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1559,6 +1680,77 @@ func (x *TestAlertRuleResponse) GetWarnings() []string {
 	return nil
 }
 
+func (x *TestAlertRuleResponse) GetSuggestion() *AlertSuggestion {
+	if x != nil {
+		return x.Suggestion
+	}
+	return nil
+}
+
+// Options that keep a rule from firing and resolving repeatedly.
+type AlertSuggestion struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in `AlertRule`.
+	ForMs uint64 `protobuf:"varint,1,opt,name=for_ms,json=forMs,proto3" json:"for_ms,omitempty"`
+	// As in `AlertRule`.
+	KeepFiringMs uint64 `protobuf:"varint,2,opt,name=keep_firing_ms,json=keepFiringMs,proto3" json:"keep_firing_ms,omitempty"`
+	// How often the rule would have fired with these options.
+	FiringsTotal  uint32 `protobuf:"varint,3,opt,name=firings_total,json=firingsTotal,proto3" json:"firings_total,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlertSuggestion) Reset() {
+	*x = AlertSuggestion{}
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlertSuggestion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlertSuggestion) ProtoMessage() {}
+
+func (x *AlertSuggestion) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlertSuggestion.ProtoReflect.Descriptor instead.
+func (*AlertSuggestion) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *AlertSuggestion) GetForMs() uint64 {
+	if x != nil {
+		return x.ForMs
+	}
+	return 0
+}
+
+func (x *AlertSuggestion) GetKeepFiringMs() uint64 {
+	if x != nil {
+		return x.KeepFiringMs
+	}
+	return 0
+}
+
+func (x *AlertSuggestion) GetFiringsTotal() uint32 {
+	if x != nil {
+		return x.FiringsTotal
+	}
+	return 0
+}
+
 // The request of `ListAlertHistory`.
 type ListAlertHistoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1574,7 +1766,7 @@ type ListAlertHistoryRequest struct {
 
 func (x *ListAlertHistoryRequest) Reset() {
 	*x = ListAlertHistoryRequest{}
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[16]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1586,7 +1778,7 @@ func (x *ListAlertHistoryRequest) String() string {
 func (*ListAlertHistoryRequest) ProtoMessage() {}
 
 func (x *ListAlertHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[16]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1599,7 +1791,7 @@ func (x *ListAlertHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAlertHistoryRequest.ProtoReflect.Descriptor instead.
 func (*ListAlertHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{16}
+	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListAlertHistoryRequest) GetName() string {
@@ -1636,7 +1828,7 @@ type ListAlertHistoryResponse struct {
 
 func (x *ListAlertHistoryResponse) Reset() {
 	*x = ListAlertHistoryResponse{}
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[17]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1648,7 +1840,7 @@ func (x *ListAlertHistoryResponse) String() string {
 func (*ListAlertHistoryResponse) ProtoMessage() {}
 
 func (x *ListAlertHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[17]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1661,7 +1853,7 @@ func (x *ListAlertHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAlertHistoryResponse.ProtoReflect.Descriptor instead.
 func (*ListAlertHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{17}
+	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListAlertHistoryResponse) GetEvents() []*AlertEvent {
@@ -1713,7 +1905,7 @@ type AlertEvent struct {
 
 func (x *AlertEvent) Reset() {
 	*x = AlertEvent{}
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[18]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1725,7 +1917,7 @@ func (x *AlertEvent) String() string {
 func (*AlertEvent) ProtoMessage() {}
 
 func (x *AlertEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[18]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1738,7 +1930,7 @@ func (x *AlertEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertEvent.ProtoReflect.Descriptor instead.
 func (*AlertEvent) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{18}
+	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AlertEvent) GetId() string {
@@ -1847,7 +2039,7 @@ type AlertSample struct {
 
 func (x *AlertSample) Reset() {
 	*x = AlertSample{}
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[19]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1859,7 +2051,7 @@ func (x *AlertSample) String() string {
 func (*AlertSample) ProtoMessage() {}
 
 func (x *AlertSample) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[19]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1872,7 +2064,7 @@ func (x *AlertSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertSample.ProtoReflect.Descriptor instead.
 func (*AlertSample) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{19}
+	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AlertSample) GetTopic() string {
@@ -1905,7 +2097,7 @@ type ListAlertDestinationsRequest struct {
 
 func (x *ListAlertDestinationsRequest) Reset() {
 	*x = ListAlertDestinationsRequest{}
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[20]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1917,7 +2109,7 @@ func (x *ListAlertDestinationsRequest) String() string {
 func (*ListAlertDestinationsRequest) ProtoMessage() {}
 
 func (x *ListAlertDestinationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[20]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1930,7 +2122,7 @@ func (x *ListAlertDestinationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAlertDestinationsRequest.ProtoReflect.Descriptor instead.
 func (*ListAlertDestinationsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{20}
+	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{21}
 }
 
 // The response of `ListAlertDestinations`.
@@ -1944,7 +2136,7 @@ type ListAlertDestinationsResponse struct {
 
 func (x *ListAlertDestinationsResponse) Reset() {
 	*x = ListAlertDestinationsResponse{}
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[21]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1956,7 +2148,7 @@ func (x *ListAlertDestinationsResponse) String() string {
 func (*ListAlertDestinationsResponse) ProtoMessage() {}
 
 func (x *ListAlertDestinationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[21]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1969,7 +2161,7 @@ func (x *ListAlertDestinationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAlertDestinationsResponse.ProtoReflect.Descriptor instead.
 func (*ListAlertDestinationsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{21}
+	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListAlertDestinationsResponse) GetDestinations() []*AlertDestination {
@@ -1990,7 +2182,7 @@ type DeleteAlertDestinationRequest struct {
 
 func (x *DeleteAlertDestinationRequest) Reset() {
 	*x = DeleteAlertDestinationRequest{}
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[22]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2002,7 +2194,7 @@ func (x *DeleteAlertDestinationRequest) String() string {
 func (*DeleteAlertDestinationRequest) ProtoMessage() {}
 
 func (x *DeleteAlertDestinationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[22]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2015,7 +2207,7 @@ func (x *DeleteAlertDestinationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAlertDestinationRequest.ProtoReflect.Descriptor instead.
 func (*DeleteAlertDestinationRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{22}
+	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DeleteAlertDestinationRequest) GetName() string {
@@ -2034,7 +2226,7 @@ type DeleteAlertDestinationResponse struct {
 
 func (x *DeleteAlertDestinationResponse) Reset() {
 	*x = DeleteAlertDestinationResponse{}
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[23]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2046,7 +2238,7 @@ func (x *DeleteAlertDestinationResponse) String() string {
 func (*DeleteAlertDestinationResponse) ProtoMessage() {}
 
 func (x *DeleteAlertDestinationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[23]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2059,7 +2251,7 @@ func (x *DeleteAlertDestinationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAlertDestinationResponse.ProtoReflect.Descriptor instead.
 func (*DeleteAlertDestinationResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{23}
+	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{24}
 }
 
 // The request of `TestAlertDestination`.
@@ -2073,7 +2265,7 @@ type TestAlertDestinationRequest struct {
 
 func (x *TestAlertDestinationRequest) Reset() {
 	*x = TestAlertDestinationRequest{}
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[24]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2085,7 +2277,7 @@ func (x *TestAlertDestinationRequest) String() string {
 func (*TestAlertDestinationRequest) ProtoMessage() {}
 
 func (x *TestAlertDestinationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[24]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2098,7 +2290,7 @@ func (x *TestAlertDestinationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestAlertDestinationRequest.ProtoReflect.Descriptor instead.
 func (*TestAlertDestinationRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{24}
+	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TestAlertDestinationRequest) GetName() string {
@@ -2119,7 +2311,7 @@ type TestAlertDestinationResponse struct {
 
 func (x *TestAlertDestinationResponse) Reset() {
 	*x = TestAlertDestinationResponse{}
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[25]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2131,7 +2323,7 @@ func (x *TestAlertDestinationResponse) String() string {
 func (*TestAlertDestinationResponse) ProtoMessage() {}
 
 func (x *TestAlertDestinationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_alert_service_proto_msgTypes[25]
+	mi := &file_millstream_v1_alert_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2144,7 +2336,7 @@ func (x *TestAlertDestinationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestAlertDestinationResponse.ProtoReflect.Descriptor instead.
 func (*TestAlertDestinationResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{25}
+	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TestAlertDestinationResponse) GetError() string {
@@ -2158,7 +2350,7 @@ var File_millstream_v1_alert_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\n" +
-	"!millstream/v1/alert_service.proto\x12\rmillstream.v1\"\xc7\x03\n" +
+	"!millstream/v1/alert_service.proto\x12\rmillstream.v1\"\xa1\x04\n" +
 	"\tAlertRule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\x12\x14\n" +
@@ -2173,7 +2365,10 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\fdestinations\x18\n" +
 	" \x03(\tR\fdestinations\x12<\n" +
 	"\x06labels\x18\v \x03(\v2$.millstream.v1.AlertRule.LabelsEntryR\x06labels\x12 \n" +
-	"\vdescription\x18\f \x01(\tR\vdescription\x1a9\n" +
+	"\vdescription\x18\f \x01(\tR\vdescription\x12\x15\n" +
+	"\x06for_ms\x18\r \x01(\x04R\x05forMs\x12$\n" +
+	"\x0ekeep_firing_ms\x18\x0e \x01(\x04R\fkeepFiringMs\x12\x1b\n" +
+	"\tremind_ms\x18\x0f \x01(\x04R\bremindMs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb8\x02\n" +
@@ -2189,7 +2384,7 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\vmute_reason\x18\a \x01(\tR\n" +
 	"muteReason\x122\n" +
 	"\x06status\x18\b \x01(\v2\x1a.millstream.v1.AlertStatusR\x06status\x12\x1a\n" +
-	"\beditable\x18\t \x01(\bR\beditable\"\xd1\x02\n" +
+	"\beditable\x18\t \x01(\bR\beditable\"\xac\x03\n" +
 	"\vAlertStatus\x12/\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x19.millstream.v1.AlertStateR\x05state\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\x01H\x00R\x05value\x88\x01\x01\x12\x19\n" +
@@ -2199,7 +2394,10 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\bwarnings\x18\x06 \x03(\tR\bwarnings\x122\n" +
 	"\x06firing\x18\a \x03(\v2\x1a.millstream.v1.AlertFiringR\x06firing\x12!\n" +
 	"\ffiring_total\x18\b \x01(\rR\vfiringTotal\x12%\n" +
-	"\x0edelivery_error\x18\t \x01(\tR\rdeliveryErrorB\b\n" +
+	"\x0edelivery_error\x18\t \x01(\tR\rdeliveryError\x124\n" +
+	"\apending\x18\n" +
+	" \x03(\v2\x1a.millstream.v1.AlertFiringR\apending\x12#\n" +
+	"\rpending_total\x18\v \x01(\rR\fpendingTotalB\b\n" +
 	"\x06_value\"\xe6\x01\n" +
 	"\vAlertFiring\x12;\n" +
 	"\x05group\x18\x01 \x03(\v2%.millstream.v1.AlertFiring.GroupEntryR\x05group\x12\x14\n" +
@@ -2210,11 +2408,21 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\n" +
 	"GroupEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"v\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xff\x02\n" +
 	"\x10AlertDestination\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x127\n" +
 	"\x04kind\x18\x02 \x01(\x0e2#.millstream.v1.AlertDestinationKindR\x04kind\x12\x15\n" +
-	"\x03url\x18\x03 \x01(\tB\x03\x80\x01\x01R\x03url\"\xa4\x02\n" +
+	"\x03url\x18\x03 \x01(\tB\x03\x80\x01\x01R\x03url\x12\x1e\n" +
+	"\n" +
+	"recipients\x18\x04 \x03(\tR\n" +
+	"recipients\x12\x16\n" +
+	"\x06sender\x18\x05 \x01(\tR\x06sender\x12#\n" +
+	"\rbody_template\x18\x06 \x01(\tR\fbodyTemplate\x12!\n" +
+	"\fcontent_type\x18\a \x01(\tR\vcontentType\x12K\n" +
+	"\aheaders\x18\b \x03(\v2,.millstream.v1.AlertDestination.HeadersEntryB\x03\x80\x01\x01R\aheaders\x1a:\n" +
+	"\fHeadersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa4\x02\n" +
 	"\x12ApplyAlertsRequest\x12.\n" +
 	"\x05rules\x18\x01 \x03(\v2\x18.millstream.v1.AlertRuleR\x05rules\x12C\n" +
 	"\fdestinations\x18\x02 \x03(\v2\x1f.millstream.v1.AlertDestinationR\fdestinations\x12\x1f\n" +
@@ -2250,7 +2458,7 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\x04rule\x18\x02 \x01(\v2\x18.millstream.v1.AlertRuleH\x00R\x04rule\x12\x14\n" +
 	"\x05since\x18\x03 \x01(\tR\x05since\x12\x14\n" +
 	"\x05until\x18\x04 \x01(\tR\x05untilB\t\n" +
-	"\asubject\"\x90\x02\n" +
+	"\asubject\"\xd0\x02\n" +
 	"\x15TestAlertRuleResponse\x124\n" +
 	"\afirings\x18\x01 \x03(\v2\x1a.millstream.v1.AlertFiringR\afirings\x12#\n" +
 	"\rfirings_total\x18\x02 \x01(\rR\ffiringsTotal\x12\x19\n" +
@@ -2259,8 +2467,15 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\astep_ms\x18\x05 \x01(\x04R\x06stepMs\x12\"\n" +
 	"\n" +
 	"peak_value\x18\x06 \x01(\x01H\x00R\tpeakValue\x88\x01\x01\x12\x1a\n" +
-	"\bwarnings\x18\a \x03(\tR\bwarningsB\r\n" +
-	"\v_peak_value\"Y\n" +
+	"\bwarnings\x18\a \x03(\tR\bwarnings\x12>\n" +
+	"\n" +
+	"suggestion\x18\b \x01(\v2\x1e.millstream.v1.AlertSuggestionR\n" +
+	"suggestionB\r\n" +
+	"\v_peak_value\"s\n" +
+	"\x0fAlertSuggestion\x12\x15\n" +
+	"\x06for_ms\x18\x01 \x01(\x04R\x05forMs\x12$\n" +
+	"\x0ekeep_firing_ms\x18\x02 \x01(\x04R\fkeepFiringMs\x12#\n" +
+	"\rfirings_total\x18\x03 \x01(\rR\ffiringsTotal\"Y\n" +
 	"\x17ListAlertHistoryRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\tR\x05since\x12\x14\n" +
@@ -2314,12 +2529,18 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\x13ALERT_STATE_UNKNOWN\x10\x01\x12\x12\n" +
 	"\x0eALERT_STATE_OK\x10\x02\x12\x16\n" +
 	"\x12ALERT_STATE_FIRING\x10\x03\x12\x17\n" +
-	"\x13ALERT_STATE_FAILING\x10\x04*\xad\x01\n" +
+	"\x13ALERT_STATE_FAILING\x10\x04*\x88\x03\n" +
 	"\x14AlertDestinationKind\x12&\n" +
 	"\"ALERT_DESTINATION_KIND_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eALERT_DESTINATION_KIND_WEBHOOK\x10\x01\x12 \n" +
 	"\x1cALERT_DESTINATION_KIND_SLACK\x10\x02\x12'\n" +
-	"#ALERT_DESTINATION_KIND_ALERTMANAGER\x10\x03*\x95\x01\n" +
+	"#ALERT_DESTINATION_KIND_ALERTMANAGER\x10\x03\x12 \n" +
+	"\x1cALERT_DESTINATION_KIND_EMAIL\x10\x04\x12 \n" +
+	"\x1cALERT_DESTINATION_KIND_TEAMS\x10\x05\x12&\n" +
+	"\"ALERT_DESTINATION_KIND_GOOGLE_CHAT\x10\x06\x12\"\n" +
+	"\x1eALERT_DESTINATION_KIND_DISCORD\x10\a\x12$\n" +
+	" ALERT_DESTINATION_KIND_PAGERDUTY\x10\b\x12#\n" +
+	"\x1fALERT_DESTINATION_KIND_TEMPLATE\x10\t*\x95\x01\n" +
 	"\vAlertAction\x12\x1c\n" +
 	"\x18ALERT_ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ALERT_ACTION_CREATED\x10\x01\x12\x18\n" +
@@ -2358,7 +2579,7 @@ func file_millstream_v1_alert_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_alert_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millstream_v1_alert_service_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_millstream_v1_alert_service_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_millstream_v1_alert_service_proto_goTypes = []any{
 	(AlertKind)(0),                         // 0: millstream.v1.AlertKind
 	(AlertState)(0),                        // 1: millstream.v1.AlertState
@@ -2381,65 +2602,70 @@ var file_millstream_v1_alert_service_proto_goTypes = []any{
 	(*ListAlertsResponse)(nil),             // 18: millstream.v1.ListAlertsResponse
 	(*TestAlertRuleRequest)(nil),           // 19: millstream.v1.TestAlertRuleRequest
 	(*TestAlertRuleResponse)(nil),          // 20: millstream.v1.TestAlertRuleResponse
-	(*ListAlertHistoryRequest)(nil),        // 21: millstream.v1.ListAlertHistoryRequest
-	(*ListAlertHistoryResponse)(nil),       // 22: millstream.v1.ListAlertHistoryResponse
-	(*AlertEvent)(nil),                     // 23: millstream.v1.AlertEvent
-	(*AlertSample)(nil),                    // 24: millstream.v1.AlertSample
-	(*ListAlertDestinationsRequest)(nil),   // 25: millstream.v1.ListAlertDestinationsRequest
-	(*ListAlertDestinationsResponse)(nil),  // 26: millstream.v1.ListAlertDestinationsResponse
-	(*DeleteAlertDestinationRequest)(nil),  // 27: millstream.v1.DeleteAlertDestinationRequest
-	(*DeleteAlertDestinationResponse)(nil), // 28: millstream.v1.DeleteAlertDestinationResponse
-	(*TestAlertDestinationRequest)(nil),    // 29: millstream.v1.TestAlertDestinationRequest
-	(*TestAlertDestinationResponse)(nil),   // 30: millstream.v1.TestAlertDestinationResponse
-	nil,                                    // 31: millstream.v1.AlertRule.LabelsEntry
-	nil,                                    // 32: millstream.v1.AlertFiring.GroupEntry
-	nil,                                    // 33: millstream.v1.AlertEvent.GroupEntry
+	(*AlertSuggestion)(nil),                // 21: millstream.v1.AlertSuggestion
+	(*ListAlertHistoryRequest)(nil),        // 22: millstream.v1.ListAlertHistoryRequest
+	(*ListAlertHistoryResponse)(nil),       // 23: millstream.v1.ListAlertHistoryResponse
+	(*AlertEvent)(nil),                     // 24: millstream.v1.AlertEvent
+	(*AlertSample)(nil),                    // 25: millstream.v1.AlertSample
+	(*ListAlertDestinationsRequest)(nil),   // 26: millstream.v1.ListAlertDestinationsRequest
+	(*ListAlertDestinationsResponse)(nil),  // 27: millstream.v1.ListAlertDestinationsResponse
+	(*DeleteAlertDestinationRequest)(nil),  // 28: millstream.v1.DeleteAlertDestinationRequest
+	(*DeleteAlertDestinationResponse)(nil), // 29: millstream.v1.DeleteAlertDestinationResponse
+	(*TestAlertDestinationRequest)(nil),    // 30: millstream.v1.TestAlertDestinationRequest
+	(*TestAlertDestinationResponse)(nil),   // 31: millstream.v1.TestAlertDestinationResponse
+	nil,                                    // 32: millstream.v1.AlertRule.LabelsEntry
+	nil,                                    // 33: millstream.v1.AlertFiring.GroupEntry
+	nil,                                    // 34: millstream.v1.AlertDestination.HeadersEntry
+	nil,                                    // 35: millstream.v1.AlertEvent.GroupEntry
 }
 var file_millstream_v1_alert_service_proto_depIdxs = []int32{
 	0,  // 0: millstream.v1.AlertRule.kind:type_name -> millstream.v1.AlertKind
-	31, // 1: millstream.v1.AlertRule.labels:type_name -> millstream.v1.AlertRule.LabelsEntry
+	32, // 1: millstream.v1.AlertRule.labels:type_name -> millstream.v1.AlertRule.LabelsEntry
 	5,  // 2: millstream.v1.Alert.rule:type_name -> millstream.v1.AlertRule
 	7,  // 3: millstream.v1.Alert.status:type_name -> millstream.v1.AlertStatus
 	1,  // 4: millstream.v1.AlertStatus.state:type_name -> millstream.v1.AlertState
 	8,  // 5: millstream.v1.AlertStatus.firing:type_name -> millstream.v1.AlertFiring
-	32, // 6: millstream.v1.AlertFiring.group:type_name -> millstream.v1.AlertFiring.GroupEntry
-	2,  // 7: millstream.v1.AlertDestination.kind:type_name -> millstream.v1.AlertDestinationKind
-	5,  // 8: millstream.v1.ApplyAlertsRequest.rules:type_name -> millstream.v1.AlertRule
-	9,  // 9: millstream.v1.ApplyAlertsRequest.destinations:type_name -> millstream.v1.AlertDestination
-	3,  // 10: millstream.v1.AlertChange.action:type_name -> millstream.v1.AlertAction
-	11, // 11: millstream.v1.ApplyAlertsResponse.rules:type_name -> millstream.v1.AlertChange
-	11, // 12: millstream.v1.ApplyAlertsResponse.destinations:type_name -> millstream.v1.AlertChange
-	6,  // 13: millstream.v1.ListAlertsResponse.alerts:type_name -> millstream.v1.Alert
-	5,  // 14: millstream.v1.TestAlertRuleRequest.rule:type_name -> millstream.v1.AlertRule
-	8,  // 15: millstream.v1.TestAlertRuleResponse.firings:type_name -> millstream.v1.AlertFiring
-	23, // 16: millstream.v1.ListAlertHistoryResponse.events:type_name -> millstream.v1.AlertEvent
-	4,  // 17: millstream.v1.AlertEvent.kind:type_name -> millstream.v1.AlertEventKind
-	33, // 18: millstream.v1.AlertEvent.group:type_name -> millstream.v1.AlertEvent.GroupEntry
-	24, // 19: millstream.v1.AlertEvent.samples:type_name -> millstream.v1.AlertSample
-	9,  // 20: millstream.v1.ListAlertDestinationsResponse.destinations:type_name -> millstream.v1.AlertDestination
-	10, // 21: millstream.v1.AlertService.ApplyAlerts:input_type -> millstream.v1.ApplyAlertsRequest
-	13, // 22: millstream.v1.AlertService.DeleteAlertRule:input_type -> millstream.v1.DeleteAlertRuleRequest
-	15, // 23: millstream.v1.AlertService.MuteAlertRule:input_type -> millstream.v1.MuteAlertRuleRequest
-	17, // 24: millstream.v1.AlertService.ListAlerts:input_type -> millstream.v1.ListAlertsRequest
-	19, // 25: millstream.v1.AlertService.TestAlertRule:input_type -> millstream.v1.TestAlertRuleRequest
-	21, // 26: millstream.v1.AlertService.ListAlertHistory:input_type -> millstream.v1.ListAlertHistoryRequest
-	25, // 27: millstream.v1.AlertService.ListAlertDestinations:input_type -> millstream.v1.ListAlertDestinationsRequest
-	27, // 28: millstream.v1.AlertService.DeleteAlertDestination:input_type -> millstream.v1.DeleteAlertDestinationRequest
-	29, // 29: millstream.v1.AlertService.TestAlertDestination:input_type -> millstream.v1.TestAlertDestinationRequest
-	12, // 30: millstream.v1.AlertService.ApplyAlerts:output_type -> millstream.v1.ApplyAlertsResponse
-	14, // 31: millstream.v1.AlertService.DeleteAlertRule:output_type -> millstream.v1.DeleteAlertRuleResponse
-	16, // 32: millstream.v1.AlertService.MuteAlertRule:output_type -> millstream.v1.MuteAlertRuleResponse
-	18, // 33: millstream.v1.AlertService.ListAlerts:output_type -> millstream.v1.ListAlertsResponse
-	20, // 34: millstream.v1.AlertService.TestAlertRule:output_type -> millstream.v1.TestAlertRuleResponse
-	22, // 35: millstream.v1.AlertService.ListAlertHistory:output_type -> millstream.v1.ListAlertHistoryResponse
-	26, // 36: millstream.v1.AlertService.ListAlertDestinations:output_type -> millstream.v1.ListAlertDestinationsResponse
-	28, // 37: millstream.v1.AlertService.DeleteAlertDestination:output_type -> millstream.v1.DeleteAlertDestinationResponse
-	30, // 38: millstream.v1.AlertService.TestAlertDestination:output_type -> millstream.v1.TestAlertDestinationResponse
-	30, // [30:39] is the sub-list for method output_type
-	21, // [21:30] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	8,  // 6: millstream.v1.AlertStatus.pending:type_name -> millstream.v1.AlertFiring
+	33, // 7: millstream.v1.AlertFiring.group:type_name -> millstream.v1.AlertFiring.GroupEntry
+	2,  // 8: millstream.v1.AlertDestination.kind:type_name -> millstream.v1.AlertDestinationKind
+	34, // 9: millstream.v1.AlertDestination.headers:type_name -> millstream.v1.AlertDestination.HeadersEntry
+	5,  // 10: millstream.v1.ApplyAlertsRequest.rules:type_name -> millstream.v1.AlertRule
+	9,  // 11: millstream.v1.ApplyAlertsRequest.destinations:type_name -> millstream.v1.AlertDestination
+	3,  // 12: millstream.v1.AlertChange.action:type_name -> millstream.v1.AlertAction
+	11, // 13: millstream.v1.ApplyAlertsResponse.rules:type_name -> millstream.v1.AlertChange
+	11, // 14: millstream.v1.ApplyAlertsResponse.destinations:type_name -> millstream.v1.AlertChange
+	6,  // 15: millstream.v1.ListAlertsResponse.alerts:type_name -> millstream.v1.Alert
+	5,  // 16: millstream.v1.TestAlertRuleRequest.rule:type_name -> millstream.v1.AlertRule
+	8,  // 17: millstream.v1.TestAlertRuleResponse.firings:type_name -> millstream.v1.AlertFiring
+	21, // 18: millstream.v1.TestAlertRuleResponse.suggestion:type_name -> millstream.v1.AlertSuggestion
+	24, // 19: millstream.v1.ListAlertHistoryResponse.events:type_name -> millstream.v1.AlertEvent
+	4,  // 20: millstream.v1.AlertEvent.kind:type_name -> millstream.v1.AlertEventKind
+	35, // 21: millstream.v1.AlertEvent.group:type_name -> millstream.v1.AlertEvent.GroupEntry
+	25, // 22: millstream.v1.AlertEvent.samples:type_name -> millstream.v1.AlertSample
+	9,  // 23: millstream.v1.ListAlertDestinationsResponse.destinations:type_name -> millstream.v1.AlertDestination
+	10, // 24: millstream.v1.AlertService.ApplyAlerts:input_type -> millstream.v1.ApplyAlertsRequest
+	13, // 25: millstream.v1.AlertService.DeleteAlertRule:input_type -> millstream.v1.DeleteAlertRuleRequest
+	15, // 26: millstream.v1.AlertService.MuteAlertRule:input_type -> millstream.v1.MuteAlertRuleRequest
+	17, // 27: millstream.v1.AlertService.ListAlerts:input_type -> millstream.v1.ListAlertsRequest
+	19, // 28: millstream.v1.AlertService.TestAlertRule:input_type -> millstream.v1.TestAlertRuleRequest
+	22, // 29: millstream.v1.AlertService.ListAlertHistory:input_type -> millstream.v1.ListAlertHistoryRequest
+	26, // 30: millstream.v1.AlertService.ListAlertDestinations:input_type -> millstream.v1.ListAlertDestinationsRequest
+	28, // 31: millstream.v1.AlertService.DeleteAlertDestination:input_type -> millstream.v1.DeleteAlertDestinationRequest
+	30, // 32: millstream.v1.AlertService.TestAlertDestination:input_type -> millstream.v1.TestAlertDestinationRequest
+	12, // 33: millstream.v1.AlertService.ApplyAlerts:output_type -> millstream.v1.ApplyAlertsResponse
+	14, // 34: millstream.v1.AlertService.DeleteAlertRule:output_type -> millstream.v1.DeleteAlertRuleResponse
+	16, // 35: millstream.v1.AlertService.MuteAlertRule:output_type -> millstream.v1.MuteAlertRuleResponse
+	18, // 36: millstream.v1.AlertService.ListAlerts:output_type -> millstream.v1.ListAlertsResponse
+	20, // 37: millstream.v1.AlertService.TestAlertRule:output_type -> millstream.v1.TestAlertRuleResponse
+	23, // 38: millstream.v1.AlertService.ListAlertHistory:output_type -> millstream.v1.ListAlertHistoryResponse
+	27, // 39: millstream.v1.AlertService.ListAlertDestinations:output_type -> millstream.v1.ListAlertDestinationsResponse
+	29, // 40: millstream.v1.AlertService.DeleteAlertDestination:output_type -> millstream.v1.DeleteAlertDestinationResponse
+	31, // 41: millstream.v1.AlertService.TestAlertDestination:output_type -> millstream.v1.TestAlertDestinationResponse
+	33, // [33:42] is the sub-list for method output_type
+	24, // [24:33] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_alert_service_proto_init() }
@@ -2453,14 +2679,14 @@ func file_millstream_v1_alert_service_proto_init() {
 		(*TestAlertRuleRequest_Rule)(nil),
 	}
 	file_millstream_v1_alert_service_proto_msgTypes[15].OneofWrappers = []any{}
-	file_millstream_v1_alert_service_proto_msgTypes[18].OneofWrappers = []any{}
+	file_millstream_v1_alert_service_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_alert_service_proto_rawDesc), len(file_millstream_v1_alert_service_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   29,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

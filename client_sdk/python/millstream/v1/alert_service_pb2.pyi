@@ -93,9 +93,21 @@ class _AlertDestinationKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_
     """A message for a Slack-compatible incoming webhook."""
     ALERT_DESTINATION_KIND_ALERTMANAGER: _AlertDestinationKind.ValueType  # 3
     """Version 2 of the API of Prometheus' Alertmanager."""
+    ALERT_DESTINATION_KIND_EMAIL: _AlertDestinationKind.ValueType  # 4
+    """An e-mail over SMTP."""
+    ALERT_DESTINATION_KIND_TEAMS: _AlertDestinationKind.ValueType  # 5
+    """An Adaptive Card for a webhook of a Microsoft Teams workflow."""
+    ALERT_DESTINATION_KIND_GOOGLE_CHAT: _AlertDestinationKind.ValueType  # 6
+    """A message for a webhook of a Google Chat space."""
+    ALERT_DESTINATION_KIND_DISCORD: _AlertDestinationKind.ValueType  # 7
+    """A message for a webhook of a Discord channel."""
+    ALERT_DESTINATION_KIND_PAGERDUTY: _AlertDestinationKind.ValueType  # 8
+    """Version 2 of PagerDuty's Events API."""
+    ALERT_DESTINATION_KIND_TEMPLATE: _AlertDestinationKind.ValueType  # 9
+    """A POST whose body is `AlertDestination.body_template` with the values of the notification."""
 
 class AlertDestinationKind(_AlertDestinationKind, metaclass=_AlertDestinationKindEnumTypeWrapper):
-    """The format of a destination's notifications."""
+    """The format of a destination's notifications. The kinds after ALERTMANAGER need metadata version 13."""
 
 ALERT_DESTINATION_KIND_UNSPECIFIED: AlertDestinationKind.ValueType  # 0
 """Invalid."""
@@ -105,6 +117,18 @@ ALERT_DESTINATION_KIND_SLACK: AlertDestinationKind.ValueType  # 2
 """A message for a Slack-compatible incoming webhook."""
 ALERT_DESTINATION_KIND_ALERTMANAGER: AlertDestinationKind.ValueType  # 3
 """Version 2 of the API of Prometheus' Alertmanager."""
+ALERT_DESTINATION_KIND_EMAIL: AlertDestinationKind.ValueType  # 4
+"""An e-mail over SMTP."""
+ALERT_DESTINATION_KIND_TEAMS: AlertDestinationKind.ValueType  # 5
+"""An Adaptive Card for a webhook of a Microsoft Teams workflow."""
+ALERT_DESTINATION_KIND_GOOGLE_CHAT: AlertDestinationKind.ValueType  # 6
+"""A message for a webhook of a Google Chat space."""
+ALERT_DESTINATION_KIND_DISCORD: AlertDestinationKind.ValueType  # 7
+"""A message for a webhook of a Discord channel."""
+ALERT_DESTINATION_KIND_PAGERDUTY: AlertDestinationKind.ValueType  # 8
+"""Version 2 of PagerDuty's Events API."""
+ALERT_DESTINATION_KIND_TEMPLATE: AlertDestinationKind.ValueType  # 9
+"""A POST whose body is `AlertDestination.body_template` with the values of the notification."""
 Global___AlertDestinationKind: _TypeAlias = AlertDestinationKind  # noqa: Y015
 
 class _AlertAction:
@@ -209,6 +233,9 @@ class AlertRule(_message.Message):
     DESTINATIONS_FIELD_NUMBER: _builtins.int
     LABELS_FIELD_NUMBER: _builtins.int
     DESCRIPTION_FIELD_NUMBER: _builtins.int
+    FOR_MS_FIELD_NUMBER: _builtins.int
+    KEEP_FIRING_MS_FIELD_NUMBER: _builtins.int
+    REMIND_MS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Up to 100 ASCII letters, digits, dots, underscores and hyphens. Unique in the cluster."""
     query: _builtins.str
@@ -227,6 +254,14 @@ class AlertRule(_message.Message):
     """
     description: _builtins.str
     """A text for the people who are notified."""
+    for_ms: _builtins.int
+    """How long the condition must hold without interruption before a group fires, milliseconds. Zero: it fires at once. Not for
+    NEW_PATTERN. This field and the next two need metadata version 13.
+    """
+    keep_firing_ms: _builtins.int
+    """How long the condition must be absent without interruption before a group resolves, milliseconds. Zero: it resolves at once."""
+    remind_ms: _builtins.int
+    """The time between two reminders of a group that keeps firing, milliseconds; at least a minute. Zero: no reminders."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """As in `SearchRequest`."""
@@ -258,10 +293,13 @@ class AlertRule(_message.Message):
         destinations: _abc.Iterable[_builtins.str] | None = ...,
         labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         description: _builtins.str = ...,
+        for_ms: _builtins.int = ...,
+        keep_firing_ms: _builtins.int = ...,
+        remind_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["above", b"above", "baseline_ms", b"baseline_ms", "description", b"description", "destinations", b"destinations", "group_by", b"group_by", "kind", b"kind", "labels", b"labels", "name", b"name", "query", b"query", "statistic", b"statistic", "topics", b"topics", "window_ms", b"window_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["above", b"above", "baseline_ms", b"baseline_ms", "description", b"description", "destinations", b"destinations", "for_ms", b"for_ms", "group_by", b"group_by", "keep_firing_ms", b"keep_firing_ms", "kind", b"kind", "labels", b"labels", "name", b"name", "query", b"query", "remind_ms", b"remind_ms", "statistic", b"statistic", "topics", b"topics", "window_ms", b"window_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -340,6 +378,8 @@ class AlertStatus(_message.Message):
     FIRING_FIELD_NUMBER: _builtins.int
     FIRING_TOTAL_FIELD_NUMBER: _builtins.int
     DELIVERY_ERROR_FIELD_NUMBER: _builtins.int
+    PENDING_FIELD_NUMBER: _builtins.int
+    PENDING_TOTAL_FIELD_NUMBER: _builtins.int
     state: Global___AlertState.ValueType
     """The state."""
     value: _builtins.float
@@ -354,6 +394,8 @@ class AlertStatus(_message.Message):
     """The number of groups that are firing."""
     delivery_error: _builtins.str
     """Why a notification has not been delivered yet. Empty: no delivery is failing."""
+    pending_total: _builtins.int
+    """The number of these groups."""
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Sentences for people about probable mistakes, such as a field that no line has."""
@@ -361,6 +403,12 @@ class AlertStatus(_message.Message):
     @_builtins.property
     def firing(self) -> _containers.RepeatedCompositeFieldContainer[Global___AlertFiring]:
         """The groups that are firing. A long list is cut."""
+
+    @_builtins.property
+    def pending(self) -> _containers.RepeatedCompositeFieldContainer[Global___AlertFiring]:
+        """The groups whose condition holds, but not yet for `AlertRule.for_ms`. They do not change `state`. Their `since_ms` is the time
+        at which the condition began to hold. A long list is cut.
+        """
 
     def __init__(
         self,
@@ -374,10 +422,12 @@ class AlertStatus(_message.Message):
         firing: _abc.Iterable[Global___AlertFiring] | None = ...,
         firing_total: _builtins.int = ...,
         delivery_error: _builtins.str = ...,
+        pending: _abc.Iterable[Global___AlertFiring] | None = ...,
+        pending_total: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_value", b"_value", "value", b"value"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_value", b"_value", "delivery_error", b"delivery_error", "error", b"error", "evaluated_ms", b"evaluated_ms", "firing", b"firing", "firing_total", b"firing_total", "since_ms", b"since_ms", "state", b"state", "value", b"value", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_value", b"_value", "delivery_error", b"delivery_error", "error", b"error", "evaluated_ms", b"evaluated_ms", "firing", b"firing", "firing_total", b"firing_total", "pending", b"pending", "pending_total", b"pending_total", "since_ms", b"since_ms", "state", b"state", "value", b"value", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__value: _TypeAlias = _typing.Literal["value"]  # noqa: Y015
     _WhichOneofArgType__value: _TypeAlias = _typing.Literal["_value", b"_value"]  # noqa: Y015
@@ -451,25 +501,73 @@ class AlertDestination(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class HeadersEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     NAME_FIELD_NUMBER: _builtins.int
     KIND_FIELD_NUMBER: _builtins.int
     URL_FIELD_NUMBER: _builtins.int
+    RECIPIENTS_FIELD_NUMBER: _builtins.int
+    SENDER_FIELD_NUMBER: _builtins.int
+    BODY_TEMPLATE_FIELD_NUMBER: _builtins.int
+    CONTENT_TYPE_FIELD_NUMBER: _builtins.int
+    HEADERS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """A name of the same form as `AlertRule.name`."""
     kind: Global___AlertDestinationKind.ValueType
     """The format."""
     url: _builtins.str
-    """An HTTP or HTTPS URL. It is a secret, and is never returned. Empty in a request: keep the stored URL."""
+    """An HTTP or HTTPS URL. It is a secret, and is never returned. Empty in a request: keep the stored URL and headers.
+
+    For EMAIL, it is `smtp://USER:PASSWORD@HOST:PORT`, which uses STARTTLS, or `smtps://` for implicit TLS. For PAGERDUTY, it is
+    the integration key, or `https://KEY@HOST/v2/enqueue` for another service region.
+    """
+    sender: _builtins.str
+    """Only for EMAIL: the address of the sender."""
+    body_template: _builtins.str
+    """Only for TEMPLATE: the body, with placeholders such as `{{summary}}`. Each value is escaped for its place."""
+    content_type: _builtins.str
+    """Only for TEMPLATE: the media type of the body, which decides how values are escaped. Empty: `application/json`."""
+    @_builtins.property
+    def recipients(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Only for EMAIL: the addresses of the recipients."""
+
+    @_builtins.property
+    def headers(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Only for TEMPLATE: further HTTP headers, such as `Authorization`. They are secrets, and are never returned."""
+
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         kind: Global___AlertDestinationKind.ValueType = ...,
         url: _builtins.str = ...,
+        recipients: _abc.Iterable[_builtins.str] | None = ...,
+        sender: _builtins.str = ...,
+        body_template: _builtins.str = ...,
+        content_type: _builtins.str = ...,
+        headers: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "name", b"name", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body_template", b"body_template", "content_type", b"content_type", "headers", b"headers", "kind", b"kind", "name", b"name", "recipients", b"recipients", "sender", b"sender", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -779,6 +877,7 @@ class TestAlertRuleResponse(_message.Message):
     STEP_MS_FIELD_NUMBER: _builtins.int
     PEAK_VALUE_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    SUGGESTION_FIELD_NUMBER: _builtins.int
     firings_total: _builtins.int
     """The number of these periods."""
     since_ms: _builtins.int
@@ -797,6 +896,10 @@ class TestAlertRuleResponse(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Sentences for people about probable mistakes, and about lines that the test could not count. Always show them."""
 
+    @_builtins.property
+    def suggestion(self) -> Global___AlertSuggestion:
+        """Options with which the rule would have fired far less often. Unset: the rule does not flap."""
+
     def __init__(
         self,
         *,
@@ -807,16 +910,47 @@ class TestAlertRuleResponse(_message.Message):
         step_ms: _builtins.int = ...,
         peak_value: _builtins.float | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        suggestion: Global___AlertSuggestion | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_peak_value", b"_peak_value", "peak_value", b"peak_value"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_peak_value", b"_peak_value", "peak_value", b"peak_value", "suggestion", b"suggestion"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_peak_value", b"_peak_value", "firings", b"firings", "firings_total", b"firings_total", "peak_value", b"peak_value", "since_ms", b"since_ms", "step_ms", b"step_ms", "until_ms", b"until_ms", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_peak_value", b"_peak_value", "firings", b"firings", "firings_total", b"firings_total", "peak_value", b"peak_value", "since_ms", b"since_ms", "step_ms", b"step_ms", "suggestion", b"suggestion", "until_ms", b"until_ms", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__peak_value: _TypeAlias = _typing.Literal["peak_value"]  # noqa: Y015
     _WhichOneofArgType__peak_value: _TypeAlias = _typing.Literal["_peak_value", b"_peak_value"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__peak_value) -> _WhichOneofReturnType__peak_value | None: ...
 
 Global___TestAlertRuleResponse: _TypeAlias = TestAlertRuleResponse  # noqa: Y015
+
+@_typing.final
+class AlertSuggestion(_message.Message):
+    """Options that keep a rule from firing and resolving repeatedly."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FOR_MS_FIELD_NUMBER: _builtins.int
+    KEEP_FIRING_MS_FIELD_NUMBER: _builtins.int
+    FIRINGS_TOTAL_FIELD_NUMBER: _builtins.int
+    for_ms: _builtins.int
+    """As in `AlertRule`."""
+    keep_firing_ms: _builtins.int
+    """As in `AlertRule`."""
+    firings_total: _builtins.int
+    """How often the rule would have fired with these options."""
+    def __init__(
+        self,
+        *,
+        for_ms: _builtins.int = ...,
+        keep_firing_ms: _builtins.int = ...,
+        firings_total: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["firings_total", b"firings_total", "for_ms", b"for_ms", "keep_firing_ms", b"keep_firing_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AlertSuggestion: _TypeAlias = AlertSuggestion  # noqa: Y015
 
 @_typing.final
 class ListAlertHistoryRequest(_message.Message):

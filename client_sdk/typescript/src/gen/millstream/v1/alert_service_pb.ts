@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/alert_service.proto.
  */
 export const file_millstream_v1_alert_service: GenFile = /*@__PURE__*/
-  fileDesc("CiFtaWxsc3RyZWFtL3YxL2FsZXJ0X3NlcnZpY2UucHJvdG8SDW1pbGxzdHJlYW0udjEizAIKCUFsZXJ0UnVsZRIMCgRuYW1lGAEgASgJEg4KBnRvcGljcxgCIAMoCRINCgVxdWVyeRgDIAEoCRImCgRraW5kGAQgASgOMhgubWlsbHN0cmVhbS52MS5BbGVydEtpbmQSEQoJd2luZG93X21zGAUgASgEEg0KBWFib3ZlGAYgASgBEhEKCXN0YXRpc3RpYxgHIAEoCRIQCghncm91cF9ieRgIIAMoCRITCgtiYXNlbGluZV9tcxgJIAEoBBIUCgxkZXN0aW5hdGlvbnMYCiADKAkSNAoGbGFiZWxzGAsgAygLMiQubWlsbHN0cmVhbS52MS5BbGVydFJ1bGUuTGFiZWxzRW50cnkSEwoLZGVzY3JpcHRpb24YDCABKAkaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASLhAQoFQWxlcnQSJgoEcnVsZRgBIAEoCzIYLm1pbGxzdHJlYW0udjEuQWxlcnRSdWxlEg0KBW93bmVyGAIgASgJEg4KBnNvdXJjZRgDIAEoCRISCgpjcmVhdGVkX21zGAQgASgDEhIKCnVwZGF0ZWRfbXMYBSABKAMSFgoObXV0ZWRfdW50aWxfbXMYBiABKAMSEwoLbXV0ZV9yZWFzb24YByABKAkSKgoGc3RhdHVzGAggASgLMhoubWlsbHN0cmVhbS52MS5BbGVydFN0YXR1cxIQCghlZGl0YWJsZRgJIAEoCCL4AQoLQWxlcnRTdGF0dXMSKAoFc3RhdGUYASABKA4yGS5taWxsc3RyZWFtLnYxLkFsZXJ0U3RhdGUSEgoFdmFsdWUYAiABKAFIAIgBARIQCghzaW5jZV9tcxgDIAEoAxIUCgxldmFsdWF0ZWRfbXMYBCABKAMSDQoFZXJyb3IYBSABKAkSEAoId2FybmluZ3MYBiADKAkSKgoGZmlyaW5nGAcgAygLMhoubWlsbHN0cmVhbS52MS5BbGVydEZpcmluZxIUCgxmaXJpbmdfdG90YWwYCCABKA0SFgoOZGVsaXZlcnlfZXJyb3IYCSABKAlCCAoGX3ZhbHVlIrMBCgtBbGVydEZpcmluZxI0CgVncm91cBgBIAMoCzIlLm1pbGxzdHJlYW0udjEuQWxlcnRGaXJpbmcuR3JvdXBFbnRyeRINCgV2YWx1ZRgCIAEoARIQCghzaW5jZV9tcxgDIAEoAxIQCgh1bnRpbF9tcxgEIAEoAxINCgVxdWVyeRgFIAEoCRosCgpHcm91cEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiZQoQQWxlcnREZXN0aW5hdGlvbhIMCgRuYW1lGAEgASgJEjEKBGtpbmQYAiABKA4yIy5taWxsc3RyZWFtLnYxLkFsZXJ0RGVzdGluYXRpb25LaW5kEhAKA3VybBgDIAEoCUIDgAEBItcBChJBcHBseUFsZXJ0c1JlcXVlc3QSJwoFcnVsZXMYASADKAsyGC5taWxsc3RyZWFtLnYxLkFsZXJ0UnVsZRI1CgxkZXN0aW5hdGlvbnMYAiADKAsyHy5taWxsc3RyZWFtLnYxLkFsZXJ0RGVzdGluYXRpb24SEwoLY3JlYXRlX29ubHkYAyABKAgSFQoNdmFsaWRhdGVfb25seRgEIAEoCBIOCgZzb3VyY2UYBSABKAkSDQoFcHJ1bmUYBiABKAgSFgoOdGFrZV9vd25lcnNoaXAYByABKAgiWQoLQWxlcnRDaGFuZ2USDAoEbmFtZRgBIAEoCRIqCgZhY3Rpb24YAiABKA4yGi5taWxsc3RyZWFtLnYxLkFsZXJ0QWN0aW9uEhAKCHdhcm5pbmdzGAMgAygJInIKE0FwcGx5QWxlcnRzUmVzcG9uc2USKQoFcnVsZXMYASADKAsyGi5taWxsc3RyZWFtLnYxLkFsZXJ0Q2hhbmdlEjAKDGRlc3RpbmF0aW9ucxgCIAMoCzIaLm1pbGxzdHJlYW0udjEuQWxlcnRDaGFuZ2UiJgoWRGVsZXRlQWxlcnRSdWxlUmVxdWVzdBIMCgRuYW1lGAEgASgJIhkKF0RlbGV0ZUFsZXJ0UnVsZVJlc3BvbnNlIkkKFE11dGVBbGVydFJ1bGVSZXF1ZXN0EgwKBG5hbWUYASABKAkSEwoLZHVyYXRpb25fbXMYAiABKAQSDgoGcmVhc29uGAMgASgJIi8KFU11dGVBbGVydFJ1bGVSZXNwb25zZRIWCg5tdXRlZF91bnRpbF9tcxgBIAEoAyIhChFMaXN0QWxlcnRzUmVxdWVzdBIMCgRuYW1lGAEgASgJIjoKEkxpc3RBbGVydHNSZXNwb25zZRIkCgZhbGVydHMYASADKAsyFC5taWxsc3RyZWFtLnYxLkFsZXJ0InkKFFRlc3RBbGVydFJ1bGVSZXF1ZXN0Eg4KBG5hbWUYASABKAlIABIoCgRydWxlGAIgASgLMhgubWlsbHN0cmVhbS52MS5BbGVydFJ1bGVIABINCgVzaW5jZRgDIAEoCRINCgV1bnRpbBgEIAEoCUIJCgdzdWJqZWN0IsoBChVUZXN0QWxlcnRSdWxlUmVzcG9uc2USKwoHZmlyaW5ncxgBIAMoCzIaLm1pbGxzdHJlYW0udjEuQWxlcnRGaXJpbmcSFQoNZmlyaW5nc190b3RhbBgCIAEoDRIQCghzaW5jZV9tcxgDIAEoAxIQCgh1bnRpbF9tcxgEIAEoAxIPCgdzdGVwX21zGAUgASgEEhcKCnBlYWtfdmFsdWUYBiABKAFIAIgBARIQCgh3YXJuaW5ncxgHIAMoCUINCgtfcGVha192YWx1ZSJFChdMaXN0QWxlcnRIaXN0b3J5UmVxdWVzdBIMCgRuYW1lGAEgASgJEg0KBXNpbmNlGAIgASgJEg0KBWxpbWl0GAMgASgNIlwKGExpc3RBbGVydEhpc3RvcnlSZXNwb25zZRIpCgZldmVudHMYASADKAsyGS5taWxsc3RyZWFtLnYxLkFsZXJ0RXZlbnQSFQoNbGltaXRfcmVhY2hlZBgCIAEoCCLzAgoKQWxlcnRFdmVudBIKCgJpZBgBIAEoCRIMCgRydWxlGAIgASgJEisKBGtpbmQYAyABKA4yHS5taWxsc3RyZWFtLnYxLkFsZXJ0RXZlbnRLaW5kEg8KB3RpbWVfbXMYBCABKAMSMwoFZ3JvdXAYBSADKAsyJC5taWxsc3RyZWFtLnYxLkFsZXJ0RXZlbnQuR3JvdXBFbnRyeRISCgV2YWx1ZRgGIAEoAUgAiAEBEg8KB21lc3NhZ2UYByABKAkSDQoFbXV0ZWQYCCABKAgSKwoHc2FtcGxlcxgJIAMoCzIaLm1pbGxzdHJlYW0udjEuQWxlcnRTYW1wbGUSDQoFb3duZXIYCiABKAkSDgoGdG9waWNzGAsgAygJEg0KBXF1ZXJ5GAwgASgJEhEKCXdpbmRvd19tcxgNIAEoBBosCgpHcm91cEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCCAoGX3ZhbHVlIj8KC0FsZXJ0U2FtcGxlEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoDRIOCgZvZmZzZXQYAyABKAQiHgocTGlzdEFsZXJ0RGVzdGluYXRpb25zUmVxdWVzdCJWCh1MaXN0QWxlcnREZXN0aW5hdGlvbnNSZXNwb25zZRI1CgxkZXN0aW5hdGlvbnMYASADKAsyHy5taWxsc3RyZWFtLnYxLkFsZXJ0RGVzdGluYXRpb24iLQodRGVsZXRlQWxlcnREZXN0aW5hdGlvblJlcXVlc3QSDAoEbmFtZRgBIAEoCSIgCh5EZWxldGVBbGVydERlc3RpbmF0aW9uUmVzcG9uc2UiKwobVGVzdEFsZXJ0RGVzdGluYXRpb25SZXF1ZXN0EgwKBG5hbWUYASABKAkiLQocVGVzdEFsZXJ0RGVzdGluYXRpb25SZXNwb25zZRINCgVlcnJvchgBIAEoCSp1CglBbGVydEtpbmQSGgoWQUxFUlRfS0lORF9VTlNQRUNJRklFRBAAEhgKFEFMRVJUX0tJTkRfVEhSRVNIT0xEEAESFgoSQUxFUlRfS0lORF9TSUxFTkNFEAISGgoWQUxFUlRfS0lORF9ORVdfUEFUVEVSThADKocBCgpBbGVydFN0YXRlEhsKF0FMRVJUX1NUQVRFX1VOU1BFQ0lGSUVEEAASFwoTQUxFUlRfU1RBVEVfVU5LTk9XThABEhIKDkFMRVJUX1NUQVRFX09LEAISFgoSQUxFUlRfU1RBVEVfRklSSU5HEAMSFwoTQUxFUlRfU1RBVEVfRkFJTElORxAEKq0BChRBbGVydERlc3RpbmF0aW9uS2luZBImCiJBTEVSVF9ERVNUSU5BVElPTl9LSU5EX1VOU1BFQ0lGSUVEEAASIgoeQUxFUlRfREVTVElOQVRJT05fS0lORF9XRUJIT09LEAESIAocQUxFUlRfREVTVElOQVRJT05fS0lORF9TTEFDSxACEicKI0FMRVJUX0RFU1RJTkFUSU9OX0tJTkRfQUxFUlRNQU5BR0VSEAMqlQEKC0FsZXJ0QWN0aW9uEhwKGEFMRVJUX0FDVElPTl9VTlNQRUNJRklFRBAAEhgKFEFMRVJUX0FDVElPTl9DUkVBVEVEEAESGAoUQUxFUlRfQUNUSU9OX1VQREFURUQQAhIaChZBTEVSVF9BQ1RJT05fVU5DSEFOR0VEEAMSGAoUQUxFUlRfQUNUSU9OX0RFTEVURUQQBCqsAQoOQWxlcnRFdmVudEtpbmQSIAocQUxFUlRfRVZFTlRfS0lORF9VTlNQRUNJRklFRBAAEhsKF0FMRVJUX0VWRU5UX0tJTkRfRklSSU5HEAESHQoZQUxFUlRfRVZFTlRfS0lORF9SRVNPTFZFRBACEhwKGEFMRVJUX0VWRU5UX0tJTkRfRkFJTElORxADEh4KGkFMRVJUX0VWRU5UX0tJTkRfUkVDT1ZFUkVEEAQypgcKDEFsZXJ0U2VydmljZRJUCgtBcHBseUFsZXJ0cxIhLm1pbGxzdHJlYW0udjEuQXBwbHlBbGVydHNSZXF1ZXN0GiIubWlsbHN0cmVhbS52MS5BcHBseUFsZXJ0c1Jlc3BvbnNlEmAKD0RlbGV0ZUFsZXJ0UnVsZRIlLm1pbGxzdHJlYW0udjEuRGVsZXRlQWxlcnRSdWxlUmVxdWVzdBomLm1pbGxzdHJlYW0udjEuRGVsZXRlQWxlcnRSdWxlUmVzcG9uc2USWgoNTXV0ZUFsZXJ0UnVsZRIjLm1pbGxzdHJlYW0udjEuTXV0ZUFsZXJ0UnVsZVJlcXVlc3QaJC5taWxsc3RyZWFtLnYxLk11dGVBbGVydFJ1bGVSZXNwb25zZRJWCgpMaXN0QWxlcnRzEiAubWlsbHN0cmVhbS52MS5MaXN0QWxlcnRzUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuTGlzdEFsZXJ0c1Jlc3BvbnNlIgOQAgESXwoNVGVzdEFsZXJ0UnVsZRIjLm1pbGxzdHJlYW0udjEuVGVzdEFsZXJ0UnVsZVJlcXVlc3QaJC5taWxsc3RyZWFtLnYxLlRlc3RBbGVydFJ1bGVSZXNwb25zZSIDkAIBEmgKEExpc3RBbGVydEhpc3RvcnkSJi5taWxsc3RyZWFtLnYxLkxpc3RBbGVydEhpc3RvcnlSZXF1ZXN0GicubWlsbHN0cmVhbS52MS5MaXN0QWxlcnRIaXN0b3J5UmVzcG9uc2UiA5ACARJ3ChVMaXN0QWxlcnREZXN0aW5hdGlvbnMSKy5taWxsc3RyZWFtLnYxLkxpc3RBbGVydERlc3RpbmF0aW9uc1JlcXVlc3QaLC5taWxsc3RyZWFtLnYxLkxpc3RBbGVydERlc3RpbmF0aW9uc1Jlc3BvbnNlIgOQAgESdQoWRGVsZXRlQWxlcnREZXN0aW5hdGlvbhIsLm1pbGxzdHJlYW0udjEuRGVsZXRlQWxlcnREZXN0aW5hdGlvblJlcXVlc3QaLS5taWxsc3RyZWFtLnYxLkRlbGV0ZUFsZXJ0RGVzdGluYXRpb25SZXNwb25zZRJvChRUZXN0QWxlcnREZXN0aW5hdGlvbhIqLm1pbGxzdHJlYW0udjEuVGVzdEFsZXJ0RGVzdGluYXRpb25SZXF1ZXN0GisubWlsbHN0cmVhbS52MS5UZXN0QWxlcnREZXN0aW5hdGlvblJlc3BvbnNlQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z");
+  fileDesc("CiFtaWxsc3RyZWFtL3YxL2FsZXJ0X3NlcnZpY2UucHJvdG8SDW1pbGxzdHJlYW0udjEihwMKCUFsZXJ0UnVsZRIMCgRuYW1lGAEgASgJEg4KBnRvcGljcxgCIAMoCRINCgVxdWVyeRgDIAEoCRImCgRraW5kGAQgASgOMhgubWlsbHN0cmVhbS52MS5BbGVydEtpbmQSEQoJd2luZG93X21zGAUgASgEEg0KBWFib3ZlGAYgASgBEhEKCXN0YXRpc3RpYxgHIAEoCRIQCghncm91cF9ieRgIIAMoCRITCgtiYXNlbGluZV9tcxgJIAEoBBIUCgxkZXN0aW5hdGlvbnMYCiADKAkSNAoGbGFiZWxzGAsgAygLMiQubWlsbHN0cmVhbS52MS5BbGVydFJ1bGUuTGFiZWxzRW50cnkSEwoLZGVzY3JpcHRpb24YDCABKAkSDgoGZm9yX21zGA0gASgEEhYKDmtlZXBfZmlyaW5nX21zGA4gASgEEhEKCXJlbWluZF9tcxgPIAEoBBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIuEBCgVBbGVydBImCgRydWxlGAEgASgLMhgubWlsbHN0cmVhbS52MS5BbGVydFJ1bGUSDQoFb3duZXIYAiABKAkSDgoGc291cmNlGAMgASgJEhIKCmNyZWF0ZWRfbXMYBCABKAMSEgoKdXBkYXRlZF9tcxgFIAEoAxIWCg5tdXRlZF91bnRpbF9tcxgGIAEoAxITCgttdXRlX3JlYXNvbhgHIAEoCRIqCgZzdGF0dXMYCCABKAsyGi5taWxsc3RyZWFtLnYxLkFsZXJ0U3RhdHVzEhAKCGVkaXRhYmxlGAkgASgIIrwCCgtBbGVydFN0YXR1cxIoCgVzdGF0ZRgBIAEoDjIZLm1pbGxzdHJlYW0udjEuQWxlcnRTdGF0ZRISCgV2YWx1ZRgCIAEoAUgAiAEBEhAKCHNpbmNlX21zGAMgASgDEhQKDGV2YWx1YXRlZF9tcxgEIAEoAxINCgVlcnJvchgFIAEoCRIQCgh3YXJuaW5ncxgGIAMoCRIqCgZmaXJpbmcYByADKAsyGi5taWxsc3RyZWFtLnYxLkFsZXJ0RmlyaW5nEhQKDGZpcmluZ190b3RhbBgIIAEoDRIWCg5kZWxpdmVyeV9lcnJvchgJIAEoCRIrCgdwZW5kaW5nGAogAygLMhoubWlsbHN0cmVhbS52MS5BbGVydEZpcmluZxIVCg1wZW5kaW5nX3RvdGFsGAsgASgNQggKBl92YWx1ZSKzAQoLQWxlcnRGaXJpbmcSNAoFZ3JvdXAYASADKAsyJS5taWxsc3RyZWFtLnYxLkFsZXJ0RmlyaW5nLkdyb3VwRW50cnkSDQoFdmFsdWUYAiABKAESEAoIc2luY2VfbXMYAyABKAMSEAoIdW50aWxfbXMYBCABKAMSDQoFcXVlcnkYBSABKAkaLAoKR3JvdXBFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIqoCChBBbGVydERlc3RpbmF0aW9uEgwKBG5hbWUYASABKAkSMQoEa2luZBgCIAEoDjIjLm1pbGxzdHJlYW0udjEuQWxlcnREZXN0aW5hdGlvbktpbmQSEAoDdXJsGAMgASgJQgOAAQESEgoKcmVjaXBpZW50cxgEIAMoCRIOCgZzZW5kZXIYBSABKAkSFQoNYm9keV90ZW1wbGF0ZRgGIAEoCRIUCgxjb250ZW50X3R5cGUYByABKAkSQgoHaGVhZGVycxgIIAMoCzIsLm1pbGxzdHJlYW0udjEuQWxlcnREZXN0aW5hdGlvbi5IZWFkZXJzRW50cnlCA4ABARouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASLXAQoSQXBwbHlBbGVydHNSZXF1ZXN0EicKBXJ1bGVzGAEgAygLMhgubWlsbHN0cmVhbS52MS5BbGVydFJ1bGUSNQoMZGVzdGluYXRpb25zGAIgAygLMh8ubWlsbHN0cmVhbS52MS5BbGVydERlc3RpbmF0aW9uEhMKC2NyZWF0ZV9vbmx5GAMgASgIEhUKDXZhbGlkYXRlX29ubHkYBCABKAgSDgoGc291cmNlGAUgASgJEg0KBXBydW5lGAYgASgIEhYKDnRha2Vfb3duZXJzaGlwGAcgASgIIlkKC0FsZXJ0Q2hhbmdlEgwKBG5hbWUYASABKAkSKgoGYWN0aW9uGAIgASgOMhoubWlsbHN0cmVhbS52MS5BbGVydEFjdGlvbhIQCgh3YXJuaW5ncxgDIAMoCSJyChNBcHBseUFsZXJ0c1Jlc3BvbnNlEikKBXJ1bGVzGAEgAygLMhoubWlsbHN0cmVhbS52MS5BbGVydENoYW5nZRIwCgxkZXN0aW5hdGlvbnMYAiADKAsyGi5taWxsc3RyZWFtLnYxLkFsZXJ0Q2hhbmdlIiYKFkRlbGV0ZUFsZXJ0UnVsZVJlcXVlc3QSDAoEbmFtZRgBIAEoCSIZChdEZWxldGVBbGVydFJ1bGVSZXNwb25zZSJJChRNdXRlQWxlcnRSdWxlUmVxdWVzdBIMCgRuYW1lGAEgASgJEhMKC2R1cmF0aW9uX21zGAIgASgEEg4KBnJlYXNvbhgDIAEoCSIvChVNdXRlQWxlcnRSdWxlUmVzcG9uc2USFgoObXV0ZWRfdW50aWxfbXMYASABKAMiIQoRTGlzdEFsZXJ0c1JlcXVlc3QSDAoEbmFtZRgBIAEoCSI6ChJMaXN0QWxlcnRzUmVzcG9uc2USJAoGYWxlcnRzGAEgAygLMhQubWlsbHN0cmVhbS52MS5BbGVydCJ5ChRUZXN0QWxlcnRSdWxlUmVxdWVzdBIOCgRuYW1lGAEgASgJSAASKAoEcnVsZRgCIAEoCzIYLm1pbGxzdHJlYW0udjEuQWxlcnRSdWxlSAASDQoFc2luY2UYAyABKAkSDQoFdW50aWwYBCABKAlCCQoHc3ViamVjdCL+AQoVVGVzdEFsZXJ0UnVsZVJlc3BvbnNlEisKB2ZpcmluZ3MYASADKAsyGi5taWxsc3RyZWFtLnYxLkFsZXJ0RmlyaW5nEhUKDWZpcmluZ3NfdG90YWwYAiABKA0SEAoIc2luY2VfbXMYAyABKAMSEAoIdW50aWxfbXMYBCABKAMSDwoHc3RlcF9tcxgFIAEoBBIXCgpwZWFrX3ZhbHVlGAYgASgBSACIAQESEAoId2FybmluZ3MYByADKAkSMgoKc3VnZ2VzdGlvbhgIIAEoCzIeLm1pbGxzdHJlYW0udjEuQWxlcnRTdWdnZXN0aW9uQg0KC19wZWFrX3ZhbHVlIlAKD0FsZXJ0U3VnZ2VzdGlvbhIOCgZmb3JfbXMYASABKAQSFgoOa2VlcF9maXJpbmdfbXMYAiABKAQSFQoNZmlyaW5nc190b3RhbBgDIAEoDSJFChdMaXN0QWxlcnRIaXN0b3J5UmVxdWVzdBIMCgRuYW1lGAEgASgJEg0KBXNpbmNlGAIgASgJEg0KBWxpbWl0GAMgASgNIlwKGExpc3RBbGVydEhpc3RvcnlSZXNwb25zZRIpCgZldmVudHMYASADKAsyGS5taWxsc3RyZWFtLnYxLkFsZXJ0RXZlbnQSFQoNbGltaXRfcmVhY2hlZBgCIAEoCCLzAgoKQWxlcnRFdmVudBIKCgJpZBgBIAEoCRIMCgRydWxlGAIgASgJEisKBGtpbmQYAyABKA4yHS5taWxsc3RyZWFtLnYxLkFsZXJ0RXZlbnRLaW5kEg8KB3RpbWVfbXMYBCABKAMSMwoFZ3JvdXAYBSADKAsyJC5taWxsc3RyZWFtLnYxLkFsZXJ0RXZlbnQuR3JvdXBFbnRyeRISCgV2YWx1ZRgGIAEoAUgAiAEBEg8KB21lc3NhZ2UYByABKAkSDQoFbXV0ZWQYCCABKAgSKwoHc2FtcGxlcxgJIAMoCzIaLm1pbGxzdHJlYW0udjEuQWxlcnRTYW1wbGUSDQoFb3duZXIYCiABKAkSDgoGdG9waWNzGAsgAygJEg0KBXF1ZXJ5GAwgASgJEhEKCXdpbmRvd19tcxgNIAEoBBosCgpHcm91cEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCCAoGX3ZhbHVlIj8KC0FsZXJ0U2FtcGxlEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoDRIOCgZvZmZzZXQYAyABKAQiHgocTGlzdEFsZXJ0RGVzdGluYXRpb25zUmVxdWVzdCJWCh1MaXN0QWxlcnREZXN0aW5hdGlvbnNSZXNwb25zZRI1CgxkZXN0aW5hdGlvbnMYASADKAsyHy5taWxsc3RyZWFtLnYxLkFsZXJ0RGVzdGluYXRpb24iLQodRGVsZXRlQWxlcnREZXN0aW5hdGlvblJlcXVlc3QSDAoEbmFtZRgBIAEoCSIgCh5EZWxldGVBbGVydERlc3RpbmF0aW9uUmVzcG9uc2UiKwobVGVzdEFsZXJ0RGVzdGluYXRpb25SZXF1ZXN0EgwKBG5hbWUYASABKAkiLQocVGVzdEFsZXJ0RGVzdGluYXRpb25SZXNwb25zZRINCgVlcnJvchgBIAEoCSp1CglBbGVydEtpbmQSGgoWQUxFUlRfS0lORF9VTlNQRUNJRklFRBAAEhgKFEFMRVJUX0tJTkRfVEhSRVNIT0xEEAESFgoSQUxFUlRfS0lORF9TSUxFTkNFEAISGgoWQUxFUlRfS0lORF9ORVdfUEFUVEVSThADKocBCgpBbGVydFN0YXRlEhsKF0FMRVJUX1NUQVRFX1VOU1BFQ0lGSUVEEAASFwoTQUxFUlRfU1RBVEVfVU5LTk9XThABEhIKDkFMRVJUX1NUQVRFX09LEAISFgoSQUxFUlRfU1RBVEVfRklSSU5HEAMSFwoTQUxFUlRfU1RBVEVfRkFJTElORxAEKogDChRBbGVydERlc3RpbmF0aW9uS2luZBImCiJBTEVSVF9ERVNUSU5BVElPTl9LSU5EX1VOU1BFQ0lGSUVEEAASIgoeQUxFUlRfREVTVElOQVRJT05fS0lORF9XRUJIT09LEAESIAocQUxFUlRfREVTVElOQVRJT05fS0lORF9TTEFDSxACEicKI0FMRVJUX0RFU1RJTkFUSU9OX0tJTkRfQUxFUlRNQU5BR0VSEAMSIAocQUxFUlRfREVTVElOQVRJT05fS0lORF9FTUFJTBAEEiAKHEFMRVJUX0RFU1RJTkFUSU9OX0tJTkRfVEVBTVMQBRImCiJBTEVSVF9ERVNUSU5BVElPTl9LSU5EX0dPT0dMRV9DSEFUEAYSIgoeQUxFUlRfREVTVElOQVRJT05fS0lORF9ESVNDT1JEEAcSJAogQUxFUlRfREVTVElOQVRJT05fS0lORF9QQUdFUkRVVFkQCBIjCh9BTEVSVF9ERVNUSU5BVElPTl9LSU5EX1RFTVBMQVRFEAkqlQEKC0FsZXJ0QWN0aW9uEhwKGEFMRVJUX0FDVElPTl9VTlNQRUNJRklFRBAAEhgKFEFMRVJUX0FDVElPTl9DUkVBVEVEEAESGAoUQUxFUlRfQUNUSU9OX1VQREFURUQQAhIaChZBTEVSVF9BQ1RJT05fVU5DSEFOR0VEEAMSGAoUQUxFUlRfQUNUSU9OX0RFTEVURUQQBCqsAQoOQWxlcnRFdmVudEtpbmQSIAocQUxFUlRfRVZFTlRfS0lORF9VTlNQRUNJRklFRBAAEhsKF0FMRVJUX0VWRU5UX0tJTkRfRklSSU5HEAESHQoZQUxFUlRfRVZFTlRfS0lORF9SRVNPTFZFRBACEhwKGEFMRVJUX0VWRU5UX0tJTkRfRkFJTElORxADEh4KGkFMRVJUX0VWRU5UX0tJTkRfUkVDT1ZFUkVEEAQypgcKDEFsZXJ0U2VydmljZRJUCgtBcHBseUFsZXJ0cxIhLm1pbGxzdHJlYW0udjEuQXBwbHlBbGVydHNSZXF1ZXN0GiIubWlsbHN0cmVhbS52MS5BcHBseUFsZXJ0c1Jlc3BvbnNlEmAKD0RlbGV0ZUFsZXJ0UnVsZRIlLm1pbGxzdHJlYW0udjEuRGVsZXRlQWxlcnRSdWxlUmVxdWVzdBomLm1pbGxzdHJlYW0udjEuRGVsZXRlQWxlcnRSdWxlUmVzcG9uc2USWgoNTXV0ZUFsZXJ0UnVsZRIjLm1pbGxzdHJlYW0udjEuTXV0ZUFsZXJ0UnVsZVJlcXVlc3QaJC5taWxsc3RyZWFtLnYxLk11dGVBbGVydFJ1bGVSZXNwb25zZRJWCgpMaXN0QWxlcnRzEiAubWlsbHN0cmVhbS52MS5MaXN0QWxlcnRzUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuTGlzdEFsZXJ0c1Jlc3BvbnNlIgOQAgESXwoNVGVzdEFsZXJ0UnVsZRIjLm1pbGxzdHJlYW0udjEuVGVzdEFsZXJ0UnVsZVJlcXVlc3QaJC5taWxsc3RyZWFtLnYxLlRlc3RBbGVydFJ1bGVSZXNwb25zZSIDkAIBEmgKEExpc3RBbGVydEhpc3RvcnkSJi5taWxsc3RyZWFtLnYxLkxpc3RBbGVydEhpc3RvcnlSZXF1ZXN0GicubWlsbHN0cmVhbS52MS5MaXN0QWxlcnRIaXN0b3J5UmVzcG9uc2UiA5ACARJ3ChVMaXN0QWxlcnREZXN0aW5hdGlvbnMSKy5taWxsc3RyZWFtLnYxLkxpc3RBbGVydERlc3RpbmF0aW9uc1JlcXVlc3QaLC5taWxsc3RyZWFtLnYxLkxpc3RBbGVydERlc3RpbmF0aW9uc1Jlc3BvbnNlIgOQAgESdQoWRGVsZXRlQWxlcnREZXN0aW5hdGlvbhIsLm1pbGxzdHJlYW0udjEuRGVsZXRlQWxlcnREZXN0aW5hdGlvblJlcXVlc3QaLS5taWxsc3RyZWFtLnYxLkRlbGV0ZUFsZXJ0RGVzdGluYXRpb25SZXNwb25zZRJvChRUZXN0QWxlcnREZXN0aW5hdGlvbhIqLm1pbGxzdHJlYW0udjEuVGVzdEFsZXJ0RGVzdGluYXRpb25SZXF1ZXN0GisubWlsbHN0cmVhbS52MS5UZXN0QWxlcnREZXN0aW5hdGlvblJlc3BvbnNlQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z");
 
 /**
  * The definition of a rule.
@@ -104,6 +104,28 @@ export type AlertRule = Message<"millstream.v1.AlertRule"> & {
    * @generated from field: string description = 12;
    */
   description: string;
+
+  /**
+   * How long the condition must hold without interruption before a group fires, milliseconds. Zero: it fires at once. Not for
+   * NEW_PATTERN. This field and the next two need metadata version 13.
+   *
+   * @generated from field: uint64 for_ms = 13;
+   */
+  forMs: bigint;
+
+  /**
+   * How long the condition must be absent without interruption before a group resolves, milliseconds. Zero: it resolves at once.
+   *
+   * @generated from field: uint64 keep_firing_ms = 14;
+   */
+  keepFiringMs: bigint;
+
+  /**
+   * The time between two reminders of a group that keeps firing, milliseconds; at least a minute. Zero: no reminders.
+   *
+   * @generated from field: uint64 remind_ms = 15;
+   */
+  remindMs: bigint;
 };
 
 /**
@@ -258,6 +280,21 @@ export type AlertStatus = Message<"millstream.v1.AlertStatus"> & {
    * @generated from field: string delivery_error = 9;
    */
   deliveryError: string;
+
+  /**
+   * The groups whose condition holds, but not yet for `AlertRule.for_ms`. They do not change `state`. Their `since_ms` is the time
+   * at which the condition began to hold. A long list is cut.
+   *
+   * @generated from field: repeated millstream.v1.AlertFiring pending = 10;
+   */
+  pending: AlertFiring[];
+
+  /**
+   * The number of these groups.
+   *
+   * @generated from field: uint32 pending_total = 11;
+   */
+  pendingTotal: number;
 };
 
 /**
@@ -337,11 +374,49 @@ export type AlertDestination = Message<"millstream.v1.AlertDestination"> & {
   kind: AlertDestinationKind;
 
   /**
-   * An HTTP or HTTPS URL. It is a secret, and is never returned. Empty in a request: keep the stored URL.
+   * An HTTP or HTTPS URL. It is a secret, and is never returned. Empty in a request: keep the stored URL and headers.
+   *
+   * For EMAIL, it is `smtp://USER:PASSWORD@HOST:PORT`, which uses STARTTLS, or `smtps://` for implicit TLS. For PAGERDUTY, it is
+   * the integration key, or `https://KEY@HOST/v2/enqueue` for another service region.
    *
    * @generated from field: string url = 3;
    */
   url: string;
+
+  /**
+   * Only for EMAIL: the addresses of the recipients.
+   *
+   * @generated from field: repeated string recipients = 4;
+   */
+  recipients: string[];
+
+  /**
+   * Only for EMAIL: the address of the sender.
+   *
+   * @generated from field: string sender = 5;
+   */
+  sender: string;
+
+  /**
+   * Only for TEMPLATE: the body, with placeholders such as `{{summary}}`. Each value is escaped for its place.
+   *
+   * @generated from field: string body_template = 6;
+   */
+  bodyTemplate: string;
+
+  /**
+   * Only for TEMPLATE: the media type of the body, which decides how values are escaped. Empty: `application/json`.
+   *
+   * @generated from field: string content_type = 7;
+   */
+  contentType: string;
+
+  /**
+   * Only for TEMPLATE: further HTTP headers, such as `Authorization`. They are secrets, and are never returned.
+   *
+   * @generated from field: map<string, string> headers = 8;
+   */
+  headers: { [key: string]: string };
 };
 
 /**
@@ -718,6 +793,13 @@ export type TestAlertRuleResponse = Message<"millstream.v1.TestAlertRuleResponse
    * @generated from field: repeated string warnings = 7;
    */
   warnings: string[];
+
+  /**
+   * Options with which the rule would have fired far less often. Unset: the rule does not flap.
+   *
+   * @generated from field: millstream.v1.AlertSuggestion suggestion = 8;
+   */
+  suggestion?: AlertSuggestion;
 };
 
 /**
@@ -726,6 +808,41 @@ export type TestAlertRuleResponse = Message<"millstream.v1.TestAlertRuleResponse
  */
 export const TestAlertRuleResponseSchema: GenMessage<TestAlertRuleResponse> = /*@__PURE__*/
   messageDesc(file_millstream_v1_alert_service, 15);
+
+/**
+ * Options that keep a rule from firing and resolving repeatedly.
+ *
+ * @generated from message millstream.v1.AlertSuggestion
+ */
+export type AlertSuggestion = Message<"millstream.v1.AlertSuggestion"> & {
+  /**
+   * As in `AlertRule`.
+   *
+   * @generated from field: uint64 for_ms = 1;
+   */
+  forMs: bigint;
+
+  /**
+   * As in `AlertRule`.
+   *
+   * @generated from field: uint64 keep_firing_ms = 2;
+   */
+  keepFiringMs: bigint;
+
+  /**
+   * How often the rule would have fired with these options.
+   *
+   * @generated from field: uint32 firings_total = 3;
+   */
+  firingsTotal: number;
+};
+
+/**
+ * Describes the message millstream.v1.AlertSuggestion.
+ * Use `create(AlertSuggestionSchema)` to create a new message.
+ */
+export const AlertSuggestionSchema: GenMessage<AlertSuggestion> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_alert_service, 16);
 
 /**
  * The request of `ListAlertHistory`.
@@ -760,7 +877,7 @@ export type ListAlertHistoryRequest = Message<"millstream.v1.ListAlertHistoryReq
  * Use `create(ListAlertHistoryRequestSchema)` to create a new message.
  */
 export const ListAlertHistoryRequestSchema: GenMessage<ListAlertHistoryRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_alert_service, 16);
+  messageDesc(file_millstream_v1_alert_service, 17);
 
 /**
  * The response of `ListAlertHistory`.
@@ -788,7 +905,7 @@ export type ListAlertHistoryResponse = Message<"millstream.v1.ListAlertHistoryRe
  * Use `create(ListAlertHistoryResponseSchema)` to create a new message.
  */
 export const ListAlertHistoryResponseSchema: GenMessage<ListAlertHistoryResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_alert_service, 17);
+  messageDesc(file_millstream_v1_alert_service, 18);
 
 /**
  * An entry of the history.
@@ -893,7 +1010,7 @@ export type AlertEvent = Message<"millstream.v1.AlertEvent"> & {
  * Use `create(AlertEventSchema)` to create a new message.
  */
 export const AlertEventSchema: GenMessage<AlertEvent> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_alert_service, 18);
+  messageDesc(file_millstream_v1_alert_service, 19);
 
 /**
  * The position of a line.
@@ -928,7 +1045,7 @@ export type AlertSample = Message<"millstream.v1.AlertSample"> & {
  * Use `create(AlertSampleSchema)` to create a new message.
  */
 export const AlertSampleSchema: GenMessage<AlertSample> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_alert_service, 19);
+  messageDesc(file_millstream_v1_alert_service, 20);
 
 /**
  * The request of `ListAlertDestinations`.
@@ -943,7 +1060,7 @@ export type ListAlertDestinationsRequest = Message<"millstream.v1.ListAlertDesti
  * Use `create(ListAlertDestinationsRequestSchema)` to create a new message.
  */
 export const ListAlertDestinationsRequestSchema: GenMessage<ListAlertDestinationsRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_alert_service, 20);
+  messageDesc(file_millstream_v1_alert_service, 21);
 
 /**
  * The response of `ListAlertDestinations`.
@@ -964,7 +1081,7 @@ export type ListAlertDestinationsResponse = Message<"millstream.v1.ListAlertDest
  * Use `create(ListAlertDestinationsResponseSchema)` to create a new message.
  */
 export const ListAlertDestinationsResponseSchema: GenMessage<ListAlertDestinationsResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_alert_service, 21);
+  messageDesc(file_millstream_v1_alert_service, 22);
 
 /**
  * The request of `DeleteAlertDestination`.
@@ -985,7 +1102,7 @@ export type DeleteAlertDestinationRequest = Message<"millstream.v1.DeleteAlertDe
  * Use `create(DeleteAlertDestinationRequestSchema)` to create a new message.
  */
 export const DeleteAlertDestinationRequestSchema: GenMessage<DeleteAlertDestinationRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_alert_service, 22);
+  messageDesc(file_millstream_v1_alert_service, 23);
 
 /**
  * The response of `DeleteAlertDestination`.
@@ -1000,7 +1117,7 @@ export type DeleteAlertDestinationResponse = Message<"millstream.v1.DeleteAlertD
  * Use `create(DeleteAlertDestinationResponseSchema)` to create a new message.
  */
 export const DeleteAlertDestinationResponseSchema: GenMessage<DeleteAlertDestinationResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_alert_service, 23);
+  messageDesc(file_millstream_v1_alert_service, 24);
 
 /**
  * The request of `TestAlertDestination`.
@@ -1021,7 +1138,7 @@ export type TestAlertDestinationRequest = Message<"millstream.v1.TestAlertDestin
  * Use `create(TestAlertDestinationRequestSchema)` to create a new message.
  */
 export const TestAlertDestinationRequestSchema: GenMessage<TestAlertDestinationRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_alert_service, 24);
+  messageDesc(file_millstream_v1_alert_service, 25);
 
 /**
  * The response of `TestAlertDestination`.
@@ -1042,7 +1159,7 @@ export type TestAlertDestinationResponse = Message<"millstream.v1.TestAlertDesti
  * Use `create(TestAlertDestinationResponseSchema)` to create a new message.
  */
 export const TestAlertDestinationResponseSchema: GenMessage<TestAlertDestinationResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_alert_service, 25);
+  messageDesc(file_millstream_v1_alert_service, 26);
 
 /**
  * The condition on which a rule fires.
@@ -1134,7 +1251,7 @@ export const AlertStateSchema: GenEnum<AlertState> = /*@__PURE__*/
   enumDesc(file_millstream_v1_alert_service, 1);
 
 /**
- * The format of a destination's notifications.
+ * The format of a destination's notifications. The kinds after ALERTMANAGER need metadata version 13.
  *
  * @generated from enum millstream.v1.AlertDestinationKind
  */
@@ -1166,6 +1283,48 @@ export enum AlertDestinationKind {
    * @generated from enum value: ALERT_DESTINATION_KIND_ALERTMANAGER = 3;
    */
   ALERTMANAGER = 3,
+
+  /**
+   * An e-mail over SMTP.
+   *
+   * @generated from enum value: ALERT_DESTINATION_KIND_EMAIL = 4;
+   */
+  EMAIL = 4,
+
+  /**
+   * An Adaptive Card for a webhook of a Microsoft Teams workflow.
+   *
+   * @generated from enum value: ALERT_DESTINATION_KIND_TEAMS = 5;
+   */
+  TEAMS = 5,
+
+  /**
+   * A message for a webhook of a Google Chat space.
+   *
+   * @generated from enum value: ALERT_DESTINATION_KIND_GOOGLE_CHAT = 6;
+   */
+  GOOGLE_CHAT = 6,
+
+  /**
+   * A message for a webhook of a Discord channel.
+   *
+   * @generated from enum value: ALERT_DESTINATION_KIND_DISCORD = 7;
+   */
+  DISCORD = 7,
+
+  /**
+   * Version 2 of PagerDuty's Events API.
+   *
+   * @generated from enum value: ALERT_DESTINATION_KIND_PAGERDUTY = 8;
+   */
+  PAGERDUTY = 8,
+
+  /**
+   * A POST whose body is `AlertDestination.body_template` with the values of the notification.
+   *
+   * @generated from enum value: ALERT_DESTINATION_KIND_TEMPLATE = 9;
+   */
+  TEMPLATE = 9,
 }
 
 /**
