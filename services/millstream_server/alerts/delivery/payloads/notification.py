@@ -68,6 +68,8 @@ class Notification(msgspec.Struct, frozen=True, kw_only=True):
     threshold: float | None = None
     samples: tuple[NotificationSample, ...] = ()
     link: str = ""
+    #: The alert is still firing. A reminder has the status ``firing``, and an id of its own.
+    is_reminder: bool = False
 
     @property
     def alert_id(self) -> str:
