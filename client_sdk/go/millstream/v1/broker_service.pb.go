@@ -462,9 +462,11 @@ type ProduceResult struct {
 	// On failure: true if the batches may have been appended nevertheless.
 	Indeterminate bool `protobuf:"varint,12,opt,name=indeterminate,proto3" json:"indeterminate,omitempty"`
 	// Whether to retry. Unset on success.
-	Retry         RetryAdvice `protobuf:"varint,13,opt,name=retry,proto3,enum=millstream.v1.RetryAdvice" json:"retry,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Retry RetryAdvice `protobuf:"varint,13,opt,name=retry,proto3,enum=millstream.v1.RetryAdvice" json:"retry,omitempty"`
+	// The number of records that the topic's policies have dropped. Their offsets stay unused.
+	DroppedRecords uint32 `protobuf:"varint,14,opt,name=dropped_records,json=droppedRecords,proto3" json:"dropped_records,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ProduceResult) Reset() {
@@ -586,6 +588,13 @@ func (x *ProduceResult) GetRetry() RetryAdvice {
 		return x.Retry
 	}
 	return RetryAdvice_RETRY_ADVICE_UNSPECIFIED
+}
+
+func (x *ProduceResult) GetDroppedRecords() uint32 {
+	if x != nil {
+		return x.DroppedRecords
+	}
+	return 0
 }
 
 // Changes the partitions that the stream reads, and grants credit.
@@ -3158,7 +3167,7 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\x0fProduceResponse\x126\n" +
 	"\aresults\x18\x01 \x03(\v2\x1c.millstream.v1.ProduceResultR\aresults\x12%\n" +
 	"\x0eexceeded_quota\x18\x02 \x01(\tR\rexceededQuota\x12#\n" +
-	"\rquota_message\x18\x03 \x01(\tR\fquotaMessage\"\xde\x04\n" +
+	"\rquota_message\x18\x03 \x01(\tR\fquotaMessage\"\x87\x05\n" +
 	"\rProduceResult\x12%\n" +
 	"\x0ecorrelation_id\x18\x01 \x01(\x04R\rcorrelationId\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12\x1c\n" +
@@ -3176,7 +3185,8 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	" \x01(\rR\vleaderEpoch\x12$\n" +
 	"\x0eretry_after_ms\x18\v \x01(\rR\fretryAfterMs\x12$\n" +
 	"\rindeterminate\x18\f \x01(\bR\rindeterminate\x120\n" +
-	"\x05retry\x18\r \x01(\x0e2\x1a.millstream.v1.RetryAdviceR\x05retryB\x0e\n" +
+	"\x05retry\x18\r \x01(\x0e2\x1a.millstream.v1.RetryAdviceR\x05retry\x12'\n" +
+	"\x0fdropped_records\x18\x0e \x01(\rR\x0edroppedRecordsB\x0e\n" +
 	"\f_base_offsetB\x16\n" +
 	"\x14_append_timestamp_msB\x13\n" +
 	"\x11_log_start_offset\"\xe0\x01\n" +

@@ -108,14 +108,16 @@ func (x *WriteLinesRequest) GetTimezone() string {
 // The result of `WriteLines`.
 type WriteLinesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of entries that were stored.
+	// The number of entries that the topic has accepted. It includes `dropped`, so that a sender does not take a policy for a failure.
 	Stored uint32 `protobuf:"varint,1,opt,name=stored,proto3" json:"stored,omitempty"`
 	// The number of entries that the topic can never accept.
 	Rejected uint32 `protobuf:"varint,2,opt,name=rejected,proto3" json:"rejected,omitempty"`
 	// Why the first of these entries was rejected.
 	FirstError string `protobuf:"bytes,3,opt,name=first_error,json=firstError,proto3" json:"first_error,omitempty"`
 	// How often an entry was split because it was too large for one record. Each part counts as an entry.
-	Splits        uint32 `protobuf:"varint,4,opt,name=splits,proto3" json:"splits,omitempty"`
+	Splits uint32 `protobuf:"varint,4,opt,name=splits,proto3" json:"splits,omitempty"`
+	// The number of accepted entries that the topic's policies have dropped.
+	Dropped       uint32 `protobuf:"varint,5,opt,name=dropped,proto3" json:"dropped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -174,6 +176,13 @@ func (x *WriteLinesResponse) GetFirstError() string {
 func (x *WriteLinesResponse) GetSplits() uint32 {
 	if x != nil {
 		return x.Splits
+	}
+	return 0
+}
+
+func (x *WriteLinesResponse) GetDropped() uint32 {
+	if x != nil {
+		return x.Dropped
 	}
 	return 0
 }
@@ -254,7 +263,7 @@ func (x *PushStreamsRequest) GetContentEncoding() string {
 // The result of `PushStreams`.
 type PushStreamsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of lines that were stored.
+	// The number of lines that the topic has accepted, including those that its policies have dropped.
 	Stored uint32 `protobuf:"varint,1,opt,name=stored,proto3" json:"stored,omitempty"`
 	// The number of lines that are invalid, or that the topic can never accept.
 	Rejected uint32 `protobuf:"varint,2,opt,name=rejected,proto3" json:"rejected,omitempty"`
@@ -325,13 +334,14 @@ const file_millstream_v1_line_service_proto_rawDesc = "" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x18\n" +
 	"\aservice\x18\x03 \x01(\tR\aservice\x12\x12\n" +
 	"\x04host\x18\x04 \x01(\tR\x04host\x12\x1a\n" +
-	"\btimezone\x18\x05 \x01(\tR\btimezone\"\x81\x01\n" +
+	"\btimezone\x18\x05 \x01(\tR\btimezone\"\x9b\x01\n" +
 	"\x12WriteLinesResponse\x12\x16\n" +
 	"\x06stored\x18\x01 \x01(\rR\x06stored\x12\x1a\n" +
 	"\brejected\x18\x02 \x01(\rR\brejected\x12\x1f\n" +
 	"\vfirst_error\x18\x03 \x01(\tR\n" +
 	"firstError\x12\x16\n" +
-	"\x06splits\x18\x04 \x01(\rR\x06splits\"\x82\x01\n" +
+	"\x06splits\x18\x04 \x01(\rR\x06splits\x12\x18\n" +
+	"\adropped\x18\x05 \x01(\rR\adropped\"\x82\x01\n" +
 	"\x12PushStreamsRequest\x12\x12\n" +
 	"\x04body\x18\x01 \x01(\fR\x04body\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x17\n" +

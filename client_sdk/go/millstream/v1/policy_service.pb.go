@@ -912,7 +912,12 @@ type TestPolicyResponse struct {
 	// Sentences for people, for example about a field that no line has.
 	Warnings []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// The partitions from which no lines could be read.
-	Failures      []*SearchFailure `protobuf:"bytes,6,rep,name=failures,proto3" json:"failures,omitempty"`
+	Failures []*SearchFailure `protobuf:"bytes,6,rep,name=failures,proto3" json:"failures,omitempty"`
+	// The counts of each topic that has tested lines, sorted by name. Empty for the lines of the request.
+	Topics []*PolicyTopicCounts `protobuf:"bytes,7,rep,name=topics,proto3" json:"topics,omitempty"`
+	// The reasons to ask a user before storing a drop or a sample. Each continues the words "The policy", such as "would drop most lines
+	// of logs.shop: 3 of 4". Empty for a mask, and for the lines of the request.
+	Risks         []string `protobuf:"bytes,8,rep,name=risks,proto3" json:"risks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -989,6 +994,93 @@ func (x *TestPolicyResponse) GetFailures() []*SearchFailure {
 	return nil
 }
 
+func (x *TestPolicyResponse) GetTopics() []*PolicyTopicCounts {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *TestPolicyResponse) GetRisks() []string {
+	if x != nil {
+		return x.Risks
+	}
+	return nil
+}
+
+// The effect that a policy would have had on one topic.
+type PolicyTopicCounts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the topic.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// As in `TestPolicyResponse`.
+	TestedLines uint64 `protobuf:"varint,2,opt,name=tested_lines,json=testedLines,proto3" json:"tested_lines,omitempty"`
+	// The number of lines that `TestPolicyResponse.query` finds. A sample keeps its share of them.
+	SelectedLines uint64 `protobuf:"varint,3,opt,name=selected_lines,json=selectedLines,proto3" json:"selected_lines,omitempty"`
+	// The number of selected lines that match `level>=error`. Zero for a mask.
+	SelectedErrorLines uint64 `protobuf:"varint,4,opt,name=selected_error_lines,json=selectedErrorLines,proto3" json:"selected_error_lines,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *PolicyTopicCounts) Reset() {
+	*x = PolicyTopicCounts{}
+	mi := &file_millstream_v1_policy_service_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PolicyTopicCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PolicyTopicCounts) ProtoMessage() {}
+
+func (x *PolicyTopicCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_policy_service_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PolicyTopicCounts.ProtoReflect.Descriptor instead.
+func (*PolicyTopicCounts) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_policy_service_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *PolicyTopicCounts) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *PolicyTopicCounts) GetTestedLines() uint64 {
+	if x != nil {
+		return x.TestedLines
+	}
+	return 0
+}
+
+func (x *PolicyTopicCounts) GetSelectedLines() uint64 {
+	if x != nil {
+		return x.SelectedLines
+	}
+	return 0
+}
+
+func (x *PolicyTopicCounts) GetSelectedErrorLines() uint64 {
+	if x != nil {
+		return x.SelectedErrorLines
+	}
+	return 0
+}
+
 // One line that a policy affects. Long texts are shortened.
 type PolicyExample struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1006,7 +1098,7 @@ type PolicyExample struct {
 
 func (x *PolicyExample) Reset() {
 	*x = PolicyExample{}
-	mi := &file_millstream_v1_policy_service_proto_msgTypes[15]
+	mi := &file_millstream_v1_policy_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1018,7 +1110,7 @@ func (x *PolicyExample) String() string {
 func (*PolicyExample) ProtoMessage() {}
 
 func (x *PolicyExample) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_policy_service_proto_msgTypes[15]
+	mi := &file_millstream_v1_policy_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1031,7 +1123,7 @@ func (x *PolicyExample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyExample.ProtoReflect.Descriptor instead.
 func (*PolicyExample) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_policy_service_proto_rawDescGZIP(), []int{15}
+	return file_millstream_v1_policy_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PolicyExample) GetTopic() string {
@@ -1075,7 +1167,7 @@ type HashValueRequest struct {
 
 func (x *HashValueRequest) Reset() {
 	*x = HashValueRequest{}
-	mi := &file_millstream_v1_policy_service_proto_msgTypes[16]
+	mi := &file_millstream_v1_policy_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1087,7 +1179,7 @@ func (x *HashValueRequest) String() string {
 func (*HashValueRequest) ProtoMessage() {}
 
 func (x *HashValueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_policy_service_proto_msgTypes[16]
+	mi := &file_millstream_v1_policy_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1100,7 +1192,7 @@ func (x *HashValueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashValueRequest.ProtoReflect.Descriptor instead.
 func (*HashValueRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_policy_service_proto_rawDescGZIP(), []int{16}
+	return file_millstream_v1_policy_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *HashValueRequest) GetName() string {
@@ -1128,7 +1220,7 @@ type HashValueResponse struct {
 
 func (x *HashValueResponse) Reset() {
 	*x = HashValueResponse{}
-	mi := &file_millstream_v1_policy_service_proto_msgTypes[17]
+	mi := &file_millstream_v1_policy_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1140,7 +1232,7 @@ func (x *HashValueResponse) String() string {
 func (*HashValueResponse) ProtoMessage() {}
 
 func (x *HashValueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_policy_service_proto_msgTypes[17]
+	mi := &file_millstream_v1_policy_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1153,7 +1245,7 @@ func (x *HashValueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashValueResponse.ProtoReflect.Descriptor instead.
 func (*HashValueResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_policy_service_proto_rawDescGZIP(), []int{17}
+	return file_millstream_v1_policy_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HashValueResponse) GetReplacement() string {
@@ -1224,14 +1316,21 @@ const file_millstream_v1_policy_service_proto_rawDesc = "" +
 	"\x06policy\x18\x01 \x01(\v2\x15.millstream.v1.PolicyR\x06policy\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\tR\x05since\x12\x14\n" +
 	"\x05until\x18\x03 \x01(\tR\x05until\x12\x14\n" +
-	"\x05lines\x18\x04 \x03(\tR\x05lines\"\x84\x02\n" +
+	"\x05lines\x18\x04 \x03(\tR\x05lines\"\xd4\x02\n" +
 	"\x12TestPolicyResponse\x12!\n" +
 	"\ftested_lines\x18\x01 \x01(\x04R\vtestedLines\x12%\n" +
 	"\x0eaffected_lines\x18\x02 \x01(\x04R\raffectedLines\x128\n" +
 	"\bexamples\x18\x03 \x03(\v2\x1c.millstream.v1.PolicyExampleR\bexamples\x12\x14\n" +
 	"\x05query\x18\x04 \x01(\tR\x05query\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x128\n" +
-	"\bfailures\x18\x06 \x03(\v2\x1c.millstream.v1.SearchFailureR\bfailures\"\x87\x02\n" +
+	"\bfailures\x18\x06 \x03(\v2\x1c.millstream.v1.SearchFailureR\bfailures\x128\n" +
+	"\x06topics\x18\a \x03(\v2 .millstream.v1.PolicyTopicCountsR\x06topics\x12\x14\n" +
+	"\x05risks\x18\b \x03(\tR\x05risks\"\xa5\x01\n" +
+	"\x11PolicyTopicCounts\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
+	"\ftested_lines\x18\x02 \x01(\x04R\vtestedLines\x12%\n" +
+	"\x0eselected_lines\x18\x03 \x01(\x04R\rselectedLines\x120\n" +
+	"\x14selected_error_lines\x18\x04 \x01(\x04R\x12selectedErrorLines\"\x87\x02\n" +
 	"\rPolicyExample\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1a\n" +
 	"\boriginal\x18\x02 \x01(\tR\boriginal\x12\x1b\n" +
@@ -1267,7 +1366,7 @@ func file_millstream_v1_policy_service_proto_rawDescGZIP() []byte {
 	return file_millstream_v1_policy_service_proto_rawDescData
 }
 
-var file_millstream_v1_policy_service_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_millstream_v1_policy_service_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_millstream_v1_policy_service_proto_goTypes = []any{
 	(*Policy)(nil),                // 0: millstream.v1.Policy
 	(*MaskAction)(nil),            // 1: millstream.v1.MaskAction
@@ -1284,11 +1383,12 @@ var file_millstream_v1_policy_service_proto_goTypes = []any{
 	(*Detector)(nil),              // 12: millstream.v1.Detector
 	(*TestPolicyRequest)(nil),     // 13: millstream.v1.TestPolicyRequest
 	(*TestPolicyResponse)(nil),    // 14: millstream.v1.TestPolicyResponse
-	(*PolicyExample)(nil),         // 15: millstream.v1.PolicyExample
-	(*HashValueRequest)(nil),      // 16: millstream.v1.HashValueRequest
-	(*HashValueResponse)(nil),     // 17: millstream.v1.HashValueResponse
-	nil,                           // 18: millstream.v1.PolicyExample.MaskedEnvelopeEntry
-	(*SearchFailure)(nil),         // 19: millstream.v1.SearchFailure
+	(*PolicyTopicCounts)(nil),     // 15: millstream.v1.PolicyTopicCounts
+	(*PolicyExample)(nil),         // 16: millstream.v1.PolicyExample
+	(*HashValueRequest)(nil),      // 17: millstream.v1.HashValueRequest
+	(*HashValueResponse)(nil),     // 18: millstream.v1.HashValueResponse
+	nil,                           // 19: millstream.v1.PolicyExample.MaskedEnvelopeEntry
+	(*SearchFailure)(nil),         // 20: millstream.v1.SearchFailure
 }
 var file_millstream_v1_policy_service_proto_depIdxs = []int32{
 	1,  // 0: millstream.v1.Policy.mask:type_name -> millstream.v1.MaskAction
@@ -1300,24 +1400,25 @@ var file_millstream_v1_policy_service_proto_depIdxs = []int32{
 	4,  // 6: millstream.v1.ListPoliciesResponse.policies:type_name -> millstream.v1.StoredPolicy
 	12, // 7: millstream.v1.ListPoliciesResponse.detectors:type_name -> millstream.v1.Detector
 	0,  // 8: millstream.v1.TestPolicyRequest.policy:type_name -> millstream.v1.Policy
-	15, // 9: millstream.v1.TestPolicyResponse.examples:type_name -> millstream.v1.PolicyExample
-	19, // 10: millstream.v1.TestPolicyResponse.failures:type_name -> millstream.v1.SearchFailure
-	18, // 11: millstream.v1.PolicyExample.masked_envelope:type_name -> millstream.v1.PolicyExample.MaskedEnvelopeEntry
-	6,  // 12: millstream.v1.PolicyService.ApplyPolicies:input_type -> millstream.v1.ApplyPoliciesRequest
-	8,  // 13: millstream.v1.PolicyService.DeletePolicy:input_type -> millstream.v1.DeletePolicyRequest
-	10, // 14: millstream.v1.PolicyService.ListPolicies:input_type -> millstream.v1.ListPoliciesRequest
-	13, // 15: millstream.v1.PolicyService.TestPolicy:input_type -> millstream.v1.TestPolicyRequest
-	16, // 16: millstream.v1.PolicyService.HashValue:input_type -> millstream.v1.HashValueRequest
-	7,  // 17: millstream.v1.PolicyService.ApplyPolicies:output_type -> millstream.v1.ApplyPoliciesResponse
-	9,  // 18: millstream.v1.PolicyService.DeletePolicy:output_type -> millstream.v1.DeletePolicyResponse
-	11, // 19: millstream.v1.PolicyService.ListPolicies:output_type -> millstream.v1.ListPoliciesResponse
-	14, // 20: millstream.v1.PolicyService.TestPolicy:output_type -> millstream.v1.TestPolicyResponse
-	17, // 21: millstream.v1.PolicyService.HashValue:output_type -> millstream.v1.HashValueResponse
-	17, // [17:22] is the sub-list for method output_type
-	12, // [12:17] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	16, // 9: millstream.v1.TestPolicyResponse.examples:type_name -> millstream.v1.PolicyExample
+	20, // 10: millstream.v1.TestPolicyResponse.failures:type_name -> millstream.v1.SearchFailure
+	15, // 11: millstream.v1.TestPolicyResponse.topics:type_name -> millstream.v1.PolicyTopicCounts
+	19, // 12: millstream.v1.PolicyExample.masked_envelope:type_name -> millstream.v1.PolicyExample.MaskedEnvelopeEntry
+	6,  // 13: millstream.v1.PolicyService.ApplyPolicies:input_type -> millstream.v1.ApplyPoliciesRequest
+	8,  // 14: millstream.v1.PolicyService.DeletePolicy:input_type -> millstream.v1.DeletePolicyRequest
+	10, // 15: millstream.v1.PolicyService.ListPolicies:input_type -> millstream.v1.ListPoliciesRequest
+	13, // 16: millstream.v1.PolicyService.TestPolicy:input_type -> millstream.v1.TestPolicyRequest
+	17, // 17: millstream.v1.PolicyService.HashValue:input_type -> millstream.v1.HashValueRequest
+	7,  // 18: millstream.v1.PolicyService.ApplyPolicies:output_type -> millstream.v1.ApplyPoliciesResponse
+	9,  // 19: millstream.v1.PolicyService.DeletePolicy:output_type -> millstream.v1.DeletePolicyResponse
+	11, // 20: millstream.v1.PolicyService.ListPolicies:output_type -> millstream.v1.ListPoliciesResponse
+	14, // 21: millstream.v1.PolicyService.TestPolicy:output_type -> millstream.v1.TestPolicyResponse
+	18, // 22: millstream.v1.PolicyService.HashValue:output_type -> millstream.v1.HashValueResponse
+	18, // [18:23] is the sub-list for method output_type
+	13, // [13:18] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_policy_service_proto_init() }
@@ -1331,14 +1432,14 @@ func file_millstream_v1_policy_service_proto_init() {
 		(*Policy_Drop)(nil),
 		(*Policy_Sample)(nil),
 	}
-	file_millstream_v1_policy_service_proto_msgTypes[15].OneofWrappers = []any{}
+	file_millstream_v1_policy_service_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_policy_service_proto_rawDesc), len(file_millstream_v1_policy_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -261,6 +261,7 @@ class ProduceResult(_message.Message):
     RETRY_AFTER_MS_FIELD_NUMBER: _builtins.int
     INDETERMINATE_FIELD_NUMBER: _builtins.int
     RETRY_FIELD_NUMBER: _builtins.int
+    DROPPED_RECORDS_FIELD_NUMBER: _builtins.int
     correlation_id: _builtins.int
     """Correlation id of the request."""
     topic_id: _builtins.bytes
@@ -287,6 +288,8 @@ class ProduceResult(_message.Message):
     """On failure: true if the batches may have been appended nevertheless."""
     retry: _errors_pb2.RetryAdvice.ValueType
     """Whether to retry. Unset on success."""
+    dropped_records: _builtins.int
+    """The number of records that the topic's policies have dropped. Their offsets stay unused."""
     def __init__(
         self,
         *,
@@ -303,10 +306,11 @@ class ProduceResult(_message.Message):
         retry_after_ms: _builtins.int = ...,
         indeterminate: _builtins.bool = ...,
         retry: _errors_pb2.RetryAdvice.ValueType = ...,
+        dropped_records: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_append_timestamp_ms", b"_append_timestamp_ms", "_base_offset", b"_base_offset", "_log_start_offset", b"_log_start_offset", "append_timestamp_ms", b"append_timestamp_ms", "base_offset", b"base_offset", "log_start_offset", b"log_start_offset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_append_timestamp_ms", b"_append_timestamp_ms", "_base_offset", b"_base_offset", "_log_start_offset", b"_log_start_offset", "append_timestamp_ms", b"append_timestamp_ms", "base_offset", b"base_offset", "correlation_id", b"correlation_id", "durability", b"durability", "error", b"error", "indeterminate", b"indeterminate", "leader_epoch", b"leader_epoch", "log_start_offset", b"log_start_offset", "message", b"message", "partition", b"partition", "retry", b"retry", "retry_after_ms", b"retry_after_ms", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_append_timestamp_ms", b"_append_timestamp_ms", "_base_offset", b"_base_offset", "_log_start_offset", b"_log_start_offset", "append_timestamp_ms", b"append_timestamp_ms", "base_offset", b"base_offset", "correlation_id", b"correlation_id", "dropped_records", b"dropped_records", "durability", b"durability", "error", b"error", "indeterminate", b"indeterminate", "leader_epoch", b"leader_epoch", "log_start_offset", b"log_start_offset", "message", b"message", "partition", b"partition", "retry", b"retry", "retry_after_ms", b"retry_after_ms", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__append_timestamp_ms: _TypeAlias = _typing.Literal["append_timestamp_ms"]  # noqa: Y015
     _WhichOneofArgType__append_timestamp_ms: _TypeAlias = _typing.Literal["_append_timestamp_ms", b"_append_timestamp_ms"]  # noqa: Y015

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n millstream/v1/line_service.proto\x12\rmillstream.v1\"a\n\x11WriteLinesRequest\x12\x0c\n\x04text\x18\x01 \x01(\x0c\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x0f\n\x07service\x18\x03 \x01(\t\x12\x0c\n\x04host\x18\x04 \x01(\t\x12\x10\n\x08timezone\x18\x05 \x01(\t\"[\n\x12WriteLinesResponse\x12\x0e\n\x06stored\x18\x01 \x01(\r\x12\x10\n\x08rejected\x18\x02 \x01(\r\x12\x13\n\x0b\x66irst_error\x18\x03 \x01(\t\x12\x0e\n\x06splits\x18\x04 \x01(\r\"\\\n\x12PushStreamsRequest\x12\x0c\n\x04\x62ody\x18\x01 \x01(\x0c\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x0f\n\x07is_json\x18\x03 \x01(\x08\x12\x18\n\x10\x63ontent_encoding\x18\x04 \x01(\t\"L\n\x13PushStreamsResponse\x12\x0e\n\x06stored\x18\x01 \x01(\r\x12\x10\n\x08rejected\x18\x02 \x01(\r\x12\x13\n\x0b\x66irst_error\x18\x03 \x01(\t2\xb6\x01\n\x0bLineService\x12Q\n\nWriteLines\x12 .millstream.v1.WriteLinesRequest\x1a!.millstream.v1.WriteLinesResponse\x12T\n\x0bPushStreams\x12!.millstream.v1.PushStreamsRequest\x1a\".millstream.v1.PushStreamsResponseBG\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n millstream/v1/line_service.proto\x12\rmillstream.v1\"a\n\x11WriteLinesRequest\x12\x0c\n\x04text\x18\x01 \x01(\x0c\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x0f\n\x07service\x18\x03 \x01(\t\x12\x0c\n\x04host\x18\x04 \x01(\t\x12\x10\n\x08timezone\x18\x05 \x01(\t\"l\n\x12WriteLinesResponse\x12\x0e\n\x06stored\x18\x01 \x01(\r\x12\x10\n\x08rejected\x18\x02 \x01(\r\x12\x13\n\x0b\x66irst_error\x18\x03 \x01(\t\x12\x0e\n\x06splits\x18\x04 \x01(\r\x12\x0f\n\x07\x64ropped\x18\x05 \x01(\r\"\\\n\x12PushStreamsRequest\x12\x0c\n\x04\x62ody\x18\x01 \x01(\x0c\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x0f\n\x07is_json\x18\x03 \x01(\x08\x12\x18\n\x10\x63ontent_encoding\x18\x04 \x01(\t\"L\n\x13PushStreamsResponse\x12\x0e\n\x06stored\x18\x01 \x01(\r\x12\x10\n\x08rejected\x18\x02 \x01(\r\x12\x13\n\x0b\x66irst_error\x18\x03 \x01(\t2\xb6\x01\n\x0bLineService\x12Q\n\nWriteLines\x12 .millstream.v1.WriteLinesRequest\x1a!.millstream.v1.WriteLinesResponse\x12T\n\x0bPushStreams\x12!.millstream.v1.PushStreamsRequest\x1a\".millstream.v1.PushStreamsResponseBG\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,11 +35,11 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_WRITELINESREQUEST']._serialized_start=51
   _globals['_WRITELINESREQUEST']._serialized_end=148
   _globals['_WRITELINESRESPONSE']._serialized_start=150
-  _globals['_WRITELINESRESPONSE']._serialized_end=241
-  _globals['_PUSHSTREAMSREQUEST']._serialized_start=243
-  _globals['_PUSHSTREAMSREQUEST']._serialized_end=335
-  _globals['_PUSHSTREAMSRESPONSE']._serialized_start=337
-  _globals['_PUSHSTREAMSRESPONSE']._serialized_end=413
-  _globals['_LINESERVICE']._serialized_start=416
-  _globals['_LINESERVICE']._serialized_end=598
+  _globals['_WRITELINESRESPONSE']._serialized_end=258
+  _globals['_PUSHSTREAMSREQUEST']._serialized_start=260
+  _globals['_PUSHSTREAMSREQUEST']._serialized_end=352
+  _globals['_PUSHSTREAMSRESPONSE']._serialized_start=354
+  _globals['_PUSHSTREAMSRESPONSE']._serialized_end=430
+  _globals['_LINESERVICE']._serialized_start=433
+  _globals['_LINESERVICE']._serialized_end=615
 # @@protoc_insertion_point(module_scope)

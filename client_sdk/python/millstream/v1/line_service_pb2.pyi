@@ -64,14 +64,17 @@ class WriteLinesResponse(_message.Message):
     REJECTED_FIELD_NUMBER: _builtins.int
     FIRST_ERROR_FIELD_NUMBER: _builtins.int
     SPLITS_FIELD_NUMBER: _builtins.int
+    DROPPED_FIELD_NUMBER: _builtins.int
     stored: _builtins.int
-    """The number of entries that were stored."""
+    """The number of entries that the topic has accepted. It includes `dropped`, so that a sender does not take a policy for a failure."""
     rejected: _builtins.int
     """The number of entries that the topic can never accept."""
     first_error: _builtins.str
     """Why the first of these entries was rejected."""
     splits: _builtins.int
     """How often an entry was split because it was too large for one record. Each part counts as an entry."""
+    dropped: _builtins.int
+    """The number of accepted entries that the topic's policies have dropped."""
     def __init__(
         self,
         *,
@@ -79,10 +82,11 @@ class WriteLinesResponse(_message.Message):
         rejected: _builtins.int = ...,
         first_error: _builtins.str = ...,
         splits: _builtins.int = ...,
+        dropped: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["first_error", b"first_error", "rejected", b"rejected", "splits", b"splits", "stored", b"stored"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dropped", b"dropped", "first_error", b"first_error", "rejected", b"rejected", "splits", b"splits", "stored", b"stored"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -132,7 +136,7 @@ class PushStreamsResponse(_message.Message):
     REJECTED_FIELD_NUMBER: _builtins.int
     FIRST_ERROR_FIELD_NUMBER: _builtins.int
     stored: _builtins.int
-    """The number of lines that were stored."""
+    """The number of lines that the topic has accepted, including those that its policies have dropped."""
     rejected: _builtins.int
     """The number of lines that are invalid, or that the topic can never accept."""
     first_error: _builtins.str

@@ -462,6 +462,8 @@ class TestPolicyResponse(_message.Message):
     QUERY_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     FAILURES_FIELD_NUMBER: _builtins.int
+    TOPICS_FIELD_NUMBER: _builtins.int
+    RISKS_FIELD_NUMBER: _builtins.int
     tested_lines: _builtins.int
     """The number of lines in the topics and the time range."""
     affected_lines: _builtins.int
@@ -482,6 +484,16 @@ class TestPolicyResponse(_message.Message):
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[_search_service_pb2.SearchFailure]:
         """The partitions from which no lines could be read."""
 
+    @_builtins.property
+    def topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___PolicyTopicCounts]:
+        """The counts of each topic that has tested lines, sorted by name. Empty for the lines of the request."""
+
+    @_builtins.property
+    def risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The reasons to ask a user before storing a drop or a sample. Each continues the words "The policy", such as "would drop most lines
+        of logs.shop: 3 of 4". Empty for a mask, and for the lines of the request.
+        """
+
     def __init__(
         self,
         *,
@@ -491,14 +503,50 @@ class TestPolicyResponse(_message.Message):
         query: _builtins.str = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         failures: _abc.Iterable[_search_service_pb2.SearchFailure] | None = ...,
+        topics: _abc.Iterable[Global___PolicyTopicCounts] | None = ...,
+        risks: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["affected_lines", b"affected_lines", "examples", b"examples", "failures", b"failures", "query", b"query", "tested_lines", b"tested_lines", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["affected_lines", b"affected_lines", "examples", b"examples", "failures", b"failures", "query", b"query", "risks", b"risks", "tested_lines", b"tested_lines", "topics", b"topics", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TestPolicyResponse: _TypeAlias = TestPolicyResponse  # noqa: Y015
+
+@_typing.final
+class PolicyTopicCounts(_message.Message):
+    """The effect that a policy would have had on one topic."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: _builtins.int
+    TESTED_LINES_FIELD_NUMBER: _builtins.int
+    SELECTED_LINES_FIELD_NUMBER: _builtins.int
+    SELECTED_ERROR_LINES_FIELD_NUMBER: _builtins.int
+    topic: _builtins.str
+    """Name of the topic."""
+    tested_lines: _builtins.int
+    """As in `TestPolicyResponse`."""
+    selected_lines: _builtins.int
+    """The number of lines that `TestPolicyResponse.query` finds. A sample keeps its share of them."""
+    selected_error_lines: _builtins.int
+    """The number of selected lines that match `level>=error`. Zero for a mask."""
+    def __init__(
+        self,
+        *,
+        topic: _builtins.str = ...,
+        tested_lines: _builtins.int = ...,
+        selected_lines: _builtins.int = ...,
+        selected_error_lines: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["selected_error_lines", b"selected_error_lines", "selected_lines", b"selected_lines", "tested_lines", b"tested_lines", "topic", b"topic"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PolicyTopicCounts: _TypeAlias = PolicyTopicCounts  # noqa: Y015
 
 @_typing.final
 class PolicyExample(_message.Message):

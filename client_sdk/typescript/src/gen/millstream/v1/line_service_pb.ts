@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/line_service.proto.
  */
 export const file_millstream_v1_line_service: GenFile = /*@__PURE__*/
-  fileDesc("CiBtaWxsc3RyZWFtL3YxL2xpbmVfc2VydmljZS5wcm90bxINbWlsbHN0cmVhbS52MSJhChFXcml0ZUxpbmVzUmVxdWVzdBIMCgR0ZXh0GAEgASgMEg0KBXRvcGljGAIgASgJEg8KB3NlcnZpY2UYAyABKAkSDAoEaG9zdBgEIAEoCRIQCgh0aW1lem9uZRgFIAEoCSJbChJXcml0ZUxpbmVzUmVzcG9uc2USDgoGc3RvcmVkGAEgASgNEhAKCHJlamVjdGVkGAIgASgNEhMKC2ZpcnN0X2Vycm9yGAMgASgJEg4KBnNwbGl0cxgEIAEoDSJcChJQdXNoU3RyZWFtc1JlcXVlc3QSDAoEYm9keRgBIAEoDBINCgV0b3BpYxgCIAEoCRIPCgdpc19qc29uGAMgASgIEhgKEGNvbnRlbnRfZW5jb2RpbmcYBCABKAkiTAoTUHVzaFN0cmVhbXNSZXNwb25zZRIOCgZzdG9yZWQYASABKA0SEAoIcmVqZWN0ZWQYAiABKA0SEwoLZmlyc3RfZXJyb3IYAyABKAkytgEKC0xpbmVTZXJ2aWNlElEKCldyaXRlTGluZXMSIC5taWxsc3RyZWFtLnYxLldyaXRlTGluZXNSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5Xcml0ZUxpbmVzUmVzcG9uc2USVAoLUHVzaFN0cmVhbXMSIS5taWxsc3RyZWFtLnYxLlB1c2hTdHJlYW1zUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuUHVzaFN0cmVhbXNSZXNwb25zZUJHChFkZXYubWlsbHN0cmVhbS52MVABWjBtaWxsc3RyZWFtLmRldi9zZGsvZ28vbWlsbHN0cmVhbS92MTttaWxsc3RyZWFtdjFiBnByb3RvMw");
+  fileDesc("CiBtaWxsc3RyZWFtL3YxL2xpbmVfc2VydmljZS5wcm90bxINbWlsbHN0cmVhbS52MSJhChFXcml0ZUxpbmVzUmVxdWVzdBIMCgR0ZXh0GAEgASgMEg0KBXRvcGljGAIgASgJEg8KB3NlcnZpY2UYAyABKAkSDAoEaG9zdBgEIAEoCRIQCgh0aW1lem9uZRgFIAEoCSJsChJXcml0ZUxpbmVzUmVzcG9uc2USDgoGc3RvcmVkGAEgASgNEhAKCHJlamVjdGVkGAIgASgNEhMKC2ZpcnN0X2Vycm9yGAMgASgJEg4KBnNwbGl0cxgEIAEoDRIPCgdkcm9wcGVkGAUgASgNIlwKElB1c2hTdHJlYW1zUmVxdWVzdBIMCgRib2R5GAEgASgMEg0KBXRvcGljGAIgASgJEg8KB2lzX2pzb24YAyABKAgSGAoQY29udGVudF9lbmNvZGluZxgEIAEoCSJMChNQdXNoU3RyZWFtc1Jlc3BvbnNlEg4KBnN0b3JlZBgBIAEoDRIQCghyZWplY3RlZBgCIAEoDRITCgtmaXJzdF9lcnJvchgDIAEoCTK2AQoLTGluZVNlcnZpY2USUQoKV3JpdGVMaW5lcxIgLm1pbGxzdHJlYW0udjEuV3JpdGVMaW5lc1JlcXVlc3QaIS5taWxsc3RyZWFtLnYxLldyaXRlTGluZXNSZXNwb25zZRJUCgtQdXNoU3RyZWFtcxIhLm1pbGxzdHJlYW0udjEuUHVzaFN0cmVhbXNSZXF1ZXN0GiIubWlsbHN0cmVhbS52MS5QdXNoU3RyZWFtc1Jlc3BvbnNlQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z");
 
 /**
  * Text to store.
@@ -70,7 +70,7 @@ export const WriteLinesRequestSchema: GenMessage<WriteLinesRequest> = /*@__PURE_
  */
 export type WriteLinesResponse = Message<"millstream.v1.WriteLinesResponse"> & {
   /**
-   * The number of entries that were stored.
+   * The number of entries that the topic has accepted. It includes `dropped`, so that a sender does not take a policy for a failure.
    *
    * @generated from field: uint32 stored = 1;
    */
@@ -96,6 +96,13 @@ export type WriteLinesResponse = Message<"millstream.v1.WriteLinesResponse"> & {
    * @generated from field: uint32 splits = 4;
    */
   splits: number;
+
+  /**
+   * The number of accepted entries that the topic's policies have dropped.
+   *
+   * @generated from field: uint32 dropped = 5;
+   */
+  dropped: number;
 };
 
 /**
@@ -154,7 +161,7 @@ export const PushStreamsRequestSchema: GenMessage<PushStreamsRequest> = /*@__PUR
  */
 export type PushStreamsResponse = Message<"millstream.v1.PushStreamsResponse"> & {
   /**
-   * The number of lines that were stored.
+   * The number of lines that the topic has accepted, including those that its policies have dropped.
    *
    * @generated from field: uint32 stored = 1;
    */

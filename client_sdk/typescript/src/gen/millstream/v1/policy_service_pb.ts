@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/policy_service.proto.
  */
 export const file_millstream_v1_policy_service: GenFile = /*@__PURE__*/
-  fileDesc("CiJtaWxsc3RyZWFtL3YxL3BvbGljeV9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxIsQBCgZQb2xpY3kSDAoEbmFtZRgBIAEoCRIOCgZ0b3BpY3MYAiADKAkSDQoFd2hlcmUYAyABKAkSKQoEbWFzaxgEIAEoCzIZLm1pbGxzdHJlYW0udjEuTWFza0FjdGlvbkgAEikKBGRyb3AYBSABKAsyGS5taWxsc3RyZWFtLnYxLkRyb3BBY3Rpb25IABItCgZzYW1wbGUYBiABKAsyGy5taWxsc3RyZWFtLnYxLlNhbXBsZUFjdGlvbkgAQggKBmFjdGlvbiJOCgpNYXNrQWN0aW9uEhEKCWRldGVjdG9ycxgBIAMoCRIOCgZmaWVsZHMYAiADKAkSDwoHcmVnZXhlcxgDIAMoCRIMCgRoYXNoGAQgASgIIgwKCkRyb3BBY3Rpb24iIgoMU2FtcGxlQWN0aW9uEhIKCmtlcHRfc2hhcmUYASABKAEitAEKDFN0b3JlZFBvbGljeRIlCgZwb2xpY3kYASABKAsyFS5taWxsc3RyZWFtLnYxLlBvbGljeRISCgp1cGRhdGVkX2J5GAIgASgJEhIKCnVwZGF0ZWRfbXMYAyABKAMSEAoIZWRpdGFibGUYBCABKAgSKwoGY291bnRzGAUgASgLMhsubWlsbHN0cmVhbS52MS5Qb2xpY3lDb3VudHMSFgoOc2tpcHBlZF90b3BpY3MYBiADKAkiMQoMUG9saWN5Q291bnRzEg0KBWxpbmVzGAEgASgEEhIKCnNpemVfYnl0ZXMYAiABKAQiawoUQXBwbHlQb2xpY2llc1JlcXVlc3QSJwoIcG9saWNpZXMYASADKAsyFS5taWxsc3RyZWFtLnYxLlBvbGljeRITCgtjcmVhdGVfb25seRgCIAEoCBIVCg12YWxpZGF0ZV9vbmx5GAMgASgIIksKFUFwcGx5UG9saWNpZXNSZXNwb25zZRIPCgdjcmVhdGVkGAEgAygJEg8KB3VwZGF0ZWQYAiADKAkSEAoId2FybmluZ3MYAyADKAkiIwoTRGVsZXRlUG9saWN5UmVxdWVzdBIMCgRuYW1lGAEgASgJIhYKFERlbGV0ZVBvbGljeVJlc3BvbnNlIhUKE0xpc3RQb2xpY2llc1JlcXVlc3QigwEKFExpc3RQb2xpY2llc1Jlc3BvbnNlEi0KCHBvbGljaWVzGAEgAygLMhsubWlsbHN0cmVhbS52MS5TdG9yZWRQb2xpY3kSEAoId2FybmluZ3MYAiADKAkSKgoJZGV0ZWN0b3JzGAMgAygLMhcubWlsbHN0cmVhbS52MS5EZXRlY3RvciItCghEZXRlY3RvchIMCgRuYW1lGAEgASgJEhMKC2Rlc2NyaXB0aW9uGAIgASgJImcKEVRlc3RQb2xpY3lSZXF1ZXN0EiUKBnBvbGljeRgBIAEoCzIVLm1pbGxzdHJlYW0udjEuUG9saWN5Eg0KBXNpbmNlGAIgASgJEg0KBXVudGlsGAMgASgJEg0KBWxpbmVzGAQgAygJIsMBChJUZXN0UG9saWN5UmVzcG9uc2USFAoMdGVzdGVkX2xpbmVzGAEgASgEEhYKDmFmZmVjdGVkX2xpbmVzGAIgASgEEi4KCGV4YW1wbGVzGAMgAygLMhwubWlsbHN0cmVhbS52MS5Qb2xpY3lFeGFtcGxlEg0KBXF1ZXJ5GAQgASgJEhAKCHdhcm5pbmdzGAUgAygJEi4KCGZhaWx1cmVzGAYgAygLMhwubWlsbHN0cmVhbS52MS5TZWFyY2hGYWlsdXJlItIBCg1Qb2xpY3lFeGFtcGxlEg0KBXRvcGljGAEgASgJEhAKCG9yaWdpbmFsGAIgASgJEhMKBm1hc2tlZBgDIAEoCUgAiAEBEkkKD21hc2tlZF9lbnZlbG9wZRgEIAMoCzIwLm1pbGxzdHJlYW0udjEuUG9saWN5RXhhbXBsZS5NYXNrZWRFbnZlbG9wZUVudHJ5GjUKE01hc2tlZEVudmVsb3BlRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIJCgdfbWFza2VkIi8KEEhhc2hWYWx1ZVJlcXVlc3QSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSIoChFIYXNoVmFsdWVSZXNwb25zZRITCgtyZXBsYWNlbWVudBgBIAEoCTLKAwoNUG9saWN5U2VydmljZRJaCg1BcHBseVBvbGljaWVzEiMubWlsbHN0cmVhbS52MS5BcHBseVBvbGljaWVzUmVxdWVzdBokLm1pbGxzdHJlYW0udjEuQXBwbHlQb2xpY2llc1Jlc3BvbnNlElcKDERlbGV0ZVBvbGljeRIiLm1pbGxzdHJlYW0udjEuRGVsZXRlUG9saWN5UmVxdWVzdBojLm1pbGxzdHJlYW0udjEuRGVsZXRlUG9saWN5UmVzcG9uc2USXAoMTGlzdFBvbGljaWVzEiIubWlsbHN0cmVhbS52MS5MaXN0UG9saWNpZXNSZXF1ZXN0GiMubWlsbHN0cmVhbS52MS5MaXN0UG9saWNpZXNSZXNwb25zZSIDkAIBElYKClRlc3RQb2xpY3kSIC5taWxsc3RyZWFtLnYxLlRlc3RQb2xpY3lSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5UZXN0UG9saWN5UmVzcG9uc2UiA5ACARJOCglIYXNoVmFsdWUSHy5taWxsc3RyZWFtLnYxLkhhc2hWYWx1ZVJlcXVlc3QaIC5taWxsc3RyZWFtLnYxLkhhc2hWYWx1ZVJlc3BvbnNlQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z", [file_millstream_v1_search_service]);
+  fileDesc("CiJtaWxsc3RyZWFtL3YxL3BvbGljeV9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxIsQBCgZQb2xpY3kSDAoEbmFtZRgBIAEoCRIOCgZ0b3BpY3MYAiADKAkSDQoFd2hlcmUYAyABKAkSKQoEbWFzaxgEIAEoCzIZLm1pbGxzdHJlYW0udjEuTWFza0FjdGlvbkgAEikKBGRyb3AYBSABKAsyGS5taWxsc3RyZWFtLnYxLkRyb3BBY3Rpb25IABItCgZzYW1wbGUYBiABKAsyGy5taWxsc3RyZWFtLnYxLlNhbXBsZUFjdGlvbkgAQggKBmFjdGlvbiJOCgpNYXNrQWN0aW9uEhEKCWRldGVjdG9ycxgBIAMoCRIOCgZmaWVsZHMYAiADKAkSDwoHcmVnZXhlcxgDIAMoCRIMCgRoYXNoGAQgASgIIgwKCkRyb3BBY3Rpb24iIgoMU2FtcGxlQWN0aW9uEhIKCmtlcHRfc2hhcmUYASABKAEitAEKDFN0b3JlZFBvbGljeRIlCgZwb2xpY3kYASABKAsyFS5taWxsc3RyZWFtLnYxLlBvbGljeRISCgp1cGRhdGVkX2J5GAIgASgJEhIKCnVwZGF0ZWRfbXMYAyABKAMSEAoIZWRpdGFibGUYBCABKAgSKwoGY291bnRzGAUgASgLMhsubWlsbHN0cmVhbS52MS5Qb2xpY3lDb3VudHMSFgoOc2tpcHBlZF90b3BpY3MYBiADKAkiMQoMUG9saWN5Q291bnRzEg0KBWxpbmVzGAEgASgEEhIKCnNpemVfYnl0ZXMYAiABKAQiawoUQXBwbHlQb2xpY2llc1JlcXVlc3QSJwoIcG9saWNpZXMYASADKAsyFS5taWxsc3RyZWFtLnYxLlBvbGljeRITCgtjcmVhdGVfb25seRgCIAEoCBIVCg12YWxpZGF0ZV9vbmx5GAMgASgIIksKFUFwcGx5UG9saWNpZXNSZXNwb25zZRIPCgdjcmVhdGVkGAEgAygJEg8KB3VwZGF0ZWQYAiADKAkSEAoId2FybmluZ3MYAyADKAkiIwoTRGVsZXRlUG9saWN5UmVxdWVzdBIMCgRuYW1lGAEgASgJIhYKFERlbGV0ZVBvbGljeVJlc3BvbnNlIhUKE0xpc3RQb2xpY2llc1JlcXVlc3QigwEKFExpc3RQb2xpY2llc1Jlc3BvbnNlEi0KCHBvbGljaWVzGAEgAygLMhsubWlsbHN0cmVhbS52MS5TdG9yZWRQb2xpY3kSEAoId2FybmluZ3MYAiADKAkSKgoJZGV0ZWN0b3JzGAMgAygLMhcubWlsbHN0cmVhbS52MS5EZXRlY3RvciItCghEZXRlY3RvchIMCgRuYW1lGAEgASgJEhMKC2Rlc2NyaXB0aW9uGAIgASgJImcKEVRlc3RQb2xpY3lSZXF1ZXN0EiUKBnBvbGljeRgBIAEoCzIVLm1pbGxzdHJlYW0udjEuUG9saWN5Eg0KBXNpbmNlGAIgASgJEg0KBXVudGlsGAMgASgJEg0KBWxpbmVzGAQgAygJIoQCChJUZXN0UG9saWN5UmVzcG9uc2USFAoMdGVzdGVkX2xpbmVzGAEgASgEEhYKDmFmZmVjdGVkX2xpbmVzGAIgASgEEi4KCGV4YW1wbGVzGAMgAygLMhwubWlsbHN0cmVhbS52MS5Qb2xpY3lFeGFtcGxlEg0KBXF1ZXJ5GAQgASgJEhAKCHdhcm5pbmdzGAUgAygJEi4KCGZhaWx1cmVzGAYgAygLMhwubWlsbHN0cmVhbS52MS5TZWFyY2hGYWlsdXJlEjAKBnRvcGljcxgHIAMoCzIgLm1pbGxzdHJlYW0udjEuUG9saWN5VG9waWNDb3VudHMSDQoFcmlza3MYCCADKAkibgoRUG9saWN5VG9waWNDb3VudHMSDQoFdG9waWMYASABKAkSFAoMdGVzdGVkX2xpbmVzGAIgASgEEhYKDnNlbGVjdGVkX2xpbmVzGAMgASgEEhwKFHNlbGVjdGVkX2Vycm9yX2xpbmVzGAQgASgEItIBCg1Qb2xpY3lFeGFtcGxlEg0KBXRvcGljGAEgASgJEhAKCG9yaWdpbmFsGAIgASgJEhMKBm1hc2tlZBgDIAEoCUgAiAEBEkkKD21hc2tlZF9lbnZlbG9wZRgEIAMoCzIwLm1pbGxzdHJlYW0udjEuUG9saWN5RXhhbXBsZS5NYXNrZWRFbnZlbG9wZUVudHJ5GjUKE01hc2tlZEVudmVsb3BlRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIJCgdfbWFza2VkIi8KEEhhc2hWYWx1ZVJlcXVlc3QSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSIoChFIYXNoVmFsdWVSZXNwb25zZRITCgtyZXBsYWNlbWVudBgBIAEoCTLKAwoNUG9saWN5U2VydmljZRJaCg1BcHBseVBvbGljaWVzEiMubWlsbHN0cmVhbS52MS5BcHBseVBvbGljaWVzUmVxdWVzdBokLm1pbGxzdHJlYW0udjEuQXBwbHlQb2xpY2llc1Jlc3BvbnNlElcKDERlbGV0ZVBvbGljeRIiLm1pbGxzdHJlYW0udjEuRGVsZXRlUG9saWN5UmVxdWVzdBojLm1pbGxzdHJlYW0udjEuRGVsZXRlUG9saWN5UmVzcG9uc2USXAoMTGlzdFBvbGljaWVzEiIubWlsbHN0cmVhbS52MS5MaXN0UG9saWNpZXNSZXF1ZXN0GiMubWlsbHN0cmVhbS52MS5MaXN0UG9saWNpZXNSZXNwb25zZSIDkAIBElYKClRlc3RQb2xpY3kSIC5taWxsc3RyZWFtLnYxLlRlc3RQb2xpY3lSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5UZXN0UG9saWN5UmVzcG9uc2UiA5ACARJOCglIYXNoVmFsdWUSHy5taWxsc3RyZWFtLnYxLkhhc2hWYWx1ZVJlcXVlc3QaIC5taWxsc3RyZWFtLnYxLkhhc2hWYWx1ZVJlc3BvbnNlQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z", [file_millstream_v1_search_service]);
 
 /**
  * The definition of a policy. Policies that drop or sample apply first, then the masks with `hash`, and then the other masks, each in
@@ -519,6 +519,21 @@ export type TestPolicyResponse = Message<"millstream.v1.TestPolicyResponse"> & {
    * @generated from field: repeated millstream.v1.SearchFailure failures = 6;
    */
   failures: SearchFailure[];
+
+  /**
+   * The counts of each topic that has tested lines, sorted by name. Empty for the lines of the request.
+   *
+   * @generated from field: repeated millstream.v1.PolicyTopicCounts topics = 7;
+   */
+  topics: PolicyTopicCounts[];
+
+  /**
+   * The reasons to ask a user before storing a drop or a sample. Each continues the words "The policy", such as "would drop most lines
+   * of logs.shop: 3 of 4". Empty for a mask, and for the lines of the request.
+   *
+   * @generated from field: repeated string risks = 8;
+   */
+  risks: string[];
 };
 
 /**
@@ -527,6 +542,48 @@ export type TestPolicyResponse = Message<"millstream.v1.TestPolicyResponse"> & {
  */
 export const TestPolicyResponseSchema: GenMessage<TestPolicyResponse> = /*@__PURE__*/
   messageDesc(file_millstream_v1_policy_service, 14);
+
+/**
+ * The effect that a policy would have had on one topic.
+ *
+ * @generated from message millstream.v1.PolicyTopicCounts
+ */
+export type PolicyTopicCounts = Message<"millstream.v1.PolicyTopicCounts"> & {
+  /**
+   * Name of the topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * As in `TestPolicyResponse`.
+   *
+   * @generated from field: uint64 tested_lines = 2;
+   */
+  testedLines: bigint;
+
+  /**
+   * The number of lines that `TestPolicyResponse.query` finds. A sample keeps its share of them.
+   *
+   * @generated from field: uint64 selected_lines = 3;
+   */
+  selectedLines: bigint;
+
+  /**
+   * The number of selected lines that match `level>=error`. Zero for a mask.
+   *
+   * @generated from field: uint64 selected_error_lines = 4;
+   */
+  selectedErrorLines: bigint;
+};
+
+/**
+ * Describes the message millstream.v1.PolicyTopicCounts.
+ * Use `create(PolicyTopicCountsSchema)` to create a new message.
+ */
+export const PolicyTopicCountsSchema: GenMessage<PolicyTopicCounts> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_policy_service, 15);
 
 /**
  * One line that a policy affects. Long texts are shortened.
@@ -568,7 +625,7 @@ export type PolicyExample = Message<"millstream.v1.PolicyExample"> & {
  * Use `create(PolicyExampleSchema)` to create a new message.
  */
 export const PolicyExampleSchema: GenMessage<PolicyExample> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_policy_service, 15);
+  messageDesc(file_millstream_v1_policy_service, 16);
 
 /**
  * A value to look for.
@@ -596,7 +653,7 @@ export type HashValueRequest = Message<"millstream.v1.HashValueRequest"> & {
  * Use `create(HashValueRequestSchema)` to create a new message.
  */
 export const HashValueRequestSchema: GenMessage<HashValueRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_policy_service, 16);
+  messageDesc(file_millstream_v1_policy_service, 17);
 
 /**
  * The text to search for.
@@ -617,7 +674,7 @@ export type HashValueResponse = Message<"millstream.v1.HashValueResponse"> & {
  * Use `create(HashValueResponseSchema)` to create a new message.
  */
 export const HashValueResponseSchema: GenMessage<HashValueResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_policy_service, 17);
+  messageDesc(file_millstream_v1_policy_service, 18);
 
 /**
  * Manages policies. Every broker serves every call. Changes need metadata version 12, and fail with UNSUPPORTED before that.
