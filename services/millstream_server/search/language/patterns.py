@@ -41,9 +41,14 @@ class Regex:
     def __init__(self, text: str) -> None:
         """Raises ValueError if RE2 rejects the pattern."""
         self.source = text
-        self._compiled = _compile(text)
+        self._compiled = compile_regex(text)
         is_understood = not _UNUSUAL.search(text) and text.count("(") <= _GROUPS_MAX
         self._text = text if is_understood else ""
+
+    @property
+    def program_size(self) -> int:
+        """The number of RE2's instructions, which bounds the work for each byte of a text."""
+        return int(self._compiled.programsize)
 
     def first_match(self, text: str) -> str | None:
         """Return the first part of a text that matches."""
@@ -87,17 +92,18 @@ class Regex:
 
 def _compile_or_match_all(text: str) -> Any:
     try:
-        return _compile(text)
+        return compile_regex(text)
     except ValueError:  # A pattern that is derived from another one may need more memory.
-        return _compile("")
+        return compile_regex("")
 
 
-def _compile(text: str) -> Any:
+def compile_regex(text: str, *, captures: bool = False) -> Any:
+    """Return RE2's object for a pattern, which searches bytes. Raises ValueError."""
     import re2  # type: ignore[import-untyped]  # on first use, since it slows the start
 
     options = re2.Options()
     options.log_errors = False
-    options.never_capture = True
+    options.never_capture = not captures
     options.max_mem = _MEMORY_BYTES
     try:
         return re2.compile(text.encode(), options)

@@ -180,7 +180,8 @@ class ProcessedColumns:
                 texts[rows[is_missing]] = found.texts[is_missing]
 
     def _rename(self, stage: tree.LabelFormat) -> None:
-        for new, old in stage.renames:
+        for new, old in stage.assignments:
+            assert isinstance(old, str)
             has_value = mask_of(self.get(old))
             texts = self.get(old)[has_value]
             self.get(old)[has_value] = ""
@@ -214,6 +215,7 @@ class ProcessedColumns:
             passes = among.copy()
             passes[among] = accepted_values(condition, self.get(condition.name)[among])
             return passes
+        assert isinstance(condition, tree.Junction)
         if condition.operator == "and":
             for part in condition.filters:
                 among = self._passing(part, among)

@@ -7,7 +7,7 @@ from typing import Any
 
 from millstream_server.search.language.patterns import Regex
 from millstream_server.search.logql.pipeline.processed import Filter, ProcessedLine
-from millstream_server.search.logql.syntax.tree import Comparison, LabelFilter, Matcher
+from millstream_server.search.logql.syntax.tree import Comparison, Junction, LabelFilter, Matcher
 from millstream_server.search.logql.syntax.units import convert
 
 COMPARISONS: dict[str, Callable[[Any, Any], Any]] = {
@@ -39,6 +39,7 @@ def filter_for(condition: LabelFilter) -> Filter:
         return lambda line: accepts(line.get(name))
     if isinstance(condition, Comparison):
         return partial(_compares, condition)
+    assert isinstance(condition, Junction)
     filters = list(map(filter_for, condition.filters))
     combine = all if condition.operator == "and" else any
     return lambda line: combine(passes(line) for passes in filters)

@@ -42,6 +42,7 @@ def function_for(stage: tree.Stage, needed: Needed) -> Filter | Change:
                 for label in stage.labels
             ]
             return partial(_drop if isinstance(stage, tree.Drop) else _keep, listed)
+    assert isinstance(stage, tree.LabelFilter)
     return filter_for(stage)
 
 
@@ -63,7 +64,7 @@ def names_read(stage: tree.Stage) -> set[str]:
         case tree.Matcher() | tree.Comparison():
             return {stage.name}
         case tree.LabelFormat():
-            return {old for _, old in stage.renames}
+            return {old for _, old in stage.assignments if isinstance(old, str)}
     return set()
 
 
@@ -79,7 +80,7 @@ def may_change(stage: tree.Stage, name: str, *, is_present: bool) -> bool:
         case tree.Json() | tree.Logfmt() | tree.Unpack():
             return not is_present
         case tree.LabelFormat():
-            return any(name in rename for rename in stage.renames)
+            return any(name in rename for rename in stage.assignments)
         case tree.Drop():
             names = [label if isinstance(label, str) else label.name for label in stage.labels]
             return name in names or (name == ERROR_DETAILS and ERROR in names)
@@ -118,8 +119,8 @@ def _keep(listed: _Listed, line: ProcessedLine) -> None:
 
 
 def _rename(stage: tree.LabelFormat, line: ProcessedLine) -> None:
-    for new, old in stage.renames:
-        if value := line.get(old):
+    for new, old in stage.assignments:
+        if isinstance(old, str) and (value := line.get(old)):
             line.remove(old)
             line.remove(new)
             line.parsed[new] = value

@@ -21,7 +21,6 @@ _WITHOUT_UNWRAP = {"count_over_time", "bytes_over_time", "bytes_rate"}
 _OF_LINES = _WITHOUT_UNWRAP | {"rate", "absent_over_time"}
 _WITHOUT_GROUPING = _OF_LINES | {"sum_over_time"}
 _UNSUPPORTED_FUNCTIONS = {
-    "label_replace": "rename a label with `| label_format new=old`",
     "rate_counter": "subtract `first_over_time` from `last_over_time`",
     "approx_topk": "use `topk`",
     "variants": "send each variant as a separate query",
@@ -84,7 +83,7 @@ class _LogQLParser:
         tokens = self._tokens
         start = tokens.peek()
         operator = cast(tree.BinaryOperator, tokens.expect(*_PRECEDENCE))
-        tokens.count("operators and aggregations")
+        tokens.count_operator()
         left = self._metric(first, start)
         returns_bool = bool(tokens.accept("bool"))
         if returns_bool and operator not in _COMPARISONS:
@@ -125,6 +124,8 @@ class _LogQLParser:
             return self._range_aggregation(token)
         if tokens.accept(*get_args(tree.VectorFunction)):
             return self._vector_aggregation(token)
+        if tokens.accept("label_replace"):
+            return self._label_replace(token)
         if token.kind == "name" and tokens.peek(1).word in ("(", "by", "without"):
             tokens.reject(_UNSUPPORTED_FUNCTIONS)
             tokens.reject({token.word: "use a function such as count_over_time, rate or sum"})
@@ -135,10 +136,29 @@ class _LogQLParser:
             raise tokens.error(problem, tokens.peek(1))
         return query
 
+    def _label_replace(self, start: Token) -> tree.LabelReplace:
+        tokens = self._tokens
+        tokens.count_operator()
+        with tokens.parentheses():
+            operand = self._metric(self._expression(), start)
+            label = self._string_argument()
+            stages.check_label_names(tokens, [label])
+            replacement = self._string_argument()
+            source = self._string_argument()
+            regex = self._string_argument()
+            stages.check_capturing_regex(tokens, regex)
+        if tree.is_scalar(operand):
+            raise tokens.error("`label_replace` needs series; write a number as vector(0)", start)
+        return tree.LabelReplace(operand, label, replacement, source, regex)
+
+    def _string_argument(self) -> str:
+        self._tokens.expect(",")
+        return self._tokens.string()
+
     def _vector_aggregation(self, start: Token) -> tree.VectorAggregation:
         tokens = self._tokens
         function = cast(tree.VectorFunction, start.word)
-        tokens.count("operators and aggregations")
+        tokens.count_operator()
         grouping = self._grouping("by", "without")
         parameter = None
         with tokens.parentheses():

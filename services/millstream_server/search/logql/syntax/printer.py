@@ -19,6 +19,9 @@ def format_query(query: tree.Query) -> str:
         case tree.BinaryOperation(operator, left, right, returns_bool, matching):
             modifiers = " bool" * returns_bool + _grouping(matching, "on", "ignoring")
             return f"{_operand(left)} {operator}{modifiers} {_operand(right)}"
+        case tree.LabelReplace(operand, label, replacement, source, regex):
+            strings = ", ".join(map(_quote, (label, replacement, source, regex)))
+            return f"label_replace({format_query(operand)}, {strings})"
         case tree.RangeAggregation():
             argument = _range(query)
         case tree.VectorAggregation():
@@ -51,24 +54,35 @@ def _grouping(grouping: tree.Grouping | None, including: str, excluding: str) ->
 
 def _stage(stage: tree.Stage) -> str:
     match stage:
-        case tree.LineFilter(operator, values):
-            return f"{operator} {' or '.join(map(_quote, values))}"
+        case tree.LineFilter(operator, values, addresses):
+            return f"{operator} {' or '.join([*map(_quote, values), *map(_ip, addresses)])}"
         case tree.Json(paths):
             keyword = "json"
             items = [f"{name}={_quote(_path(path))}" for name, path in paths]
         case tree.Logfmt(keys, strict, keep_empty):
             keyword = "logfmt" + " --strict" * strict + " --keep-empty" * keep_empty
             items = [f"{name}={_quote(key)}" for name, key in keys]
-        case tree.Unpack():
-            keyword = "unpack"
+        case tree.Unpack() | tree.Decolorize():
+            keyword = "unpack" if isinstance(stage, tree.Unpack) else "decolorize"
             items = []
-        case tree.LabelFormat(renames):
+        case tree.Regexp(expression) | tree.Pattern(expression):
+            keyword = "regexp" if isinstance(stage, tree.Regexp) else "pattern"
+            items = [_quote(expression)]
+        case tree.LineFormat(template):
+            keyword = "line_format"
+            items = [_quote(template.text)]
+        case tree.LabelFormat(assignments):
             keyword = "label_format"
-            items = list(map("=".join, renames))
+            items = [
+                f"{name}={source if isinstance(source, str) else _quote(source.text)}"
+                for name, source in assignments
+            ]
         case tree.Drop(labels) | tree.Keep(labels):
             keyword = "drop" if isinstance(stage, tree.Drop) else "keep"
             items = [label if isinstance(label, str) else _filter(label) for label in labels]
-        case tree.Matcher(name) | tree.Comparison(name) if name.lower() in tree.BARE_STAGES:
+        case tree.Matcher(name) | tree.Comparison(name) | tree.AddressMatcher(name) if (
+            name.lower() in tree.BARE_STAGES
+        ):
             return f"| ({_filter(stage)})"
         case _:
             return f"| {_filter(stage)}"
@@ -80,6 +94,8 @@ def _filter(condition: tree.LabelFilter) -> str:
         return f"({f' {condition.operator} '.join(map(_filter, condition.filters))})"
     if isinstance(condition, tree.Matcher):
         value = _quote(condition.value)
+    elif isinstance(condition, tree.AddressMatcher):
+        value = _ip(condition.addresses)
     elif condition.unit == "duration":
         value = _duration(round(Fraction(condition.value) * SECOND_NS))
     elif condition.unit == "bytes":
@@ -91,6 +107,10 @@ def _filter(condition: tree.LabelFilter) -> str:
 
 def _path(steps: tuple[str | int, ...]) -> str:
     return "".join(f"[{step if isinstance(step, int) else _quote(step)}]" for step in steps)
+
+
+def _ip(addresses: str) -> str:
+    return f"ip({_quote(addresses)})"
 
 
 def _quote(text: str) -> str:

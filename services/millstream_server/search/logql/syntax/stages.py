@@ -3,8 +3,10 @@
 import re
 from typing import Literal, cast, get_args
 
-from millstream_server.search.language.patterns import Regex
+from millstream_server.search.logql.regexes import CapturingRegex, capturing_regex_for, regex_for
 from millstream_server.search.logql.syntax import tree
+from millstream_server.search.logql.syntax.addresses import parse_address_range
+from millstream_server.search.logql.syntax.line_patterns import LinePattern, parse_pattern
 from millstream_server.search.logql.syntax.tokens import Tokens, unquote
 from millstream_server.search.logql.syntax.units import convert
 
@@ -16,17 +18,8 @@ _CONVERSIONS: dict[str, tree.Unit] = {
     "duration_seconds": "duration",
     "bytes": "bytes",
 }
-_UNSUPPORTED_STAGES = {
-    "pattern": "extract labels with `json` or `logfmt`",
-    "regexp": "extract labels with `json` or `logfmt`, or filter lines with `|~`",
-    "line_format": "remove this stage to see the stored lines",
-    "decolorize": "remove this stage to see the stored lines",
-    "distinct": "count lines with `sum by (label) (count_over_time(...))`",
-}
-_UNSUPPORTED_LINE_FILTERS = {
-    "|>": "write the pattern as a regular expression after `|~`",
-    "!>": "write the pattern as a regular expression after `!~`",
-}
+_UNSUPPORTED_STAGES = {"distinct": "count lines with `sum by (label) (count_over_time(...))`"}
+_LABEL_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _PATH_STEP = re.compile(
     r"""\. (?P<key> [\w@-]+ )
     | \[ \s* (?: (?P<index> [0-9]{1,9} ) | (?P<quoted> "(?:[^"\\]|\\.)*+" ) ) \s* \]""",
@@ -56,7 +49,6 @@ def read_stages(tokens: Tokens) -> tuple[tree.Stage, ...]:
     """Consume a pipeline up to its end or to ``| unwrap``."""
     stages: list[tree.Stage] = []
     while True:
-        tokens.reject(_UNSUPPORTED_LINE_FILTERS)
         if tokens.peek().text in _LINE_OPERATORS:
             stages.append(_line_filter(tokens))
         elif not is_at_unwrap(tokens) and tokens.accept("|"):
@@ -92,9 +84,29 @@ def read_unwrap(tokens: Tokens) -> tree.Unwrap | None:
     return tree.Unwrap(name, unit, filters)
 
 
+def check_label_names(tokens: Tokens, names: list[str]) -> None:
+    """Validate the labels that the last token sets."""
+    seen = set()
+    for name in names:
+        if not _LABEL_NAME.fullmatch(name):
+            raise tokens.error(f"{name[:40]!r} is not a label's name; use letters, digits and `_`")
+        if name in seen:
+            raise tokens.error(f"the label `{name}` is captured twice; rename one capture")
+        seen.add(name)
+
+
+def check_capturing_regex(tokens: Tokens, text: str) -> CapturingRegex:
+    """Validate and return a regular expression in the last token, whose groups are used."""
+    tokens.count_regex(text)
+    try:
+        return capturing_regex_for(text)
+    except ValueError as error:  # The groups need additional memory.
+        raise tokens.error(f"invalid regular expression (RE2 syntax): {error}") from None
+
+
 def _matches_empty(matcher: tree.Matcher) -> bool:
     if "~" in matcher.operator:
-        matches = Regex(matcher.value).first_match("") is not None
+        matches = regex_for(matcher.value).first_match("") is not None
     else:
         matches = not matcher.value
     return matches != matcher.operator.startswith("!")
@@ -108,19 +120,69 @@ def _matcher(tokens: Tokens) -> tree.Matcher:
 
 def _line_filter(tokens: Tokens) -> tree.LineFilter:
     operator = cast(tree.LineOperator, tokens.expect(*_LINE_OPERATORS))
-    return tree.LineFilter(operator, tokens.separated(lambda: _operand(tokens, operator), "or"))
+    values: list[str] = []
+    addresses: list[str] = []
+    while not (values or addresses) or tokens.accept("or"):
+        if operator in ("|=", "!=") and tokens.peek().word == "ip":
+            addresses.append(_addresses(tokens))
+        else:
+            values.append(_operand(tokens, operator))
+    return tree.LineFilter(operator, tuple(values), tuple(addresses))
 
 
 def _operand(tokens: Tokens, operator: str) -> str:
-    tokens.reject({"ip": "match the address with a regular expression"})
+    if tokens.peek().word == "ip":
+        problem = "`ip()` needs a line filter with `|=` or `!=`, or a label filter with `=` or `!=`"
+        raise tokens.error(problem, tokens.peek())
     value = tokens.string()
     if "~" in operator:
-        tokens.count("regular expressions")
-        try:
-            Regex(value)
-        except ValueError as error:
-            raise tokens.error(f"invalid regular expression (RE2 syntax): {error}") from None
+        tokens.count_regex(value)
+    elif ">" in operator and (names := _line_pattern(tokens, value).names):
+        raise tokens.error(f"`{operator}` extracts no labels; write <_> instead of <{names[0]}>")
     return value
+
+
+def _addresses(tokens: Tokens) -> str:
+    tokens.expect("ip")
+    with tokens.parentheses():
+        text = tokens.string()
+        try:
+            parse_address_range(text)
+        except ValueError:
+            raise tokens.error(
+                "`ip()` needs an address, a range such as 10.0.0.1-10.0.0.9, "
+                "or a network such as 10.0.0.0/8"
+            ) from None
+    return text
+
+
+def _line_pattern(tokens: Tokens, text: str) -> LinePattern:
+    try:
+        return parse_pattern(text)
+    except ValueError as error:
+        raise tokens.error(f"invalid pattern: {error}") from None
+
+
+def _pattern(tokens: Tokens) -> tree.Pattern:
+    text = tokens.string()
+    names = _line_pattern(tokens, text).names
+    if not names:
+        raise tokens.error("`pattern` needs a named capture such as <status>")
+    check_label_names(tokens, names)
+    return tree.Pattern(text)
+
+
+def _regexp(tokens: Tokens) -> tree.Regexp:
+    text = tokens.string()
+    names = list(check_capturing_regex(tokens, text).numbers)
+    if not names:
+        raise tokens.error("`regexp` needs a named group such as (?P<status>[0-9]+)")
+    check_label_names(tokens, names)
+    return tree.Regexp(text)
+
+
+def _template(tokens: Tokens) -> tree.Template:
+    return tree.Template(tokens.string())
 
 
 def _stage(tokens: Tokens) -> tree.Stage:
@@ -138,6 +200,14 @@ def _stage(tokens: Tokens) -> tree.Stage:
         return _logfmt(tokens)
     if tokens.accept("unpack"):
         return tree.Unpack()
+    if tokens.accept("regexp"):
+        return _regexp(tokens)
+    if tokens.accept("pattern"):
+        return _pattern(tokens)
+    if tokens.accept("decolorize"):
+        return tree.Decolorize()
+    if tokens.accept("line_format"):
+        return tree.LineFormat(_template(tokens))
     if tokens.accept("label_format"):
         return _label_format(tokens)
     if tokens.accept("drop", "keep"):
@@ -145,7 +215,10 @@ def _stage(tokens: Tokens) -> tree.Stage:
         return tree.Drop(labels) if word == "drop" else tree.Keep(labels)
     if following == ".":
         tokens.name()  # The error then explains the dot.
-    raise tokens.unexpected("a label filter, json, logfmt, unpack, label_format, drop or keep")
+    raise tokens.unexpected(
+        "a label filter, json, logfmt, unpack, regexp, pattern, decolorize, line_format, "
+        "label_format, drop or keep"
+    )
 
 
 def _name_or_matcher(tokens: Tokens) -> str | tree.Matcher:
@@ -188,18 +261,14 @@ def _logfmt(tokens: Tokens) -> tree.Logfmt:
 
 
 def _label_format(tokens: Tokens) -> tree.LabelFormat:
-    renames: dict[str, str] = {}
-    while not renames or tokens.accept(","):
+    assignments: dict[str, str | tree.Template] = {}
+    while not assignments or tokens.accept(","):
         name = tokens.name()
-        if name in renames:
+        if name in assignments:
             raise tokens.error(f"`label_format` sets `{name}` twice; use two stages")
         tokens.expect("=")
-        if tokens.peek().kind == "string":
-            raise tokens.error(
-                "`label_format` with a template is not supported; rename a label with new=old"
-            )
-        renames[name] = tokens.name()
-    return tree.LabelFormat(tuple(renames.items()))
+        assignments[name] = _template(tokens) if tokens.peek().kind == "string" else tokens.name()
+    return tree.LabelFormat(tuple(assignments.items()))
 
 
 def _label_filter(tokens: Tokens) -> tree.LabelFilter:
@@ -221,7 +290,7 @@ def _joined(
 ) -> tree.LabelFilter:
     if len(filters) == 1:
         return filters[0]
-    tokens.count("operators and aggregations")
+    tokens.count_operator()
     return tree.Junction(operator, filters)
 
 
@@ -231,6 +300,10 @@ def _predicate(tokens: Tokens) -> tree.LabelFilter:
             return _label_filter(tokens)
     is_numeric = tokens.peek(2).kind == "number" or tokens.peek(2).text in ("-", "+")
     operator = tokens.peek(1).text
+    if operator in ("=", "!=") and tokens.peek(2).word == "ip":
+        name = tokens.name()
+        equality = cast(Literal["=", "!="], tokens.expect(operator))
+        return tree.AddressMatcher(name, equality, _addresses(tokens))
     if "~" in operator or (operator in _MATCH_OPERATORS and not is_numeric):
         return _matcher(tokens)
     name = tokens.name()

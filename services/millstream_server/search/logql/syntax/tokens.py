@@ -6,11 +6,16 @@ from contextlib import contextmanager
 from typing import NamedTuple, TypeVar
 
 from millstream_server.search.logql.errors import LogQLError
+from millstream_server.search.logql.regexes import REGEXES_MAX, regex_for
 
 CHARACTERS_MAX = 65_536
 TOKENS_MAX = 2000
-#: The limit on operators bounds the depth of the tree, which is evaluated by recursion.
-_COUNTS_MAX = {"operators and aggregations": 64, "regular expressions": 32}
+#: This bounds the depth of the tree, which is evaluated by recursion.
+_OPERATORS_MAX = 64
+#: A query with more regular expressions than this has a limit on their total size, which bounds
+#: the time to compile and to run them. An expression has about one instruction for each character.
+_LARGE_REGEXES_MAX = 32
+_INSTRUCTIONS_MAX = 100_000
 _DEPTH_MAX = 80
 _TOKEN = re.compile(
     r"""\s+ | \#[^\n]*
@@ -58,7 +63,8 @@ class Tokens:
         self._tokens: list[Token] = []
         self._index = 0
         self._depth = 0
-        self._remaining = dict(_COUNTS_MAX)
+        self._operator_count = 0
+        self._regex_sizes: list[int] = []
         for found in _TOKEN.finditer(text):
             if found.lastgroup:
                 self._tokens.append(Token(found.lastgroup, found[0], found.start()))
@@ -125,11 +131,28 @@ class Tokens:
         self._depth -= 1
         self.expect(")")
 
-    def count(self, construct: str) -> None:
-        """Count one use of a construct whose number is limited."""
-        self._remaining[construct] -= 1
-        if self._remaining[construct] < 0:
-            raise self.error(f"more than {_COUNTS_MAX[construct]} {construct}; simplify the query")
+    def count_operator(self) -> None:
+        """Count an operator or an aggregation, whose number is limited."""
+        self._operator_count += 1
+        if self._operator_count > _OPERATORS_MAX:
+            raise self.error(
+                f"more than {_OPERATORS_MAX} operators and aggregations; simplify the query"
+            )
+
+    def count_regex(self, text: str) -> None:
+        """Validate a regular expression in the last token, and count it against the limits."""
+        sizes = self._regex_sizes
+        try:
+            sizes.append(regex_for(text).program_size)
+        except ValueError as error:
+            raise self.error(f"invalid regular expression (RE2 syntax): {error}") from None
+        if len(sizes) > REGEXES_MAX:
+            raise self.error(f"more than {REGEXES_MAX} regular expressions; join some with `|`")
+        if len(sizes) > _LARGE_REGEXES_MAX and sum(sizes) > _INSTRUCTIONS_MAX:
+            raise self.error(
+                f"the first {len(sizes)} regular expressions are too large together; "
+                "use fewer Unicode classes and counted repetitions"
+            )
 
     def error(self, problem: str, token: Token | None = None) -> LogQLError:
         """Return an error at a token, by default the last consumed one."""

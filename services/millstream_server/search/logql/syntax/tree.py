@@ -7,7 +7,7 @@ from typing import Literal
 import msgspec
 
 MatchOperator = Literal["=", "!=", "=~", "!~"]
-LineOperator = Literal["|=", "!=", "|~", "!~"]
+LineOperator = Literal["|=", "!=", "|~", "!~", "|>", "!>"]
 ComparisonOperator = Literal["==", "!=", ">", ">=", "<", "<="]
 SetOperator = Literal["and", "or", "unless"]
 BinaryOperator = Literal["+", "-", "*", "/", "%", "^", ComparisonOperator, SetOperator]
@@ -49,6 +49,8 @@ class LineFilter(msgspec.Struct, frozen=True):
 
     operator: LineOperator
     values: tuple[str, ...]
+    #: The arguments of ``ip()``, which are alternatives like the values.
+    addresses: tuple[str, ...] = ()
 
 
 class Comparison(msgspec.Struct, frozen=True):
@@ -58,6 +60,14 @@ class Comparison(msgspec.Struct, frozen=True):
     operator: ComparisonOperator
     value: float
     unit: Unit = "number"
+
+
+class AddressMatcher(msgspec.Struct, frozen=True):
+    """A label filter such as ``client = ip("10.0.0.0/8")``."""
+
+    name: str
+    operator: Literal["=", "!="]
+    addresses: str
 
 
 class Junction(msgspec.Struct, frozen=True):
@@ -85,10 +95,38 @@ class Unpack(msgspec.Struct, frozen=True):
     """``| unpack``."""
 
 
-class LabelFormat(msgspec.Struct, frozen=True):
-    """``| label_format new=old``. Each rename is the new name and the old name."""
+class Regexp(msgspec.Struct, frozen=True):
+    """``| regexp``, whose named groups become labels."""
 
-    renames: tuple[tuple[str, str], ...]
+    expression: str
+
+
+class Pattern(msgspec.Struct, frozen=True):
+    """``| pattern``, whose named captures become labels."""
+
+    expression: str
+
+
+class Decolorize(msgspec.Struct, frozen=True):
+    """``| decolorize``."""
+
+
+class Template(msgspec.Struct, frozen=True):
+    """A template in the language of Go's ``text/template``."""
+
+    text: str
+
+
+class LineFormat(msgspec.Struct, frozen=True):
+    """``| line_format``."""
+
+    template: Template
+
+
+class LabelFormat(msgspec.Struct, frozen=True):
+    """``| label_format``. Each assignment is a label, and either its old name or a template."""
+
+    assignments: tuple[tuple[str, str | Template], ...]
 
 
 class Drop(msgspec.Struct, frozen=True):
@@ -103,8 +141,9 @@ class Keep(msgspec.Struct, frozen=True):
     labels: tuple[str | Matcher, ...]
 
 
-LabelFilter = Matcher | Comparison | Junction
-Stage = LineFilter | LabelFilter | Json | Logfmt | Unpack | LabelFormat | Drop | Keep
+LabelFilter = Matcher | Comparison | AddressMatcher | Junction
+Parser = Json | Logfmt | Unpack | Regexp | Pattern
+Stage = LineFilter | LabelFilter | Parser | Decolorize | LineFormat | LabelFormat | Drop | Keep
 
 
 class LogQuery(msgspec.Struct, frozen=True):
@@ -162,6 +201,17 @@ class BinaryOperation(msgspec.Struct, frozen=True):
     matching: Grouping | None = None
 
 
+class LabelReplace(msgspec.Struct, frozen=True):
+    """``label_replace``. If ``regex`` matches the whole value of ``source``, then ``label`` becomes
+    ``replacement``, in which ``$1`` stands for a group. The operand is never a scalar."""
+
+    operand: MetricQuery
+    label: str
+    replacement: str
+    source: str
+    regex: str
+
+
 class Number(msgspec.Struct, frozen=True):
     """A scalar."""
 
@@ -174,7 +224,9 @@ class Vector(msgspec.Struct, frozen=True):
     value: float
 
 
-MetricQuery = RangeAggregation | VectorAggregation | BinaryOperation | Number | Vector
+MetricQuery = (
+    RangeAggregation | VectorAggregation | BinaryOperation | LabelReplace | Number | Vector
+)
 Query = LogQuery | MetricQuery
 
 

@@ -62,10 +62,25 @@ def test_every_part_of_a_range_aggregation_is_kept():
         ("| logfmt --keep-empty | unpack", [tree.Logfmt(keep_empty=True), tree.Unpack()]),
         ('| keep c, a="b"', [tree.Keep(("c", *SELECTOR))]),
         ("| label_format c=d, e=f", [tree.LabelFormat((("c", "d"), ("e", "f")))]),
+        ('| label_format c="{{.d}}"', [tree.LabelFormat((("c", tree.Template("{{.d}}")),))]),
+        ('| line_format "{{.d}}"', [tree.LineFormat(tree.Template("{{.d}}"))]),
+        (
+            '| pattern "<c> <_>" | regexp "(?P<d>.)"',
+            [tree.Pattern("<c> <_>"), tree.Regexp("(?P<d>.)")],
+        ),
+        ('| decolorize !> "<_>c"', [tree.Decolorize(), tree.LineFilter("!>", ("<_>c",))]),
+        ('|= ip("::1") or "c"', [tree.LineFilter("|=", ("c",), ("::1",))]),
+        ('| (json != ip("10.0.0.1/8"))', [tree.AddressMatcher("json", "!=", "10.0.0.1/8")]),
     ],
 )
 def test_pipeline_stages_are_parsed(text, stages):
     assert parsed(f"S {text}") == tree.LogQuery(SELECTOR, tuple(stages))
+
+
+def test_the_arguments_of_label_replace_are_kept():
+    assert parsed('label_replace(R, "c", "$1", "d", `(.*)`)') == tree.LabelReplace(
+        parsed("R"), label="c", replacement="$1", source="d", regex="(.*)"
+    )
 
 
 @pytest.mark.parametrize(
@@ -88,16 +103,7 @@ def test_equivalent_spellings_have_the_same_tree(text, equivalent):
 @pytest.mark.parametrize(
     ("text", "construct"),
     [
-        ('S | pattern "<a>"', "`pattern`"),
-        ('S | regexp "(?P<a>.)"', "`regexp`"),
-        ('rate(S | json | line_format "{{.a}}" [1m])', "`line_format`"),
-        ('S | decolorize != "c"', "`decolorize`"),
-        ('S | label_format a="{{.b}}"', "`label_format` with a template"),
-        ('S |> "<_>"', "`|>`"),
-        ('S !> "<_>"', "`!>`"),
-        ('S |= "c" or ip("::1")', "`ip`"),
-        ('S | c != ip("::1")', "`ip`"),
-        ('label_replace(R, "a", "$1", "b", "(.*)")', "`label_replace`"),
+        ("S | distinct a", "`distinct`"),
         ("rate_counter(S | unwrap c [1m])", "`rate_counter`"),
         ("approx_topk(1, R)", "`approx_topk`"),
         ("R / on (a) group_left R", "`group_left`"),
@@ -126,6 +132,19 @@ INVALID = {
     'S | json c="d[*]"': "invalid JSON path",
     "S | logfmt --fast": "found '--fast'",
     "S | label_format c=d, c=e": "twice",
+    'S | pattern "<_> c"': "needs a named capture",
+    'S | pattern "<c><d>"': "directly follows <c>",
+    'S | pattern "<c> <c>"': "captured twice",
+    'S |> "<c> d"': "write <_> instead of <c>",
+    'S | regexp "(c)"': "needs a named group",
+    'S | regexp "(?P<1c>.)"': "not a label's name",
+    'S |~ ip("::1")': "with `|=` or `!=`",
+    '{a=ip("::1")}': "or a label filter",
+    'S |= ip("10.0.0.9-10.0.0.1")': "needs an address",
+    'S | c = ip("10.0.0.1-::1")': "needs an address",
+    'label_replace(R, "c.d", "", "", "")': "not a label's name",
+    'label_replace(R, "c", "", "", "(")': "invalid regular expression",
+    'label_replace(1, "c", "", "", "")': "needs series",
     "S | unwrap c": "belongs inside",
     "S[1m]": "belongs inside",
     "S S": "expected the end",
@@ -150,7 +169,8 @@ INVALID = {
     "R + bool R": "only follow a comparison",
     "S | " + "(" * 1000: "nested parentheses",
     "1" + "^1" * 900: "64 operators",
-    "S" + '|~"a"' * 33: "32 regular expressions",
+    "S" + '|~"a"' * 257: "256 regular expressions",
+    "S" + r"|~`\pL{9}`" * 33: "too large together",
     "S" + '|="a"' * 1000: "2000 tokens",
     "S |= `" + "\\" * 40_000 + "`": "65536 characters",
 }
