@@ -27,6 +27,7 @@ if TYPE_CHECKING:
         AlertInfo,
         AlertRule,
         AlertSample,
+        AlertSuggestion,
         SavedSearch,
     )
     from millstream._admin.async_admin import AsyncAdmin
@@ -153,6 +154,7 @@ _MODULES = {
         "AlertInfo",
         "AlertRule",
         "AlertSample",
+        "AlertSuggestion",
         "SavedSearch",
     ),
     "_admin.parsers.types": ("Parser", "ParserInfo", "ParserSample", "ParserTrial", "PolicyEffect"),
@@ -277,6 +279,7 @@ __all__ = [
     "AlertInfo",
     "AlertRule",
     "AlertSample",
+    "AlertSuggestion",
     "ArchiveUsage",
     "AsyncAdmin",
     "AsyncConsumer",

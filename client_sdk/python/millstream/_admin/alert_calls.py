@@ -1,8 +1,9 @@
 """Admin operations on alerts and saved searches."""
 
 from collections.abc import Iterable
+from contextlib import suppress
+from copy import deepcopy
 from dataclasses import asdict, fields
-from typing import Any
 
 from millstream._admin.alerts import messages, methods
 from millstream._admin.alerts.types import (
@@ -14,13 +15,12 @@ from millstream._admin.alerts.types import (
     AlertRule,
     SavedSearch,
 )
+from millstream._admin.catalog_calls import Feature, call_for
 from millstream._admin.operation import Operation
 from millstream._admin.quorum import describe_quorum
-from millstream._client.methods import Method, Q, R
 from millstream._errors import (
     InvalidRequestError,
     PermissionDeniedError,
-    QuerySyntaxError,
     UnsupportedError,
 )
 from millstream._search.newer_terms import has_derived_fields
@@ -28,6 +28,9 @@ from millstream._search.request import Time, time_text
 from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1 import saved_search_service_pb2 as saved
 
+_ALERTS = Feature("alerts and saved searches", "0.3.0")
+_OPTIONS = Feature("the delays and reminders of rules", "0.4.0")
+_NEWER_DESTINATIONS = Feature("these kinds of destination", "0.4.0")
 # The metadata versions that have alerts, but no derived fields.
 _WITHOUT_DERIVED_FIELDS = range(7, 11)
 
@@ -46,11 +49,18 @@ async def apply_alerts(
     """Create and replace rules and destinations atomically, and return the outcome for each."""
     rule_messages = list(map(messages.rule_message, rules))
     await _check_derived_fields(operation, rule_messages)
-    response = await _call(
+    destination_messages = list(map(messages.destination_message, destinations))
+    feature = _ALERTS
+    if any(map(_has_options, rule_messages)):
+        feature = _OPTIONS
+    elif any(each.kind > pb.ALERT_DESTINATION_KIND_ALERTMANAGER for each in destination_messages):
+        feature = _NEWER_DESTINATIONS
+    response = await call_for(
+        feature,
         operation,
         methods.CREATE if create_only else methods.APPLY,
         rules=rule_messages,
-        destinations=list(map(messages.destination_message, destinations)),
+        destinations=destination_messages,
         source=source,
         prune=prune,
         take_ownership=take_ownership,
@@ -62,43 +72,53 @@ async def apply_alerts(
 
 async def list_alerts(operation: Operation) -> list[AlertInfo]:
     """Return the rules that the client may see with their states, sorted by name."""
-    return list(map(messages.info_of, (await _call(operation, methods.LIST)).alerts))
+    return list(map(messages.info_of, (await call_for(_ALERTS, operation, methods.LIST)).alerts))
 
 
 async def describe_alert(operation: Operation, name: str) -> AlertInfo:
     """Return a rule with its state."""
     if not name:
         raise InvalidRequestError("the name of the rule is empty")
-    return messages.info_of((await _call(operation, methods.LIST, name=name)).alerts[0])
+    return messages.info_of((await call_for(_ALERTS, operation, methods.LIST, name=name)).alerts[0])
 
 
 async def test_alert(
     operation: Operation, rule: AlertRule | str, since: Time | None, until: Time | None
 ) -> AlertBacktest:
     """Report when a rule, or the stored rule with this name, would have fired."""
-    subject = {"name": rule} if isinstance(rule, str) else {"rule": messages.rule_message(rule)}
-    if not isinstance(rule, str):
-        await _check_derived_fields(operation, [messages.rule_message(rule)])
+    subject: dict[str, str | pb.AlertRule]
+    if isinstance(rule, str):
+        subject = {"name": rule}
+    else:
+        message = messages.rule_message(rule)
+        await _check_derived_fields(operation, [message])
+        if _has_options(message):
+            await _check_options_are_understood(operation, message)
+        subject = {"rule": message}
     period = {"since": time_text("since", since), "until": time_text("until", until)}
-    return messages.backtest_of(await _call(operation, methods.TEST, **subject, **period))
+    return messages.backtest_of(
+        await call_for(_ALERTS, operation, methods.TEST, **subject, **period)
+    )
 
 
 async def mute_alert(operation: Operation, name: str, duration_ms: int, reason: str) -> int:
     """Suppress the notifications of a rule, and return the time at which the mute expires."""
     if not duration_ms:
         raise InvalidRequestError("the duration of a mute must be greater than 0")
-    muted = await _call(operation, methods.MUTE, name=name, duration_ms=duration_ms, reason=reason)
+    muted = await call_for(
+        _ALERTS, operation, methods.MUTE, name=name, duration_ms=duration_ms, reason=reason
+    )
     return muted.muted_until_ms
 
 
 async def unmute_alert(operation: Operation, name: str) -> None:
     """Let a rule notify again."""
-    await _call(operation, methods.MUTE, name=name)
+    await call_for(_ALERTS, operation, methods.MUTE, name=name)
 
 
 async def delete_alert(operation: Operation, name: str) -> None:
     """Delete a rule."""
-    await _call(operation, methods.DELETE, name=name)
+    await call_for(_ALERTS, operation, methods.DELETE, name=name)
 
 
 async def list_alert_history(
@@ -107,32 +127,37 @@ async def list_alert_history(
     """Return the events of one rule or of all rules, newest first."""
     if not limit:
         raise InvalidRequestError("limit must be at least 1")
-    response = await _call(
-        operation, methods.LIST_HISTORY, name=name, since=time_text("since", since), limit=limit
+    response = await call_for(
+        _ALERTS,
+        operation,
+        methods.LIST_HISTORY,
+        name=name,
+        since=time_text("since", since),
+        limit=limit,
     )
     return list(map(messages.event_of, response.events))
 
 
 async def list_alert_destinations(operation: Operation) -> list[AlertDestination]:
-    """Return the destinations without their URLs, sorted by name."""
-    response = await _call(operation, methods.LIST_DESTINATIONS)
+    """Return the destinations without their URLs and headers, sorted by name."""
+    response = await call_for(_ALERTS, operation, methods.LIST_DESTINATIONS)
     return list(map(messages.destination_of, response.destinations))
 
 
 async def test_alert_destination(operation: Operation, name: str) -> str | None:
     """Send a test notification."""
-    return (await _call(operation, methods.TEST_DESTINATION, name=name)).error or None
+    return (await call_for(_ALERTS, operation, methods.TEST_DESTINATION, name=name)).error or None
 
 
 async def delete_alert_destination(operation: Operation, name: str) -> None:
     """Delete a destination."""
-    await _call(operation, methods.DELETE_DESTINATION, name=name)
+    await call_for(_ALERTS, operation, methods.DELETE_DESTINATION, name=name)
 
 
 async def save_search(operation: Operation, search: SavedSearch, replace: bool) -> None:
     """Store a search, which the console then lists."""
     message = messages.build(saved.SavedSearch, **asdict(search))
-    await _call(operation, methods.SAVE_SEARCH, search=message, replace=replace)
+    await call_for(_ALERTS, operation, methods.SAVE_SEARCH, search=message, replace=replace)
 
 
 async def list_saved_searches(operation: Operation) -> list[SavedSearch]:
@@ -140,13 +165,13 @@ async def list_saved_searches(operation: Operation) -> list[SavedSearch]:
     names = [field.name for field in fields(SavedSearch)]
     return [
         SavedSearch(**{name: getattr(search, name) for name in names})
-        for search in (await _call(operation, methods.LIST_SEARCHES)).searches
+        for search in (await call_for(_ALERTS, operation, methods.LIST_SEARCHES)).searches
     ]
 
 
 async def delete_saved_search(operation: Operation, name: str) -> None:
     """Delete a saved search."""
-    await _call(operation, methods.DELETE_SEARCH, name=name)
+    await call_for(_ALERTS, operation, methods.DELETE_SEARCH, name=name)
 
 
 async def _check_derived_fields(operation: Operation, rules: Iterable[pb.AlertRule]) -> None:
@@ -164,18 +189,20 @@ async def _check_derived_fields(operation: Operation, rules: Iterable[pb.AlertRu
         )
 
 
-async def _call(operation: Operation, method: Method[Q, R], /, **values: Any) -> R:
-    request = messages.build(method.request, **values)
-    try:
-        return await operation.call(method, request)
-    except InvalidRequestError as error:
-        if "position" not in error.details:
-            raise
-        raise QuerySyntaxError(error.message, details=error.details) from None
-    except UnsupportedError as error:
-        if "retry" in error.details:  # a node that has the service explains the problem itself
-            raise
-        raise UnsupportedError(
-            "alerts and saved searches need brokers that are newer than version 0.3.0 "
-            f"({error.message})"
-        ) from None
+def _has_options(rule: pb.AlertRule) -> bool:
+    return bool(rule.for_ms or rule.keep_firing_ms or rule.remind_ms)
+
+
+async def _check_options_are_understood(operation: Operation, rule: pb.AlertRule) -> None:
+    """Raise UnsupportedError if a broker could test the rule without its delays.
+
+    A broker of version 0.4.0 ignores unknown fields in a test, but rejects them in a change. A
+    newer broker rejects the change while the cluster has such a broker. So this validates a change,
+    which needs no more permissions than the test.
+    """
+    draft = deepcopy(rule)
+    draft.name = "draft-of-a-test"
+    draft.ClearField("destinations")
+    # The test itself reports the rule's mistakes.
+    with suppress(InvalidRequestError, PermissionDeniedError):
+        await call_for(_OPTIONS, operation, methods.APPLY, rules=[draft], validate_only=True)

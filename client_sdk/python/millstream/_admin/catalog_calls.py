@@ -1,23 +1,37 @@
-"""The steps that the calls for parsers and for policies share."""
+"""The steps that the calls for alerts, parsers and policies share."""
 
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, NamedTuple
 
 from millstream._admin.alerts.messages import build
 from millstream._admin.operation import Operation
 from millstream._client.methods import Method, Q, R
-from millstream._errors import InvalidRequestError, UnsupportedError
+from millstream._errors import InvalidRequestError, QuerySyntaxError, UnsupportedError
 
 
-async def call_for(feature: str, operation: Operation, method: Method[Q, R], /, **values: Any) -> R:
-    """Call a service that version 0.4.0 lacks. ``feature`` is a plural, such as ``parsers``."""
+class Feature(NamedTuple):
+    """Something that older brokers lack. ``name`` is a plural, such as ``parsers``."""
+
+    name: str
+    last_version_without: str
+
+
+async def call_for(
+    feature: Feature, operation: Operation, method: Method[Q, R], /, **values: Any
+) -> R:
+    """Call a method with these fields. If the broker is too old, the error names the feature."""
     try:
         return await operation.call(method, build(method.request, **values))
+    except InvalidRequestError as error:
+        if "position" not in error.details:
+            raise
+        raise QuerySyntaxError(error.message, details=error.details) from None
     except UnsupportedError as error:
         if "retry" in error.details:  # a node that has the service explains the problem itself
             raise
         raise UnsupportedError(
-            f"{feature} need brokers that are newer than version 0.4.0 ({error.message})"
+            f"{feature.name} need brokers that are newer than version "
+            f"{feature.last_version_without} ({error.message})"
         ) from None
 
 

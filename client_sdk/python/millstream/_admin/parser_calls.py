@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from millstream._admin.catalog_calls import actions_by_name, call_for, lines_to_test
+from millstream._admin.catalog_calls import Feature, actions_by_name, call_for, lines_to_test
 from millstream._admin.operation import Operation
 from millstream._admin.parsers import messages
 from millstream._admin.parsers.types import Parser, ParserInfo, ParserTrial, PolicyEffect
@@ -11,7 +11,7 @@ from millstream._errors import UnknownResourceError
 from millstream._search.request import Time, time_text
 from millstream.v1 import parser_service_pb2 as pb
 
-_FEATURE = "parsers"
+_FEATURE = Feature("parsers", "0.4.0")
 _APPLY = method_of(pb.ApplyParsersRequest, pb.ApplyParsersResponse)
 _LIST = method_of(pb.ListParsersRequest, pb.ListParsersResponse)
 _TEST = method_of(pb.TestParserRequest, pb.TestParserResponse)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from millstream._admin.catalog_calls import actions_by_name, call_for, lines_to_test
+from millstream._admin.catalog_calls import Feature, actions_by_name, call_for, lines_to_test
 from millstream._admin.operation import Operation
 from millstream._admin.policies import messages
 from millstream._admin.policies.types import Policy, PolicyChanges, PolicyInfo, PolicyTrial
@@ -11,7 +11,7 @@ from millstream._errors import UnknownResourceError
 from millstream._search.request import Time, time_text
 from millstream.v1 import policy_service_pb2 as pb
 
-_FEATURE = "policies"
+_FEATURE = Feature("policies", "0.4.0")
 _LIST = method_of(pb.ListPoliciesRequest, pb.ListPoliciesResponse)
 _HASH = method_of(pb.HashValueRequest, pb.HashValueResponse)
 # A test searches all lines of its time range, and a change waits for every broker.

@@ -13,6 +13,7 @@ from millstream._admin.alerts.types import (
     AlertInfo,
     AlertRule,
     AlertSample,
+    AlertSuggestion,
 )
 from millstream._errors import InvalidRequestError
 from millstream.v1 import alert_service_pb2 as pb
@@ -46,12 +47,20 @@ def rule_message(rule: AlertRule) -> pb.AlertRule:
 def destination_message(destination: AlertDestination) -> pb.AlertDestination:
     """Raises InvalidRequestError."""
     kind = _number(pb.AlertDestinationKind, destination.kind)
-    return build(pb.AlertDestination, name=destination.name, kind=kind, url=destination.url)
+    values = {field.name: getattr(destination, field.name) for field in fields(destination)}
+    return build(pb.AlertDestination, **{**values, "kind": kind})
 
 
 def destination_of(message: pb.AlertDestination) -> AlertDestination:
     """Convert a listed destination."""
-    return AlertDestination(message.name, _name(pb.AlertDestinationKind, message.kind))
+    return AlertDestination(
+        message.name,
+        _name(pb.AlertDestinationKind, message.kind),
+        recipients=message.recipients,
+        sender=message.sender,
+        body_template=message.body_template,
+        content_type=message.content_type,
+    )
 
 
 def changes_of(response: pb.ApplyAlertsResponse) -> list[AlertChange]:
@@ -84,6 +93,8 @@ def info_of(alert: pb.Alert) -> AlertInfo:
         source=alert.source,
         created_ms=alert.created_ms,
         updated_ms=alert.updated_ms,
+        pending=tuple(map(_firing_of, status.pending)),
+        pending_total=status.pending_total,
     )
 
 
@@ -97,6 +108,7 @@ def backtest_of(response: pb.TestAlertRuleResponse) -> AlertBacktest:
         response.step_ms,
         response.peak_value if response.HasField("peak_value") else None,
         tuple(response.warnings),
+        _suggestion_of(response.suggestion) if response.HasField("suggestion") else None,
     )
 
 
@@ -128,6 +140,9 @@ def _rule_of(rule: pb.AlertRule) -> AlertRule:
         statistic=rule.statistic,
         group_by=rule.group_by,
         baseline_ms=rule.baseline_ms or None,
+        for_ms=rule.for_ms,
+        keep_firing_ms=rule.keep_firing_ms,
+        remind_ms=rule.remind_ms,
         destinations=rule.destinations,
         labels=dict(sorted(rule.labels.items())),
         description=rule.description,
@@ -137,6 +152,10 @@ def _rule_of(rule: pb.AlertRule) -> AlertRule:
 def _firing_of(firing: pb.AlertFiring) -> AlertFiring:
     group = dict(sorted(firing.group.items()))
     return AlertFiring(group, firing.value, firing.since_ms, firing.until_ms or None, firing.query)
+
+
+def _suggestion_of(suggestion: pb.AlertSuggestion) -> AlertSuggestion:
+    return AlertSuggestion(suggestion.for_ms, suggestion.keep_firing_ms, suggestion.firings_total)
 
 
 def _names(enum: Any) -> dict[int, str]:

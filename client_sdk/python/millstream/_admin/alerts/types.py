@@ -21,6 +21,10 @@ class AlertRule:
     how far the rule looks back for known patterns (by default a day), or for the groups that a new
     silence rule expects (by default five minutes). ``destinations`` has names.
 
+    A group fires once the condition has held for ``for_ms``, and resolves once the condition has
+    been absent for ``keep_firing_ms``. While it fires, it notifies again every ``remind_ms``. Zero
+    turns each of these off.
+
     ``extract`` and ``extract_regex`` define fields as in ``search``, and become a part of
     ``query``.
     """
@@ -35,6 +39,9 @@ class AlertRule:
     statistic: str = ""
     group_by: Sequence[str] = ()
     baseline_ms: int | None = None
+    for_ms: int = 0
+    keep_firing_ms: int = 0
+    remind_ms: int = 0
     destinations: Sequence[str] = ()
     labels: Mapping[str, str] = field(default_factory=dict, hash=False)
     description: str = ""
@@ -53,12 +60,28 @@ class AlertDestination:
     """A receiver of notifications. ``kind`` is, for example, "webhook" or "slack".
 
     The kinds are the values of ``AlertDestinationKind`` in the API, in lower case and without their
-    prefix. The cluster never returns ``url``. In a change, an empty URL keeps the stored one.
+    prefix. The cluster never returns ``url`` and ``headers``. In a change, an empty URL keeps the
+    stored URL and headers.
+
+    - "email": ``url`` is ``smtp://USER:PASSWORD@HOST:PORT`` or ``smtps://...``. It needs
+      ``recipients`` and ``sender``.
+    - "pagerduty": ``url`` is the integration key.
+    - "template": ``body_template`` has placeholders such as ``{{summary}}``, whose values are
+      escaped for ``content_type`` (by default JSON). ``headers`` are added to each request.
     """
 
     name: str
     kind: str
     url: str = field(default="", repr=False)
+    _: KW_ONLY
+    recipients: Sequence[str] = ()
+    sender: str = ""
+    body_template: str = ""
+    content_type: str = ""
+    headers: Mapping[str, str] = field(default_factory=dict, repr=False, hash=False)
+
+    def __post_init__(self) -> None:
+        _make_tuple(self, "recipients")
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +100,7 @@ class AlertInfo:
     """A stored rule with its state, which is "ok", "firing", "failing" or "unknown".
 
     ``error`` explains the last two. ``firing`` may list fewer groups than ``firing_total``.
+    ``pending`` has the groups whose condition holds, but not yet for the rule's ``for_ms``.
     """
 
     name: str
@@ -96,6 +120,8 @@ class AlertInfo:
     source: str
     created_ms: int
     updated_ms: int
+    pending: tuple[AlertFiring, ...] = ()
+    pending_total: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,8 +138,20 @@ class AlertChange:
 
 
 @dataclass(frozen=True, slots=True)
+class AlertSuggestion:
+    """Options of ``AlertRule`` with which a rule would have fired only ``firings_total`` times."""
+
+    for_ms: int
+    keep_firing_ms: int
+    firings_total: int
+
+
+@dataclass(frozen=True, slots=True)
 class AlertBacktest:
-    """When a rule would have fired. ``firings`` may list fewer periods than ``firings_total``."""
+    """When a rule would have fired. ``firings`` may list fewer periods than ``firings_total``.
+
+    There is a ``suggestion`` if the rule flaps: it fires and resolves repeatedly.
+    """
 
     firings: tuple[AlertFiring, ...]
     firings_total: int
@@ -122,6 +160,7 @@ class AlertBacktest:
     step_ms: int
     peak_value: float | None
     warnings: tuple[str, ...]
+    suggestion: AlertSuggestion | None = None
 
 
 @dataclass(frozen=True, slots=True)
