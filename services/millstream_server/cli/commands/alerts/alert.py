@@ -49,6 +49,9 @@ def create(
     statistic: options.Statistic = None,
     by: options.By = None,
     baseline: options.Baseline = None,
+    fire_after: options.For = None,
+    keep_firing: options.KeepFiring = None,
+    remind: options.Remind = None,
     extract: Extract = None,
     extract_regex: ExtractRegex = None,
     to: Annotated[
@@ -79,6 +82,7 @@ def create(
     reuses a destination. Other users name a destination with `--to`. For example:
 
         millstream alert create errors @logs level=error --above 10 --slack URL
+        millstream alert create errors @logs level=error --above 10 --for 2m --keep-firing 10m
         millstream alert create slow @logs --stats 'p95(ms)' --above 500
         millstream alert create quiet @logs --silence --by service --to oncall
         millstream alert create new-errors @logs --new-pattern --to oncall
@@ -87,6 +91,7 @@ def create(
 
     _check_name_is_first(name)
     condition = options.condition_of(above, silence, new_pattern, within, statistic, by, baseline)
+    condition |= options.timing_of(fire_after, keep_firing, remind)
     if "kind" not in condition:
         raise UsageError(options.NO_CONDITION)
     if any("://" in destination for destination in to or ()):
@@ -127,7 +132,7 @@ def list_alerts(invocation: Invocation) -> None:
 
 
 def describe(invocation: Invocation, name: options.Name) -> None:
-    """Show a rule, its state, and the groups that are firing."""
+    """Show a rule, its state, and the groups that are firing or pending."""
     with invocation.admin() as admin:
         reports.show_alert(invocation.output, admin.describe_alert(name))
 
@@ -151,6 +156,9 @@ def backtest(
     statistic: options.Statistic = None,
     by: options.By = None,
     baseline: options.Baseline = None,
+    fire_after: options.For = None,
+    keep_firing: options.KeepFiring = None,
+    remind: options.Remind = None,
     extract: Extract = None,
     extract_regex: ExtractRegex = None,
     since: Annotated[
@@ -164,7 +172,8 @@ def backtest(
     """Show when a rule would have fired, and notify nobody.
 
     With only a name, the command tests the stored rule, and options override its condition. With
-    topics, it tests a rule before you create it. For example:
+    topics, it tests a rule before you create it. If the rule flaps, the command suggests values
+    for `--for` and `--keep-firing`. For example:
 
         millstream alert test errors --since 7d
         millstream alert test errors --above 50
@@ -174,6 +183,7 @@ def backtest(
 
     _check_name_is_first(name)
     condition = options.condition_of(above, silence, new_pattern, within, statistic, by, baseline)
+    condition |= options.timing_of(fire_after, keep_firing, remind)
     since_ms, until_ms = time_of("--since", since, now_ms()), time_of("--until", until, now_ms())
     if extract or extract_regex:
         condition |= {"extract": extract or (), "extract_regex": extract_regex or ()}
@@ -191,6 +201,8 @@ def backtest(
             stored = admin.describe_alert(name).rule
             if condition.get("kind", stored.kind) != stored.kind:
                 stored = replace(stored, statistic="", baseline_ms=None)
+            if new_pattern:
+                stored = replace(stored, for_ms=0)
             rule = replace(stored, **condition)
         result = admin.test_alert(rule, since=since_ms, until=until_ms, timeout=timeout_s)
     reports.show_backtest(invocation.output, result)

@@ -40,9 +40,11 @@ def apply(
           query: service=shop level>=error
           above: 10
           within: 5m
+          for: 2m
+          keepFiring: 10m
           to: [oncall]
 
-    A rule can also have `silence`, `newPattern`, `stats`, `by`, `baseline`, `labels` and
+    A rule can also have `silence`, `newPattern`, `stats`, `by`, `baseline`, `remind`, `labels` and
     `description`, as in `millstream alert create`. A destination's `kind` is {kinds}.
     It has a `url`, a `urlEnv`, or a `urlFile` that is relative to the file.
     `--prune` recognizes the file by its `source`, or else by its absolute path.

@@ -7,7 +7,11 @@ import typer
 
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.names import complete_alert
-from millstream_server.runtime.text.time_formats import parse_duration_ms, reject_months
+from millstream_server.runtime.text.time_formats import (
+    format_duration,
+    parse_duration_ms,
+    reject_months,
+)
 
 NO_CONDITION = "say when the rule fires, with exactly one of --above N, --silence and --new-pattern"
 
@@ -60,6 +64,31 @@ Baseline = Annotated[
         "a new `--silence` rule expects (by default `5m`).",
     ),
 ]
+For = Annotated[
+    str | None,
+    typer.Option(
+        "--for",
+        metavar="DURATION",
+        help="Fire only once the condition has held for this long. By default, fire at once.",
+    ),
+]
+KeepFiring = Annotated[
+    str | None,
+    typer.Option(
+        "--keep-firing",
+        metavar="DURATION",
+        help="Resolve only once the condition has been absent for this long. By default, resolve "
+        "at once.",
+    ),
+]
+Remind = Annotated[
+    str | None,
+    typer.Option(
+        "--remind",
+        metavar="DURATION",
+        help="Notify again at this interval while the rule fires. By default, notify once.",
+    ),
+]
 
 
 def kinds_of(above: float | None, silence: bool, new_pattern: bool) -> list[str]:
@@ -93,16 +122,49 @@ def condition_of(
     return condition
 
 
+def timing_of(fire_after: For, keep_firing: KeepFiring, remind: Remind) -> dict[str, Any]:
+    """Return the delays and the reminder of ``AlertRule`` that the options set.
+
+    Raises UsageError.
+    """
+    given = (
+        ("for_ms", "--for", fire_after),
+        ("keep_firing_ms", "--keep-firing", keep_firing),
+        ("remind_ms", "--remind", remind),
+    )
+    return {
+        field: duration_or_zero_ms(option, text)
+        for field, option, text in given
+        if text is not None
+    }
+
+
 def duration_ms(option: str, text: str) -> int:
     """Parse a positive duration. Raises UsageError."""
+    parsed_ms = duration_or_zero_ms(option, text)
+    if not parsed_ms:
+        raise UsageError(f"{option} is zero")
+    return parsed_ms
+
+
+def duration_or_zero_ms(option: str, text: str) -> int:
+    """Parse a duration. Zero needs no unit. Raises UsageError."""
+    if text == "0":
+        return 0
     try:
         reject_months(text)
         parsed_ms = parse_duration_ms(text)
     except (ValueError, OverflowError) as error:
         raise UsageError(f"{option}: {error}") from None
-    if not 0 < parsed_ms < 2**63:
-        raise UsageError(f"{option} is {'too long' if parsed_ms else 'zero'}")
+    if parsed_ms >= 2**63:
+        raise UsageError(f"{option} is too long")
     return parsed_ms
+
+
+def exact_duration(length_ms: int) -> str:
+    """Return a text that parses to exactly this duration."""
+    text = format_duration(length_ms)
+    return text if parse_duration_ms(text) == length_ms else f"{length_ms}ms"
 
 
 def split(lists: Sequence[str]) -> list[str]:

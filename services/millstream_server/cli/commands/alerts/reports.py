@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from millstream_server.cli.admin.documents import document
+from millstream_server.cli.commands.alerts.options import exact_duration
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Output, Table
@@ -13,7 +14,15 @@ from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_duration
 
 if TYPE_CHECKING:
-    from millstream import AlertBacktest, AlertChange, AlertEvent, AlertFiring, AlertInfo, AlertRule
+    from millstream import (
+        AlertBacktest,
+        AlertChange,
+        AlertEvent,
+        AlertFiring,
+        AlertInfo,
+        AlertRule,
+        AlertSuggestion,
+    )
 
 _VALUE = Column("value", "value", right=True)
 _RULE_COLUMNS = (
@@ -22,7 +31,7 @@ _RULE_COLUMNS = (
     _VALUE,
     Column("condition", "condition"),
     Column("notifies", "notifies"),
-    *(Column(key, key, wide=True) for key in ("since", "topics", "query", "owner")),
+    *(Column(key, key, wide=True) for key in ("since", "reminder", "topics", "query", "owner")),
 )
 _EVENT_COLUMNS = (
     *(Column(key, key) for key in ("time", "rule", "event", "group")),
@@ -63,7 +72,7 @@ def show_alerts(output: Output, alerts: Sequence["AlertInfo"]) -> None:
 
 
 def show_alert(output: Output, alert: "AlertInfo") -> None:
-    """Print all facts of a rule, and its firing groups."""
+    """Print all facts of a rule, and its firing and pending groups."""
     if not output.prints_tables:
         output.show(document(alert))
         return
@@ -74,6 +83,9 @@ def show_alert(output: Output, alert: "AlertInfo") -> None:
     if any(firing.group for firing in alert.firing):
         output.line("")
         output.show(None, _firings(alert.firing, alert.firing_total, [_VALUE]))
+    if alert.pending:
+        output.line("")
+        output.show(None, _firings(alert.pending, alert.pending_total, [_VALUE], "pending since"))
 
 
 def show_backtest(output: Output, result: "AlertBacktest") -> None:
@@ -88,6 +100,8 @@ def show_backtest(output: Output, result: "AlertBacktest") -> None:
     columns = [Column("for", "for"), Column("peak", "value", right=True)]
     tables = [_firings(result.firings, result.firings_total, columns)] if result.firings else []
     output.show(document(result), *tables)
+    if result.suggestion and output.prints_tables:
+        _show_suggestion(output, result.suggestion)
     for warning in result.warnings:
         _warn(output, f"warning: {warning}")
 
@@ -110,6 +124,15 @@ def show_events(output: Output, events: Sequence["AlertEvent"]) -> None:
     output.show(document(events), Table(_EVENT_COLUMNS, rows, empty="No events."))
 
 
+def _show_suggestion(output: Output, suggestion: "AlertSuggestion") -> None:
+    times = counted(suggestion.firings_total, "time")
+    delays = {"--for": suggestion.for_ms, "--keep-firing": suggestion.keep_firing_ms}
+    options = [f"{name} {exact_duration(ms)}" for name, ms in delays.items() if ms]
+    output.line("")
+    output.line(f"The rule flaps. With these options, it would have fired {times}:")
+    output.line(f"  {' '.join(options)}")
+
+
 def _warn(output: Output, text: str) -> None:
     output.warn(wrapped_for(output.stderr, visible(text)))
 
@@ -123,11 +146,12 @@ def _facts(alert: "AlertInfo") -> dict[str, str]:
         "query": rule.query,
         "condition": _condition(rule),
         "baseline": format_duration(rule.baseline_ms) if rule.baseline_ms else "",
+        "reminder": f"every {format_duration(rule.remind_ms)}" if rule.remind_ms else "",
         "notifies": ",".join(rule.destinations) or "nobody",
         "labels": _pairs(rule.labels),
         "owner": alert.owner,
         "source": alert.source,
-        "state": alert.state + (" (muted)" if alert.muted_until_ms else ""),
+        "state": _state(alert),
         "since": _time(alert.since_ms),
         "value": _number(alert.value),
         "evaluated": _time(alert.evaluated_ms),
@@ -138,15 +162,32 @@ def _facts(alert: "AlertInfo") -> dict[str, str]:
     }
 
 
+def _state(alert: "AlertInfo") -> str:
+    remarks = [f"{alert.pending_total:,} pending"] if alert.pending_total else []
+    if alert.muted_until_ms:
+        remarks.append("muted")
+    return f"{alert.state} ({', '.join(remarks)})" if remarks else alert.state
+
+
 def _condition(rule: "AlertRule") -> str:
     subject = "no line" if rule.kind == "silence" else rule.kind.replace("_", " ")
     if rule.above is not None:
         subject = f"{rule.statistic or 'count'} > {rule.above:.15g}"
     groups = f" by {','.join(rule.group_by)}" if rule.group_by else ""
-    return f"{subject} in {format_duration(rule.window_ms)}{groups}"
+    text = f"{subject} in {format_duration(rule.window_ms)}{groups}"
+    if rule.for_ms:
+        text += f", for {format_duration(rule.for_ms)}"
+    if rule.keep_firing_ms:
+        text += f", keep firing {format_duration(rule.keep_firing_ms)}"
+    return text
 
 
-def _firings(firings: Sequence["AlertFiring"], total: int, columns: Sequence[Column]) -> Table:
+def _firings(
+    firings: Sequence["AlertFiring"],
+    total: int,
+    columns: Sequence[Column],
+    start_title: str = "fired",
+) -> Table:
     rows: list[dict[str, Any]] = [
         {
             "fired": describe_time(firing.since_ms),
@@ -161,7 +202,7 @@ def _firings(firings: Sequence["AlertFiring"], total: int, columns: Sequence[Col
     ]
     group = Column("group", "group", wide=not any(firing.group for firing in firings))
     return Table(
-        [Column("fired", "fired"), *columns, group, Column("query", "query", wide=True)],
+        [Column(start_title, "fired"), *columns, group, Column("query", "query", wide=True)],
         rows,
         footer=[f"and {total - len(rows):,} more"] if total > len(rows) else [],
     )

@@ -9,12 +9,19 @@ from msgspec import field
 from millstream import AlertDestination, AlertRule
 from millstream_metadata.security.principals import TEXT_BYTES_MAX
 from millstream_server.cli.commands.alerts.destination_options import read_url
-from millstream_server.cli.commands.alerts.options import duration_ms, kinds_of, split
+from millstream_server.cli.commands.alerts.options import (
+    duration_ms,
+    duration_or_zero_ms,
+    exact_duration,
+    kinds_of,
+    split,
+)
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.yaml_file import YamlMapping
-from millstream_server.runtime.text.time_formats import format_duration, parse_duration_ms
 
 _Names = str | tuple[str, ...]
+#: YAML reads a zero without a unit as a number.
+_Duration = str | int
 
 
 class DeclaredDestination(YamlMapping, frozen=True):
@@ -55,6 +62,9 @@ class DeclaredRule(YamlMapping, frozen=True):
     within: str = "5m"
     by: _Names = ()
     baseline: str = ""
+    fire_after: _Duration = field(default=0, name="for")
+    keep_firing: _Duration = 0
+    remind: _Duration = 0
     to: _Names = ()
     labels: dict[str, str | bool | int] = field(default_factory=dict)
     description: str = ""
@@ -73,9 +83,12 @@ class DeclaredRule(YamlMapping, frozen=True):
             int(rule.above or 0) if is_whole else rule.above,
             rule.kind == "silence",
             rule.kind == "new_pattern",
-            _exact_duration(rule.window_ms),
+            exact_duration(rule.window_ms),
             tuple(rule.group_by),
-            _exact_duration(rule.baseline_ms) if rule.baseline_ms else "",
+            exact_duration(rule.baseline_ms) if rule.baseline_ms else "",
+            exact_duration(rule.for_ms) if rule.for_ms else 0,
+            exact_duration(rule.keep_firing_ms) if rule.keep_firing_ms else 0,
+            exact_duration(rule.remind_ms) if rule.remind_ms else 0,
             tuple(rule.destinations),
             dict(rule.labels),
             rule.description,
@@ -96,6 +109,9 @@ class DeclaredRule(YamlMapping, frozen=True):
             statistic=self.stats,
             group_by=split(self.by) if isinstance(self.by, str) else self.by,
             baseline_ms=duration_ms(f"{named}: baseline", self.baseline) if self.baseline else None,
+            for_ms=duration_or_zero_ms(f"{named}: for", str(self.fire_after)),
+            keep_firing_ms=duration_or_zero_ms(f"{named}: keepFiring", str(self.keep_firing)),
+            remind_ms=duration_or_zero_ms(f"{named}: remind", str(self.remind)),
             destinations=split(self.to),
             labels={
                 name: value if isinstance(value, str) else str(value).lower()
@@ -124,8 +140,3 @@ class RuleFile(YamlMapping, frozen=True):
         return self.source or os.fsencode(os.path.abspath(file))[-TEXT_BYTES_MAX:].decode(
             errors="ignore"
         )
-
-
-def _exact_duration(length_ms: int) -> str:
-    text = format_duration(length_ms)
-    return text if parse_duration_ms(text) == length_ms else f"{length_ms}ms"

@@ -119,6 +119,8 @@ def test_a_rule_is_created_fires_is_tested_muted_and_deleted(run, address, webho
         ("create 'logs.*' error --above 1", "the first argument is a name"),
         ("create a logs.shop '(' --above 1 --webhook $URL", "rule a: query: "),
         ("create a logs.shop --above 1 --within 5", "--within"),
+        ("create a logs.shop --above 1 --for 5", "--for"),
+        ("create a logs.shop --above 1 --keep-firing -1m", "--keep-firing"),
         ("create a logs.shop --above 1 --to oncal", "no destination oncal"),
         ("create a logs.shop --above 1 --to $URL", "--to takes names"),
         ("create a logs.shop --above 1 --slack ''", "is empty"),
@@ -131,6 +133,21 @@ def test_a_rule_is_created_fires_is_tested_muted_and_deleted(run, address, webho
 def test_a_mistake_is_explained_and_stores_nothing(run, admin, command, message):
     assert message in run(command, succeeds=False)
     assert names(admin) == admin.list_alert_destinations() == []
+
+
+def test_delays_and_reminders_are_stored_shown_and_exported(run, admin):
+    run("create a logs.shop x --above 1 --for 1h1s --keep-firing 10m --remind 4h")
+    rule = admin.describe_alert("a").rule
+    assert (rule.for_ms, rule.keep_firing_ms, rule.remind_ms) == (3_601_000, 600_000, 14_400_000)
+    assert "count > 1 in 5m, for 1h, keep firing 10m" in " ".join(run("list").split())
+    assert "every 4h" in run("describe a")
+    assert "would not have fired" in run("test a --for 0 --keep-firing 1m --since 1h")
+    exported = run("export")
+    assert "  for: 3601000ms\n  keepFiring: 10m\n  remind: 4h\n" in exported
+    assert "rule a unchanged" in run("apply FILE", exported)
+    run("apply FILE", exported.replace("3601000ms", "0"))
+    assert admin.describe_alert("a").rule.for_ms == 0
+    assert "for:" not in run("export")
 
 
 def test_a_rule_without_topics_or_destinations_gets_warnings(run):
