@@ -127,9 +127,16 @@ class World:
                 self.ledger.note_in_history(number)
         self._store()
 
-    def state(self, *, is_doubtful=False):
+    @property
+    def machine(self):
         [machine] = self.ledger.machines.values()
-        status = status_of(machine, [], 10, is_doubtful=is_doubtful)
+        return machine
+
+    def status(self, *, is_doubtful=False):
+        return status_of(self.machine, [], 10, is_doubtful=is_doubtful)
+
+    def state(self, *, is_doubtful=False):
+        status = self.status(is_doubtful=is_doubtful)
         return AlertState.Name(status.state).removeprefix("ALERT_STATE_")
 
     def _store(self):

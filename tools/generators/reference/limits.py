@@ -118,6 +118,8 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | Rules, destinations and saved searches | {catalog.ITEMS_MAX:,} of each, and {_size(catalog.CATALOG_BYTES_MAX)} in total; 1/{catalog.USER_SHARES} of that for a user who is no administrator |
 | A rule or a saved search | {_size(catalog.ITEM_BYTES_MAX)} |
 | A rule's window and baseline | {validation._WINDOW_DAYS_MAX} and {validation._BASELINE_DAYS_MAX} days |
+| A rule's `--for` and `--keep-firing` | {validation._DELAY_DAYS_MAX} days |
+| A rule's `--remind` | 1 minute to {validation._REMIND_DAYS_MAX} days |
 | A rule's groups | {condition.GROUPS_MAX:,}; {announcer.ANNOUNCED_MAX} notify separately in {announcer.ANNOUNCING_MS // 60_000} minutes, and the others in summaries |
 | A rule's destinations and labels | {validation._DESTINATIONS_MAX} and {validation._LABELS_MAX} |
 

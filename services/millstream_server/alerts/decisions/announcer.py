@@ -5,10 +5,13 @@ with ``--by service`` fires for 50 services at once. All 50 enter the history, b
 are announced. The other 30 share one *overflow* alert: "Also firing for 30 more groups". If further
 groups fire, the overflow is renewed at most once a minute. It resolves once each of its groups has
 resolved, or has been announced separately.
+
+An announced alert that keeps firing can have *reminders*. They are no transitions, so they stay out
+of the history. They have a limit of their own, so that they never hold back a new alert.
 """
 
 import hashlib
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from copy import copy
 
 from msgspec.structs import replace
@@ -16,6 +19,7 @@ from msgspec.structs import replace
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, RuleState, Status, TransitionEvent
 from millstream_server.alerts.decisions.wording import EXAMPLES_MAX, overflow_message, summary
+from millstream_server.search.standing.windows.model import Key
 
 #: This many groups of a rule notify within ``ANNOUNCING_MS``. The rest share one notification.
 ANNOUNCED_MAX = 20
@@ -77,6 +81,29 @@ class Announcer:
             self.resolve(state.overflow, now_ms)
             state.overflow = None
 
+    def remind(self, now_ms: int, refresh: Callable[[Key, Alert], None] | None) -> None:
+        """Send the reminders that are due. ``refresh`` first gives a group its newest lines."""
+        state = self._state
+        rule = self._state.rule
+        if not rule.remind_ms or not rule.destinations or now_ms < rule.muted_until_ms:
+            return
+        due = [key for key, alert in state.alerts.items() if self._is_due(alert, now_ms)]
+        due.sort(key=lambda key: (_notified_ms(state.alerts[key]), key))
+        oldest_ms = now_ms - min(rule.remind_ms, ANNOUNCING_MS)
+        recent_count = sum(alert.reminded_ms > oldest_ms for alert in state.alerts.values())
+        for key in due[: max(0, ANNOUNCED_MAX - recent_count)]:
+            if refresh is not None:
+                refresh(key, state.alerts[key])
+            self._remind_of(state.alerts[key], now_ms)
+        if state.failure is not None and self._is_due(state.failure, now_ms):
+            self._remind_of(state.failure, now_ms)
+        if state.overflow is not None and self._is_due(state.overflow, now_ms):
+            waiting = [alert for alert in state.alerts.values() if not alert.is_announced]
+            if waiting:
+                current = _overflow(rule, _worst_first(waiting), state.overflow.since_ms)
+                state.overflow = replace(current, is_announced=True)
+                self._remind_of(state.overflow, now_ms)
+
     def readdress(self, rule: EvaluatedRule) -> None:
         """Replace the rule, and move its alerts to the new destinations. To Alertmanager, an alert
         with other labels is another alert."""
@@ -93,7 +120,10 @@ class Announcer:
         """Return the event for a transition. Its id is the same on every broker."""
         state = self._state
         rule = self._state.rule
+        identity: tuple[object, ...]
         identity = rule.rule_id, state.revision_ms, alert.role, alert.labels, alert.since_ms, status
+        if status == "firing" and alert.reminded_ms:
+            identity += (alert.reminded_ms,)
         return TransitionEvent(
             id=hashlib.sha256(ascii(identity).encode()).hexdigest()[:32],
             rule=rule,
@@ -104,6 +134,14 @@ class Announcer:
             is_muted=now_ms < rule.muted_until_ms,
             destinations=rule.destinations if alert.is_announced else (),
         )
+
+    def _is_due(self, alert: Alert, now_ms: int) -> bool:
+        return alert.is_announced and now_ms - _notified_ms(alert) >= self._state.rule.remind_ms
+
+    def _remind_of(self, alert: Alert, now_ms: int) -> None:
+        alert.reminded_ms = now_ms
+        event = self.event(alert, "firing", now_ms)
+        self._events.append(replace(event, needs_history=False, is_reminder=True))
 
     def _summarize(self, now_ms: int) -> None:
         """Report the groups beyond the limit, if some are new. Alertmanager pages nobody for an
@@ -120,7 +158,7 @@ class Announcer:
         state.held = []
         if state.overflow is not None:
             worst = new.pop(0)
-            worst.is_announced = True
+            self._announce(worst, now_ms)
             events = [self.event(worst, "firing", now_ms)]
             if worst.labels not in firing:
                 ended = replace(worst, count=0, value=None)
@@ -151,8 +189,13 @@ class Announcer:
                 return False
             self._state.announced_ms.append(now_ms)
             self._state.held = [held for held in self._state.held if held.labels != alert.labels]
-        alert.is_announced = True
+        self._announce(alert, now_ms)
         return True
+
+    def _announce(self, alert: Alert, now_ms: int) -> None:
+        alert.is_announced = True
+        if self._state.rule.remind_ms:
+            alert.announced_ms = now_ms
 
     def _allowance(self, now_ms: int) -> int:
         state = self._state
@@ -169,6 +212,10 @@ def _overflow(rule: EvaluatedRule, alerts: list[Alert], now_ms: int) -> Alert:
         samples=alerts[0].samples,
         message=overflow_message(rule, alerts),
     )
+
+
+def _notified_ms(alert: Alert) -> int:
+    return max(alert.since_ms, alert.announced_ms, alert.reminded_ms)
 
 
 def _worst_first(alerts: Collection[Alert]) -> list[Alert]:

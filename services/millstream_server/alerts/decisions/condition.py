@@ -7,6 +7,7 @@ from typing import Protocol, TypeVar
 
 from msgspec import Struct, msgpack
 
+from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.search.standing.windows.model import Key, LineRef, QueryWindow, WindowGap
@@ -31,11 +32,15 @@ class RuleValues(Protocol):
 
 
 class WindowVerdict(Struct):
-    """The outcome of one window."""
+    """The outcome of one window, before ``AlertDelays`` applies the rule's delays to it."""
 
+    #: The groups that are not in ``RuleState.active``, and whose condition holds.
     fired: dict[Key, Alert] = {}
-    #: Each group that resolves, with its entry for ``RuleState.covered_ms``.
+    #: Each active group whose condition is absent, with its entry for ``RuleState.covered_ms``.
     resolved: dict[Key, int] = {}
+    #: For each group whose condition is known to hold, the time up to which it has held, less any
+    #: time that does not count. A pending group fires only if it has an entry.
+    confirmed_ms: dict[Key, int] = {}
     #: The value of the worst group.
     value: float | None = None
     #: True if the state must be stored even without a transition.
@@ -77,6 +82,23 @@ def alert_for(values: RuleValues, window: QueryWindow, key: Key, labels: tuple[s
         value=group.value,
         samples=tuple(values.newest_lines(window, key)),
     )
+
+
+def update_value(rule: EvaluatedRule, alert: Alert, window: QueryWindow, key: Key) -> None:
+    """Give an alert the count and the value that its group has in a window."""
+    group = window.groups.get(key)
+    if group is not None:
+        alert.count = group.count
+        alert.value = group.value
+    else:
+        alert.count = 0
+        alert.value = None if rule.statistic else 0
+
+
+def update_samples(values: RuleValues, alert: Alert, window: QueryWindow, key: Key) -> None:
+    """Give an alert the newest lines of its group, if the window has any."""
+    if key in window.groups:
+        alert.samples = tuple(values.newest_lines(window, key))
 
 
 def fitting(stored: Mapping[Key, _Value], new: Mapping[Key, _Value]) -> dict[Key, _Value]:

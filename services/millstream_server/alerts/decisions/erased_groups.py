@@ -64,12 +64,14 @@ class ErasedGroups(ABC):
         would repeat the values."""
         rule = state.rule
         expected = state.expected or {}
-        keys = {key for key, alert in state.alerts.items() if self.has_alert(rule, alert)}
+        alerts = state.alerts | state.pending
+        keys = {key for key, alert in alerts.items() if self.has_alert(rule, alert)}
         for key, labels in expected.items():
             if self.has_group(rule.topics, dict(zip(rule.group_by, labels, strict=True))):
                 keys.add(key)
         for key in keys:
             state.alerts.pop(key, None)
+            state.pending.pop(key, None)
             state.covered_ms.pop(key, None)
             state.delayed.discard(key)
             expected.pop(key, None)

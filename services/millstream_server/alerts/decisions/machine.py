@@ -2,8 +2,9 @@
 
 A rule with ``--above 10 --within 5m`` has a window that ends every five seconds. At each tick,
 ``advance`` passes the windows that have ended to the rule's condition, which returns the groups
-that fire or resolve. The ``Announcer`` turns these into events. The windows of the last minute are
-judged again, so a line that arrives 40 seconds late can still fire an alert.
+for which it begins or stops to hold. ``AlertDelays`` decides when these fire or resolve, and the
+``Announcer`` turns that into events. The windows of the last minute are judged again, so a line
+that arrives 40 seconds late can still fire an alert.
 
 A *gap* is a reason why a window may lack lines, such as a partition without a leader. If the lines
 are expected to appear, the window is decided later. A gap that lasts makes the rule fail, which
@@ -12,11 +13,18 @@ notifies like any other alert. After an interruption, up to an hour of windows i
 
 import sys
 from collections.abc import Container, Generator, Iterable, Iterator, Mapping, Sequence, Set
+from functools import cache, partial
 
 from msgspec.structs import replace
 
 from millstream_server.alerts.decisions.announcer import CHANGED, Announcer
-from millstream_server.alerts.decisions.condition import RuleCondition, RuleValues, fitting
+from millstream_server.alerts.decisions.condition import (
+    RuleCondition,
+    RuleValues,
+    fitting,
+    update_samples,
+)
+from millstream_server.alerts.decisions.delays import AlertDelays
 from millstream_server.alerts.decisions.new_pattern import NewPatternCondition
 from millstream_server.alerts.decisions.outages import REPLAY_MS, note_outage, oldest_timely_ms
 from millstream_server.alerts.decisions.rule import LATE_MS, EvaluatedRule
@@ -25,7 +33,7 @@ from millstream_server.alerts.decisions.state import Alert, RuleState, Transitio
 from millstream_server.alerts.decisions.threshold import ThresholdCondition
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.runtime.text.time_formats import format_duration
-from millstream_server.search.standing.windows.model import QueryWindow, WindowGap
+from millstream_server.search.standing.windows.model import Key, QueryWindow, WindowGap
 
 # The replay once a failure has been reported. All rules keep their lines in detail for as long as
 # any rule waits, so one unavailable partition would otherwise use up their memory.
@@ -82,6 +90,7 @@ class RuleMachine:
         self.announcer = Announcer(state, self.events)
         self.step_ms = self._past_step_ms or state.rule.step_ms(self._interval_ms)
         self._condition = _CONDITIONS[state.rule.kind](state, self.step_ms)
+        self._delays = AlertDelays(state, self.step_ms)
         #: The value of the worst group, and whether this machine has decided a window yet.
         self.value: float | None = None
         self.has_decided = False
@@ -120,6 +129,7 @@ class RuleMachine:
             state.topics = {}
         if is_adopted or rule.above != old.above or rule.standing_query(1) != old.standing_query(1):
             state.floor_ms = state.evaluated_ms
+            state.pending = {}
             self._begin(state)
 
     def retire(self, reason: str, now_ms: int) -> None:
@@ -189,6 +199,7 @@ class RuleMachine:
             skipped = Alert(role="failure", since_ms=state.evaluated_ms, message=message)
             self.events.append(self.announcer.event(skipped, "firing", state.evaluated_ms))
             self.announcer.resolve(skipped, now_ms)
+            state.pending = {}
         state.evaluated_ms = state.skipped_ms = now_ms - replay_ms
 
     def advance(self, values: RuleValues, now_ms: int) -> Iterator[None]:
@@ -221,11 +232,23 @@ class RuleMachine:
             self.window_gaps = gaps
             yield
         self._note_gap(min(gaps, key=_patience_ms, default=None), now_ms)
+        # Reminders wait for the end of a replay, which may yet resolve their alerts.
+        if state.evaluated_ms == ends[-1] or state.failure is not None:
+            self._remind(values, ends[-1])
 
     def skip(self, gap: WindowGap, now_ms: int) -> None:
         """Conclude a tick without values. Its windows are not replayed."""
         self.state.evaluated_ms = now_ms
         self._note_gap(gap, now_ms)
+        self.announcer.remind(now_ms, None)
+
+    def _remind(self, values: RuleValues, end_ms: int) -> None:
+        newest_window = cache(partial(values.window, end_ms))
+
+        def refresh(key: Key, alert: Alert) -> None:
+            update_samples(values, alert, newest_window(), key)
+
+        self.announcer.remind(end_ms, refresh)
 
     def _note_gap(self, gap: WindowGap | None, now_ms: int) -> None:
         """Conclude a tick. A gap that lasts is a failure, which notifies like any other alert."""
@@ -259,25 +282,25 @@ class RuleMachine:
         state = self.state
         end_ms = window.end_ms
         verdict = self._condition.judge(values, window, earlier)
-        for key in verdict.resolved:
-            self.announcer.resolve(state.alerts.pop(key), end_ms)
+        transitions = self._delays.apply(verdict, values, window, earlier)
+        for alert in transitions.resolved:
+            self.announcer.resolve(alert, end_ms)
             state.quiet_since_ms = end_ms
         oldest_ms = self.oldest_end_ms - self.step_ms
         recent = {key: time_ms for key, time_ms in state.covered_ms.items() if time_ms >= oldest_ms}
-        state.covered_ms = recent | fitting(recent, verdict.resolved)
-        fired = fitting(state.alerts, verdict.fired)
-        state.alerts.update(fired)
-        self.announcer.fire(fired.values(), end_ms)
+        state.covered_ms = recent | fitting(recent, transitions.covered_ms)
+        self.announcer.fire(transitions.fired, end_ms)
         self.announcer.catch_up(end_ms)
         self.value = verdict.value
-        self.has_changed |= verdict.has_changed
+        self.has_changed |= transitions.has_changed
+        self.has_changed |= self._delays.forget_interrupted(self.oldest_end_ms)
         if not state.has_matched and any(
             group.value is not None and all(group.labels[: len(state.rule.group_by)])
             for group in window.groups.values()
         ):
             state.has_matched = True
             self.has_changed = True
-        return [_TOO_MANY] if verdict.has_too_many_groups or len(fired) < len(verdict.fired) else []
+        return [_TOO_MANY] if transitions.has_too_many_groups else []
 
     def _windows(
         self, values: RuleValues, first_ms: int, stop_ms: int

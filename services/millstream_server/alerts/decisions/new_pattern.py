@@ -82,9 +82,12 @@ class NewPatternCondition(RuleCondition):
             alert.count = alert.value = window.groups[key].count if key in window.groups else 0
             age_ms = window.end_ms - alert.since_ms
             is_over = not alert.count or age_ms >= state.rule.baseline_ms + state.rule.window_ms
-            if window.is_complete and age_ms > 0 and is_over:
+            if alert.absent_ms:
+                if not is_over and window.end_ms > alert.absent_ms:
+                    verdict.fired[key] = alert_for(values, window, key, key)
+            elif window.is_complete and age_ms > 0 and is_over:
                 verdict.resolved[key] = window.end_ms
-        verdict.value = len(state.alerts) + len(verdict.fired) - len(verdict.resolved)
+        verdict.value = len(state.active()) + len(verdict.fired) - len(verdict.resolved)
         return verdict
 
     def _discover(

@@ -42,6 +42,9 @@ class EvaluatedRule(Struct, frozen=True, kw_only=True, omit_defaults=True):
     labels: dict[str, str] = {}
     description: str = ""
     muted_until_ms: int = 0
+    for_ms: int = 0
+    keep_firing_ms: int = 0
+    remind_ms: int = 0
 
     @property
     def subject(self) -> tuple[object, ...]:
@@ -95,4 +98,7 @@ def rule_of(record: AlertRuleRecord) -> EvaluatedRule:
         labels=dict(sorted(rule.labels.items())),
         description=rule.description,
         muted_until_ms=record.muted_until_ms,
+        for_ms=rule.for_ms,
+        keep_firing_ms=rule.keep_firing_ms,
+        remind_ms=rule.remind_ms,
     )

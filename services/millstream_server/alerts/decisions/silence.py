@@ -63,6 +63,7 @@ class SilenceCondition(RuleCondition):
         verdict = WindowVerdict(has_changed=self._is_first)
         windows = (window, *reversed(earlier))
         self._expect(state.expected, windows, verdict)
+        active = state.active()
         counts = []
         for key, labels in state.expected.items():
             last = self._last[key] = self._last_line(values, windows, key)
@@ -72,11 +73,13 @@ class SilenceCondition(RuleCondition):
             if is_delayed != (key in state.delayed):
                 state.delayed ^= {key}
                 verdict.has_changed = True
-            alert = state.alerts.get(key)
+            alert = active.get(key)
             if alert is not None:
                 if count or last.time_ms > max(alert.last_line_ms, windows[-1].start_ms - 1):
                     alert.count = alert.value = count
                     verdict.resolved[key] = end_ms
+                elif key in state.pending and window.is_complete and self._is_ready(end_ms):
+                    verdict.confirmed_ms[key] = end_ms - self._excused_ms(alert.since_ms, end_ms)
             elif window.is_complete and not count and self._is_silent(key, last, end_ms):
                 verdict.fired[key] = Alert(
                     since_ms=end_ms,
@@ -127,13 +130,21 @@ class SilenceCondition(RuleCondition):
     def _is_silent(self, key: Key, last: _LastLine, end_ms: int) -> bool:
         state = self._state
         window_ms = self._state.rule.window_ms
-        outages = [(start, end) for start, end in state.outages if start < end_ms]
-        excused_ms = sum(max(0, end - max(start, last.arrived_ms)) for start, end in outages)
-        # Senders need time to connect to a new cluster, and to reconnect after an outage.
-        ready_ms = max((state.floor_ms, *(end for _, end in outages))) + min(window_ms, LATE_MS)
-        if end_ms < ready_ms or end_ms <= state.covered_ms.get(key, 0):
+        excused_ms = self._excused_ms(last.arrived_ms, end_ms)
+        if not self._is_ready(end_ms) or end_ms <= state.covered_ms.get(key, 0):
             return False
         # The next line may be late. A long window already allows for that.
         if end_ms - last.time_ms - excused_ms < min(window_ms, LATE_MS) + LATE_MS:
             return False
         return end_ms - last.arrived_ms - excused_ms >= window_ms
+
+    def _excused_ms(self, since_ms: int, end_ms: int) -> int:
+        """Return the length of the outages since a time, which does not count as silence."""
+        outages = self._state.outages
+        return sum(max(0, end - max(start, since_ms)) for start, end in outages if start < end_ms)
+
+    def _is_ready(self, end_ms: int) -> bool:
+        """Senders need time to connect to a new cluster, and to reconnect after an outage."""
+        state = self._state
+        recoveries_ms = (end for start, end in state.outages if start < end_ms)
+        return end_ms >= max((state.floor_ms, *recoveries_ms)) + min(state.rule.window_ms, LATE_MS)

@@ -1,6 +1,7 @@
 """The state of a rule, and its events. These classes are the format of ``__alert_state``: a field
 may be added with a default, but not renamed."""
 
+from itertools import chain
 from typing import Literal
 
 from msgspec import Struct
@@ -12,7 +13,7 @@ Status = Literal["firing", "resolved"]
 
 
 class Alert(Struct, kw_only=True, omit_defaults=True):
-    """One period in which a rule fires."""
+    """One period in which a rule fires, or in which a group is pending."""
 
     #: ``overflow`` stands for the groups that are too many to notify separately, and ``failure``
     #: fires while the rule cannot be evaluated.
@@ -35,6 +36,11 @@ class Alert(Struct, kw_only=True, omit_defaults=True):
     hold_ms: int = 0
     #: For silence: only a line after this time resolves the alert.
     last_line_ms: int = 0
+    #: The end of the window since which the condition has been absent. Zero: it holds.
+    absent_ms: int = 0
+    #: For a rule with reminders: when the alert was announced, and the time of its last reminder.
+    announced_ms: int = 0
+    reminded_ms: int = 0
 
 
 class RuleState(Struct, kw_only=True, omit_defaults=True):
@@ -50,6 +56,8 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
     #: When an alert last resolved, or else when the rule began.
     quiet_since_ms: int
     alerts: dict[Key, Alert] = {}
+    #: The groups whose condition has not yet held for ``EvaluatedRule.for_ms``.
+    pending: dict[Key, Alert] = {}
     overflow: Alert | None = None
     failure: Alert | None = None
     #: For each recently resolved group, the end of the last window that its alert has covered.
@@ -77,6 +85,11 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
     #: Identifies the parsers with which none of those fields was lost.
     parsers_checksum: int = 0
 
+    def active(self) -> dict[Key, Alert]:
+        """Return the pending and firing groups whose condition held in the last window."""
+        groups = chain(self.pending.items(), self.alerts.items())
+        return {key: alert for key, alert in groups if not alert.absent_ms}
+
 
 class TransitionEvent(Struct, kw_only=True, omit_defaults=True):
     """A transition of an alert. It is stored until it is in the history and has been delivered."""
@@ -91,3 +104,4 @@ class TransitionEvent(Struct, kw_only=True, omit_defaults=True):
     #: The destinations that have yet to receive the notification.
     destinations: tuple[str, ...] = ()
     needs_history: bool = True
+    is_reminder: bool = False

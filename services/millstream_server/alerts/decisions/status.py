@@ -1,6 +1,6 @@
 """Presents the state of a rule in the public API."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from heapq import nlargest
 
 from millstream.v1 import alert_service_pb2 as pb
@@ -33,15 +33,17 @@ def status_of(
     ``is_doubtful`` says that a warning shows a probable mistake in the rule."""
     state = machine.state
     alerts = machine.state.alerts.values()
-    worst = nlargest(listed_max, alerts, key=lambda alert: alert.value or 0)
+    pending = [alert for alert in state.pending.values() if not alert.absent_ms]
     status = pb.AlertStatus(
         state=pb.ALERT_STATE_UNKNOWN,
         value=machine.value if machine.gap is None else None,
         evaluated_ms=state.evaluated_ms if machine.has_decided else 0,
         error=machine.gap.message if machine.gap else "",
         warnings=warnings,
-        firing=[firing_of(state.rule, alert, machine.signatures) for alert in worst],
+        firing=_worst(machine, alerts, listed_max),
         firing_total=len(alerts),
+        pending=_worst(machine, pending, listed_max),
+        pending_total=len(pending),
     )
     if state.failure is not None:
         status.state = pb.ALERT_STATE_FAILING
@@ -60,3 +62,8 @@ def status_of(
         status.state = pb.ALERT_STATE_OK
         status.since_ms = state.quiet_since_ms
     return status
+
+
+def _worst(machine: RuleMachine, alerts: Iterable[Alert], count_max: int) -> list[pb.AlertFiring]:
+    worst = nlargest(count_max, alerts, key=lambda alert: alert.value or 0)
+    return [firing_of(machine.state.rule, alert, machine.signatures) for alert in worst]

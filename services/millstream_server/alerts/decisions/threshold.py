@@ -12,6 +12,7 @@ from millstream_server.alerts.decisions.condition import (
     RuleValues,
     WindowVerdict,
     alert_for,
+    update_value,
 )
 from millstream_server.alerts.decisions.state import Alert
 from millstream_server.search.standing.windows.model import Key, QueryWindow
@@ -30,23 +31,26 @@ class ThresholdCondition(RuleCondition):
         state = self._state
         numbers = (group.value for group in window.groups.values() if group.value is not None)
         verdict = WindowVerdict(value=max(numbers, default=None if state.rule.statistic else 0))
+        active = state.active()
         newest_ms: dict[Key, int] = {}
         for judged in (*earlier, window):
             for key in self._exceeding(judged):
                 newest_ms[key] = judged.end_ms
-                if key not in state.alerts and key not in verdict.fired:
+                if key not in active and key not in verdict.fired:
                     verdict.fired[key] = alert_for(values, judged, key, judged.groups[key].labels)
         for key, alert in verdict.fired.items():
             self._hold(alert, newest_ms[key], window.end_ms)
-        for key, alert in state.alerts.items():
+            verdict.confirmed_ms[key] = newest_ms[key]
+        for key, alert in active.items():
             exceeded_ms = alert.late_ms or max(state.evaluated_ms, alert.since_ms)
             if newest_ms.get(key, 0) > exceeded_ms:
                 verdict.has_changed |= self._hold(alert, newest_ms[key], window.end_ms)
+                verdict.confirmed_ms[key] = newest_ms[key]
             elif window.is_complete and window.end_ms > max(alert.hold_ms, alert.since_ms):
                 # Late lines fire again only in a later window, or in one with other lines.
                 verdict.resolved[key] = min(window.end_ms, exceeded_ms + state.rule.window_ms)
             if key in verdict.resolved or newest_ms.get(key) == window.end_ms:
-                self._update(alert, window, key)
+                update_value(state.rule, alert, window, key)
         return verdict
 
     def _exceeding(self, window: QueryWindow) -> Iterator[Key]:
@@ -68,12 +72,3 @@ class ThresholdCondition(RuleCondition):
         alert.late_ms = exceeded_ms if delay_ms else 0
         alert.hold_ms = end_ms + min(delay_ms, self._state.rule.window_ms) if delay_ms else 0
         return alert.late_ms != before
-
-    def _update(self, alert: Alert, window: QueryWindow, key: Key) -> None:
-        group = window.groups.get(key)
-        if group is not None:
-            alert.count = group.count
-            alert.value = group.value
-        else:
-            alert.count = 0
-            alert.value = None if self._state.rule.statistic else 0

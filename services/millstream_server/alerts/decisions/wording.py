@@ -15,6 +15,11 @@ EXAMPLES_MAX = 5
 def summary(rule: EvaluatedRule, alert: Alert, status: Status) -> str:
     """Return one sentence about a transition."""
     is_firing = status == "firing"
+    if is_firing and alert.absent_ms:
+        return (
+            f"{summary(rule, alert, 'resolved')}, but the alert keeps firing until that has lasted "
+            f"{format_duration(rule.keep_firing_ms)}"
+        )
     window = format_duration(rule.window_ms)
     lines = f"{counted(alert.count, 'line')} in {window}"
     if alert.role == "failure":

@@ -35,7 +35,7 @@ def notification_of(
     alert = event.alert
     if alert.role == "group":
         # The link of a silence shows the last lines before it.
-        since_ms = (alert.last_line_ms or alert.since_ms) - rule.window_ms
+        since_ms = (alert.last_line_ms or alert.since_ms - rule.for_ms) - rule.window_ms
         until_ms = event.time_ms if event.status == "resolved" else None
         query = firing_of(rule, alert, signatures).query
         link = search_link(console_url, rule.topics, query, since_ms, until_ms)
@@ -60,6 +60,7 @@ def notification_of(
         threshold=rule.above if rule.kind == "threshold" and alert.role != "failure" else None,
         samples=tuple(map(_sample_of, hits)),
         link=link,
+        is_reminder=event.is_reminder,
     )
 
 

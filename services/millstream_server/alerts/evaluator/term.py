@@ -113,8 +113,9 @@ class EvaluatorTerm:
         dropped = self._ledger.dropped_events
         if dropped and self._clock.wall_ms() - self._ledger.dropped_ms < DROP_REPORT_MS:
             response.history_error = f"{counted(dropped, 'event')} exceeded its backlog"
-        firing_count = sum(bool(runner.machine.state.alerts) for runner in self._runners.values())
-        listed_max = min(_LISTED_MAX, _ALL_LISTED_MAX // max(1, firing_count))
+        states = (runner.machine.state for runner in self._runners.values())
+        list_count = sum(bool(state.alerts) + bool(state.pending) for state in states)
+        listed_max = min(_LISTED_MAX, _ALL_LISTED_MAX // max(1, list_count))
         for rule_id, runner in self._runners.items():
             rule = runner.machine.state.rule
             status = runner.status(listed_max)

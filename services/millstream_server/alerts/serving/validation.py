@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1.saved_search_service_pb2 import SavedSearch
 from millstream.v1.search_service_pb2 import SearchRequest
+from millstream_metadata.metadata_version import check_alert_options_allowed
 from millstream_server.catalog.limits import ITEM_BYTES_MAX
 from millstream_server.catalog.names import NAME_LENGTH_MAX, check_name, check_topics, invalid
 from millstream_server.search.gather.request import check_query, starting_position
@@ -21,6 +22,9 @@ _WINDOW_MS = 300_000
 _WINDOW_MS_MIN = 1000
 _WINDOW_DAYS_MAX = 7
 _BASELINE_DAYS_MAX = 30
+_DELAY_DAYS_MAX = 7
+_REMIND_MS_MIN = 60_000
+_REMIND_DAYS_MAX = 30
 _GROUP_FIELDS_MAX = 4
 _FIELD_LENGTH_MAX = 500
 _DESTINATIONS_MAX = 10
@@ -58,6 +62,7 @@ def checked_rule(requested: pb.AlertRule) -> pb.AlertRule:
     check_query(rule.query)
     _settle_condition(rule)
     _settle_periods(rule)
+    _check_delays(rule)
     _check_groups(rule)
     _check_notifications(rule)
     return rule
@@ -66,6 +71,8 @@ def checked_rule(requested: pb.AlertRule) -> pb.AlertRule:
 def check_supported(rule: pb.AlertRule, metadata_version: int) -> None:
     """Check that every node can evaluate a valid rule."""
     check_derived_fields(metadata_version, rule.query, rule.group_by, [rule.statistic])
+    if rule.for_ms or rule.keep_firing_ms or rule.remind_ms:
+        check_alert_options_allowed("the options for, keep-firing and remind", metadata_version)
 
 
 def check_search(search: SavedSearch, now_ms: int) -> None:
@@ -120,6 +127,19 @@ def _settle_periods(rule: pb.AlertRule) -> None:
             raise invalid(f"the baseline must be between one second and {_BASELINE_DAYS_MAX} days")
     elif rule.baseline_ms:
         raise invalid("only a rule for new patterns, or for silence by group, has a baseline")
+
+
+def _check_delays(rule: pb.AlertRule) -> None:
+    if rule.for_ms and rule.kind == pb.ALERT_KIND_NEW_PATTERN:
+        raise invalid(
+            "a rule for new patterns fires on a pattern's first line, and cannot have the option "
+            "for; use a threshold to wait for more lines"
+        )
+    for option, delay_ms in (("for", rule.for_ms), ("keep-firing", rule.keep_firing_ms)):
+        if delay_ms > _DELAY_DAYS_MAX * DAY_MS:
+            raise invalid(f"the option {option} can be at most {_DELAY_DAYS_MAX} days")
+    if rule.remind_ms and not _REMIND_MS_MIN <= rule.remind_ms <= _REMIND_DAYS_MAX * DAY_MS:
+        raise invalid(f"the option remind must be between one minute and {_REMIND_DAYS_MAX} days")
 
 
 def _check_groups(rule: pb.AlertRule) -> None:

@@ -134,6 +134,7 @@ class AlertLedger:
         many for one batch. They precede the state, so a failover can only duplicate them."""
         quiet: list[list[StateRecord]] = []
         atomic: list[StateRecord] = [(RULE + machine.state.rule.rule_id.encode(), value)]
+        self._skip_needless_reminders(machine.events)
         for event in machine.events:
             if len(self.events) >= _EVENTS_MAX and event.needs_history:
                 event.needs_history = False
@@ -146,6 +147,23 @@ class AlertLedger:
         machine.events.clear()
         machine.has_changed = False
         return [*quiet, atomic]
+
+    def _skip_needless_reminders(self, events: Iterable[TransitionEvent]) -> None:
+        """Remind no destination that has yet to receive a firing of the same alert. It would
+        otherwise receive all the reminders of its downtime at once."""
+        reminders = [event for event in events if event.is_reminder]
+        if not reminders:
+            return
+        undelivered = {
+            (_alert_key(event), name)
+            for event in self.events.values()
+            if event.status == "firing"
+            for name in event.destinations
+        }
+        for event in reminders:
+            key = _alert_key(event)
+            names = (name for name in event.destinations if (key, name) not in undelivered)
+            event.destinations = tuple(names)
 
     def _add(self, event: TransitionEvent) -> StateRecord:
         self.events[self._next_number] = event
@@ -162,6 +180,10 @@ class AlertLedger:
         usual_ms = max(counts, key=counts.__getitem__, default=0)
         others = {rule_id: time_ms for rule_id, time_ms in times.items() if time_ms != usual_ms}
         return EvaluationCheckpoint(usual_ms, others)
+
+
+def _alert_key(event: TransitionEvent) -> tuple[object, ...]:
+    return event.rule.rule_id, event.alert.role, event.alert.labels
 
 
 def _packed(units: list[list[StateRecord]]) -> list[list[StateRecord]]:

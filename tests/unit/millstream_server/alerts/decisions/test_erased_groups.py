@@ -44,6 +44,15 @@ def test_negations_partial_matches_and_other_topics_remove_no_group(query, reads
     assert state == state_with("ann")
 
 
+def test_a_matching_group_is_no_longer_pending():
+    state = state_with("ann", "mallory")
+    state.pending = state.alerts
+    state.alerts = {}
+    state.expected = None
+    assert MatchingGroups("mallory", lambda _: True).remove_from(state)
+    assert list(state.pending) == [("web", "ann")]
+
+
 def test_the_kept_groups_take_the_place_of_a_lost_query():
     matching = MatchingGroups("mallory", lambda _: True)
     matching.remove_from(state_with("ann", "mallory"))

@@ -6,9 +6,10 @@ import pytest
 
 from millstream.v1 import alert_service_pb2 as pb
 from millstream_metadata.catalog import Catalog
+from millstream_metadata.metadata_version import ALERT_OPTIONS_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
-from millstream_server.alerts.serving.validation import check_url, checked_rule
+from millstream_server.alerts.serving.validation import check_supported, check_url, checked_rule
 from millstream_server.catalog.limits import ITEMS_MAX, USER_SHARES, check_limits
 
 
@@ -34,6 +35,10 @@ def checked(**fields):
         ({"baseline_ms": 5000}, "has a baseline"),
         ({"kind": pb.ALERT_KIND_SILENCE, "above": 1}, "cannot have a threshold"),
         ({"kind": pb.ALERT_KIND_NEW_PATTERN, "group_by": ["a"]}, "cannot group"),
+        ({"kind": pb.ALERT_KIND_NEW_PATTERN, "for_ms": 1}, "cannot have the option for"),
+        ({"for_ms": 2**63}, "for can be at most 7 days"),
+        ({"keep_firing_ms": 2**63}, "keep-firing can be at most 7 days"),
+        ({"remind_ms": 59_999}, "between one minute"),
         ({"group_by": list("abcde")}, "at most 4"),
         ({"labels": {"a-b": "c"}}, "as in Prometheus"),
         ({"labels": {"alertname": "c"}}, "reserved"),
@@ -43,6 +48,15 @@ def checked(**fields):
 def test_an_invalid_rule_is_rejected_with_the_reason(fields, message):
     with pytest.raises(ServiceError, match=message):
         checked(**fields)
+
+
+@pytest.mark.parametrize("option", ["for_ms", "keep_firing_ms", "remind_ms"])
+def test_delays_and_reminders_wait_for_the_upgrade_of_all_nodes(option):
+    rule = checked(**{option: 60_000})
+    check_supported(rule, ALERT_OPTIONS_VERSION)
+    check_supported(checked(), ALERT_OPTIONS_VERSION - 1)
+    with pytest.raises(ServiceError, match="need metadata version 13"):
+        check_supported(rule, ALERT_OPTIONS_VERSION - 1)
 
 
 def test_a_checked_rule_has_its_defaults_and_does_not_change_again():

@@ -1,5 +1,6 @@
 """A failover at any step loses no transition, and stored state stays readable."""
 
+import re
 from itertools import count
 from pathlib import Path
 from random import Random
@@ -21,12 +22,15 @@ TEXTS = ("Disk is full", "Connection refused", "Payment was declined")
 
 def scenario(kind, seed):
     random = Random(seed)
+    has_delays = seed == 3
     world = World(
         kind,
-        window_ms=random.choice([5000, 20_000]),
+        window_ms=20_000 if has_delays else random.choice([5000, 20_000]),
         group_by=() if kind == "new_pattern" else ("service",),
         baseline_ms=0 if kind == "threshold" else 600_000,
         destinations=("hook", "chat"),
+        for_ms=5000 if has_delays and kind != "new_pattern" else 0,
+        keep_firing_ms=15_000 if has_delays else 0,
     )
     world.mute(random.choice([0, 20]))
     for _ in range(8):
@@ -44,7 +48,7 @@ def crash_at(world, step):
     world.before_step = before_step
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_failover_at_any_step_only_repeats_notifications(kind, seed, monkeypatch):
     monkeypatch.setattr(ledger, "_BATCH_BYTES", 1)
@@ -97,6 +101,45 @@ def test_the_state_of_version_1_continues_with_the_same_ids(kind):
     ]
     lines = (GOLDEN / f"history-1-{kind}.jsonl").read_bytes().splitlines()
     assert list(map(event_in, world.history)) == list(map(event_in, lines))
+
+
+def with_delays():
+    """Return the world of a golden state at second 100. One group is pending, one is kept firing,
+    and one has a reminder that is not yet delivered."""
+    world = World(group_by=("service",), for_ms=20_000, keep_firing_ms=60_000, remind_ms=75_000)
+    for time_s in (1, 26, 51, 76, 101):
+        world.log(time_s, "reminded")
+    world.log(41, "kept")
+    world.log(91, "pending")
+    return world
+
+
+def test_a_stored_state_continues_its_delays_and_reminders():
+    expected = with_delays()
+    expected.run(95)
+    before = len(expected.sent)
+    assert expected.run(200) == [
+        ("firing", "reminded", 100),
+        ("firing", "pending", 115),
+        ("resolved", "kept", 135),
+        ("firing", "reminded", 175),
+        ("resolved", "pending", 185),
+        ("resolved", "reminded", 195),
+    ]
+    world = with_delays()
+    world.stored = msgspec.msgpack.decode((GOLDEN / "state-1-delays.bin").read_bytes())
+    world.fail_over(100)
+    assert [event.is_reminder for event in world.ledger.events.values()] == [True]
+    world.run(200)
+    assert world.sent == expected.sent[before:]
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_rule_without_delays_stores_none_of_their_fields(kind):
+    world = scenario(kind, 0)
+    world.run(160)
+    stored = b"".join(value or b"" for _, value in world.stored)
+    assert not re.search(rb"pending|absent|remind|for_ms|keep_firing", stored)
 
 
 def test_a_newer_format_is_an_error_and_an_unknown_key_is_skipped():

@@ -1,0 +1,203 @@
+"""The options ``for_ms`` and ``keep_firing_ms`` of a rule."""
+
+from random import Random
+
+import pytest
+
+from millstream_server.alerts.decisions.announcer import ANNOUNCED_MAX
+from millstream_server.alerts.storage.history_lines import event_in
+from millstream_server.search.standing.windows.model import WindowGap
+from tests.fakes.alert_world import START_MS, STEP_MS, World
+
+
+def log_steadily(world, start_s, stop_s, *labels, late_s=0):
+    for time_s in range(start_s, stop_s, 5):
+        world.log(time_s, *labels, late_s=late_s)
+
+
+def prometheus_transitions(world, until_s):
+    """Apply Prometheus' description of ``for`` and ``keep_firing_for`` to the windows."""
+    rule = world.rule
+    transitions = []
+    is_firing = False
+    had_held = False
+    since_ms = START_MS
+    for end_ms in range(START_MS + STEP_MS, START_MS + until_s * 1000 + 1, STEP_MS):
+        holds = any(group.count > rule.above for group in world.window(end_ms).groups.values())
+        if holds != had_held:
+            had_held = holds
+            since_ms = end_ms
+        delay_ms = rule.for_ms if holds else rule.keep_firing_ms
+        if holds != is_firing and end_ms - since_ms >= delay_ms:
+            is_firing = holds
+            status = "firing" if holds else "resolved"
+            transitions.append((status, "group", (end_ms - START_MS) // 1000))
+    return transitions
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_the_transitions_are_those_of_prometheus_in_spite_of_failovers(seed):
+    random = Random(seed)
+    world = World(
+        above=2,
+        for_ms=random.choice([0, 12_000, 30_000]),
+        keep_firing_ms=random.choice([0, 7_000, 30_000]),
+    )
+    for _ in range(60):
+        world.log(random.randrange(600))
+    while world.now_ms < START_MS + 700_000:
+        world.run((world.now_ms - START_MS) // 1000 + random.randrange(5, 60))
+        world.fail_over(random.choice([0, 5, 90]), compacts=random.random() < 0.5)
+    world.run(900)
+    expected = prometheus_transitions(world, 900)
+    assert expected
+    assert [sent[:3] for sent in world.sent] == expected
+
+
+def test_a_pending_group_is_listed_while_its_rule_is_ok():
+    world = World(group_by=("service",), for_ms=60_000)
+    world.log(1, "shop", count=3)
+    assert (world.run(20), world.state()) == ([], "OK")
+    [pending] = world.status().pending
+    assert (dict(pending.group), pending.value) == ({"service": "shop"}, 3)
+    assert (pending.since_ms, world.status().pending_total) == (START_MS + 5000, 1)
+    assert (world.run(40), world.status().pending_total, world.history) == ([], 0, [])
+    world.run(120)
+    assert not world.machine.state.pending
+
+
+def test_a_delayed_firing_has_the_values_and_samples_of_its_own_window():
+    world = World(for_ms=60_000)
+    log_steadily(world, 1, 100)
+    assert world.run(65) == [("firing", "group", 65)]
+    [alert] = world.machine.state.alerts.values()
+    assert (alert.count, alert.samples[0].time_ms) == (6, START_MS + 61_000)
+
+
+def test_a_sender_that_flushes_rarely_does_not_interrupt_the_period():
+    world = World(window_ms=10_000, for_ms=130_000)
+    for time_s in range(1, 200, 5):
+        world.log(time_s, late_s=-time_s % 30)
+    assert world.run(150) == [("firing", "group", 150)]
+
+
+def test_a_sender_that_is_behind_fires_once_its_own_windows_have_lasted():
+    world = World(for_ms=60_000)
+    log_steadily(world, 1, 200, late_s=40)
+    assert world.run(200) == [("firing", "group", 80)]
+    assert world.machine.state.alerts[()].since_ms == START_MS + 65_000
+
+
+def test_waiting_for_further_late_lines_does_not_count_as_lasting():
+    world = World(for_ms=40_000)
+    world.log(1, late_s=55)
+    assert world.run(300) == []
+
+
+def test_incomplete_windows_interrupt_no_pending_group_and_fire_only_with_evidence():
+    world = World(for_ms=60_000)
+    world.log(1)
+    world.log(101)
+    world.run(10)
+    world.gaps = (WindowGap("no_field", "a field is missing"),)
+    assert world.run(110) == [("firing", "group", 105)]
+
+
+def test_only_a_complete_window_resolves_an_alert_that_is_kept_firing():
+    world = World(keep_firing_ms=60_000)
+    world.log(1)
+    world.run(40)
+    world.gaps = (WindowGap("no_field", "a field is missing"),)
+    assert world.run(200) == []
+    world.gaps = ()
+    assert world.run(205) == [("resolved", "group", 205)]
+
+
+def test_late_lines_keep_an_alert_firing():
+    world = World(keep_firing_ms=60_000)
+    world.log(1)
+    world.log(45, late_s=45)
+    assert [status for status, *_ in world.run(130)] == ["firing"]
+    assert [status for status, *_ in world.run(300)] == ["resolved"]
+
+
+def test_a_period_does_not_continue_across_windows_that_are_never_replayed():
+    world = World(for_ms=60_000)
+    world.log(1)
+    world.run(10)
+    world.log(3605)
+    world.fail_over(7195)
+    assert world.run(7210) == []
+
+
+def test_silence_fires_after_its_delay_and_is_kept_firing():
+    world = World("silence", window_ms=120_000, for_ms=60_000, keep_firing_ms=150_000)
+    for time_s in (1, 151, 401, 701):
+        world.log(time_s)
+    log_steadily(world, 706, 900)
+    assert world.run(900) == [("firing", "group", 335), ("resolved", "group", 855)]
+
+
+def test_an_outage_does_not_count_for_pending_silence():
+    world = World("silence", window_ms=120_000, for_ms=120_000)
+    world.log(1)
+    world.run(130)
+    assert world.status().pending_total == 1
+    world.fail_over(595)
+    assert world.run(900) == [("firing", "group", 845)]
+
+
+def test_a_new_pattern_that_returns_keeps_its_alert():
+    world = World("new_pattern", baseline_ms=600_000, keep_firing_ms=60_000)
+    world.log(1, "Disk is full")
+    world.log(81, "Disk is full")
+    world.run(60)
+    world.fail_over()
+    world.run(300)
+    assert [(sent.status, sent.time_s) for sent in world.sent] == [("firing", 5), ("resolved", 175)]
+
+
+def test_the_end_of_a_mute_announces_an_alert_that_is_kept_firing_with_a_true_summary():
+    world = World(keep_firing_ms=120_000)
+    world.mute(60)
+    world.log(1)
+    assert world.run(60) == [("firing", "group", 60)]
+    assert event_in(world.history[-1]).message == (
+        "0 lines in 30s, no longer above 0, but the alert keeps firing until that has lasted 2m"
+    )
+
+
+def test_pending_groups_do_not_use_up_the_limit_on_notifications():
+    world = World(group_by=("user",), for_ms=60_000)
+    for user in range(2 * ANNOUNCED_MAX):
+        world.log(1, f"u{user}")
+    log_steadily(world, 1, 100, "lasting")
+    assert world.run(100) == [("firing", "lasting", 65)]
+
+
+def test_pending_groups_that_exceed_the_state_fail_the_rule():
+    world = World(group_by=("user",), for_ms=60_000)
+    for user in range(1500):
+        world.log(1, f"{user:01000}")
+    assert world.run(5) == [("firing", "failure", 5)]
+
+
+def test_a_change_of_the_options_resolves_no_alert():
+    world = World(window_ms=100_000)
+    world.log(1)
+    world.run(10)
+    world.edit(for_ms=600_000, keep_firing_ms=600_000, remind_ms=3_600_000)
+    assert (world.run(200), world.state()) == ([], "FIRING")
+    world.edit(keep_firing_ms=0)
+    assert world.run(205) == [("resolved", "group", 205)]
+
+
+@pytest.mark.parametrize(
+    ("change", "time_s"), [({"for_ms": 0}, 35), ({"for_ms": 40_000}, 45), ({"above": 1}, 95)]
+)
+def test_only_a_change_of_the_condition_restarts_a_pending_group(change, time_s):
+    world = World(for_ms=60_000)
+    log_steadily(world, 1, 100)
+    world.run(30)
+    world.edit(**change)
+    assert world.run(100) == [("firing", "group", time_s)]
