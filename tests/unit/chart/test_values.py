@@ -422,6 +422,7 @@ def test_grafanas_data_source_has_what_the_brokers_require(values, scheme, secre
     assert item["metadata"]["labels"]["grafana_datasource"] == "1"
     assert source["url"] == f"{scheme}://millstream.{namespace}.svc:{port}"
     assert (source["name"], set(source["secureJsonData"])) == ("Logs", secrets)
+    assert source["jsonData"]["manageAlerts"] is False
 
 
 def test_the_syslog_service_reaches_ports_that_only_brokers_open():

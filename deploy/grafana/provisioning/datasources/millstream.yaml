@@ -6,6 +6,8 @@ datasources:
     access: proxy
     url: http://broker-1:9092
     isDefault: true
+    jsonData:
+      manageAlerts: false # Millstream does not serve Loki's ruler. Grafana-managed rules work.
   - name: Prometheus
     type: prometheus
     access: proxy

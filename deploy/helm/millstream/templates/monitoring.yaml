@@ -55,7 +55,8 @@ data:
 {{- if .enabled }}
 {{- $tls := $.Values.tls }}
 {{- $host := printf "%s.%s" $name $.Release.Namespace }}
-{{- $options := dict }}
+{{- /* Millstream does not serve Loki's ruler. Grafana-managed rules work. */}}
+{{- $options := dict "manageAlerts" false }}
 {{- $secrets := dict }}
 {{- if $tls.enabled }}
   {{- $_ := set $options "tlsAuthWithCACert" true }}

@@ -12,3 +12,5 @@ data:
         type: loki
         access: proxy
         url: http://millstream:9092
+        jsonData:
+          manageAlerts: false # Millstream does not serve Loki's ruler. Grafana-managed rules work.
