@@ -41,6 +41,8 @@ class _StreamItemEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_StreamItem
     """All labels, as a JSON object."""
     STREAM_ITEM_HASH: _StreamItem.ValueType  # 4
     """A hash of all labels, which suffices to count streams."""
+    STREAM_ITEM_LABEL_PAIR: _StreamItem.ValueType  # 5
+    """Each label, as `name=value`. This needs metadata version 13."""
 
 class StreamItem(_StreamItem, metaclass=_StreamItemEnumTypeWrapper):
     """The items to which a scan reduces each stream."""
@@ -55,6 +57,8 @@ STREAM_ITEM_SERIES: StreamItem.ValueType  # 3
 """All labels, as a JSON object."""
 STREAM_ITEM_HASH: StreamItem.ValueType  # 4
 """A hash of all labels, which suffices to count streams."""
+STREAM_ITEM_LABEL_PAIR: StreamItem.ValueType  # 5
+"""Each label, as `name=value`. This needs metadata version 13."""
 Global___StreamItem: _TypeAlias = StreamItem  # noqa: Y015
 
 @_typing.final
@@ -1106,19 +1110,23 @@ class SignatureCounting(_message.Message):
 
     INTERVAL_MS_FIELD_NUMBER: _builtins.int
     NEW_SINCE_MS_FIELD_NUMBER: _builtins.int
+    WITH_LINE_PATTERNS_FIELD_NUMBER: _builtins.int
     interval_ms: _builtins.int
     """The shortest time bucket that the search can use, milliseconds."""
     new_since_ms: _builtins.int
     """As in `PatternSummary`."""
+    with_line_patterns: _builtins.bool
+    """Whether to fill `line_pattern` and `detected_level` in each `SignatureCount`. This needs metadata version 13."""
     def __init__(
         self,
         *,
         interval_ms: _builtins.int = ...,
         new_since_ms: _builtins.int | None = ...,
+        with_line_patterns: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_new_since_ms", b"_new_since_ms", "new_since_ms", b"new_since_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_new_since_ms", b"_new_since_ms", "interval_ms", b"interval_ms", "new_since_ms", b"new_since_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_new_since_ms", b"_new_since_ms", "interval_ms", b"interval_ms", "new_since_ms", b"new_since_ms", "with_line_patterns", b"with_line_patterns"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__new_since_ms: _TypeAlias = _typing.Literal["new_since_ms"]  # noqa: Y015
     _WhichOneofArgType__new_since_ms: _TypeAlias = _typing.Literal["_new_since_ms", b"_new_since_ms"]  # noqa: Y015
@@ -1164,6 +1172,8 @@ class SignatureCount(_message.Message):
     COUNTS_FIELD_NUMBER: _builtins.int
     RECENT_COUNT_FIELD_NUMBER: _builtins.int
     EXAMPLE_FIELD_NUMBER: _builtins.int
+    LINE_PATTERN_FIELD_NUMBER: _builtins.int
+    DETECTED_LEVEL_FIELD_NUMBER: _builtins.int
     level: _builtins.str
     """The level."""
     text: _builtins.str
@@ -1176,6 +1186,10 @@ class SignatureCount(_message.Message):
     """The length of a time bucket, milliseconds."""
     recent_count: _builtins.int
     """The number of hits from `SignatureCounting.new_since_ms` on."""
+    line_pattern: _builtins.str
+    """The whole line of the latest hit as a pattern of LogQL, which keeps only words of `text`."""
+    detected_level: _builtins.str
+    """The label `detected_level` of that line."""
     @_builtins.property
     def counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The number of hits in each bucket, from that of `first_ms` to that of `last_ms`."""
@@ -1195,10 +1209,12 @@ class SignatureCount(_message.Message):
         counts: _abc.Iterable[_builtins.int] | None = ...,
         recent_count: _builtins.int = ...,
         example: _search_patterns_pb2.PatternExample | None = ...,
+        line_pattern: _builtins.str = ...,
+        detected_level: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["example", b"example"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "example", b"example", "first_ms", b"first_ms", "interval_ms", b"interval_ms", "last_ms", b"last_ms", "level", b"level", "recent_count", b"recent_count", "text", b"text"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "detected_level", b"detected_level", "example", b"example", "first_ms", b"first_ms", "interval_ms", b"interval_ms", "last_ms", b"last_ms", "level", b"level", "line_pattern", b"line_pattern", "recent_count", b"recent_count", "text", b"text"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1477,19 +1493,29 @@ class StreamListing(_message.Message):
 
     ITEM_FIELD_NUMBER: _builtins.int
     LABEL_FIELD_NUMBER: _builtins.int
+    KEPT_LABELS_FIELD_NUMBER: _builtins.int
+    WITH_ITEM_BYTES_FIELD_NUMBER: _builtins.int
     item: Global___StreamItem.ValueType
     """The items to return."""
     label: _builtins.str
     """The label for `STREAM_ITEM_LABEL_VALUE`."""
+    with_item_bytes: _builtins.bool
+    """Whether to fill `ScannedStreams.item_bytes`. This needs metadata version 13."""
+    @_builtins.property
+    def kept_labels(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """If there are any, a stream is reduced to the labels with these names first. This needs metadata version 13."""
+
     def __init__(
         self,
         *,
         item: Global___StreamItem.ValueType = ...,
         label: _builtins.str = ...,
+        kept_labels: _abc.Iterable[_builtins.str] | None = ...,
+        with_item_bytes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["item", b"item", "label", b"label"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["item", b"item", "kept_labels", b"kept_labels", "label", b"label", "with_item_bytes", b"with_item_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1504,6 +1530,7 @@ class ScannedStreams(_message.Message):
     ITEMS_FIELD_NUMBER: _builtins.int
     LINES_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    ITEM_BYTES_FIELD_NUMBER: _builtins.int
     lines: _builtins.int
     """The number of lines in the streams."""
     size_bytes: _builtins.int
@@ -1512,16 +1539,21 @@ class ScannedStreams(_message.Message):
     def items(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The distinct items, sorted."""
 
+    @_builtins.property
+    def item_bytes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """For each item, the size of the lines in its streams."""
+
     def __init__(
         self,
         *,
         items: _abc.Iterable[_builtins.str] | None = ...,
         lines: _builtins.int = ...,
         size_bytes: _builtins.int = ...,
+        item_bytes: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["items", b"items", "lines", b"lines", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["item_bytes", b"item_bytes", "items", b"items", "lines", b"lines", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
