@@ -7,6 +7,7 @@ removed record leaves a gap, as after compaction.
 """
 
 from collections.abc import Iterator, Sequence
+from functools import cached_property
 from typing import NamedTuple
 
 import numpy as np
@@ -60,6 +61,45 @@ class _SentBatch(NamedTuple):
         return slice(self.decoded.header.base_offset, self.decoded.header.next_offset)
 
 
+class _KeptRows:
+    """The masked rows that no policy has removed. All batches share one copy of them."""
+
+    def __init__(self, decided: DecidedRows) -> None:
+        self._decided = decided
+        self._offsets = np.flatnonzero(decided.is_kept)
+
+    def of(self, batch: _SentBatch) -> slice:
+        """Return the place of a batch's rows."""
+        return slice(*self._offsets.searchsorted((batch.rows.start, batch.rows.stop)).tolist())
+
+    @cached_property
+    def rows(self) -> Rows:
+        """The ``BATCH_COLUMNS``."""
+        if self._decided.is_kept.all():
+            return self._decided.rows
+        return {name: taken(self._decided.rows[name], self._offsets) for name in BATCH_COLUMNS}
+
+    @cached_property
+    def builder(self) -> BatchBuilder:
+        """Builds batches from ``rows``."""
+        return BatchBuilder(self.rows)
+
+    def payload_bytes(self, own: slice) -> int:
+        """Return an upper bound for the size of some rows in uncompressed columns."""
+        return int(self._payload_ends[own.stop] - self._payload_ends[own.start])
+
+    @cached_property
+    def _payload_ends(self) -> Integers:
+        bounds, names, values = headers_of(self.rows[schema.HEADERS])
+        ends: Integers = _RECORD_FRAMING_BYTES * np.arange(len(bounds))
+        ends += _HEADER_FRAMING_BYTES * bounds.astype(np.int64)
+        for column in (names, values):
+            ends += column.bounds[bounds]
+        for name in (schema.KEY, schema.VALUE):
+            ends += strings_of(self.rows[name]).bounds
+        return ends
+
+
 def rewrite_appends(rules: TopicRules, appends: Sequence[Sequence[bytes]]) -> list[RewriteResult]:
     """Return the result for the batches of each append. Raises InvalidBatchError."""
     try:
@@ -78,6 +118,7 @@ def _rewritten(
     value_sizes = np.diff(strings_of(rows[schema.VALUE]).bounds)
     decided = decide_rows(rules, rows, may_grow=may_grow)
     is_affected = np.any([np.zeros(len(value_sizes), bool), *decided.affected.values()], axis=0)
+    kept = _KeptRows(decided)
     results = []
     for own in sent:
         own_rows = slice(own[0].rows.start, own[-1].rows.stop)
@@ -87,7 +128,7 @@ def _rewritten(
         batches = []
         for batch in own:
             if is_affected[batch.rows].any():
-                batches += _rebuilt(batch, decided, may_grow=may_grow)
+                batches += _rebuilt(batch, kept, may_grow=may_grow)
             else:
                 batches.append(batch.data)
         results.append(RewriteResult(batches, tuple(_counts(decided, own_rows, value_sizes))))
@@ -119,28 +160,29 @@ def _counts(decided: DecidedRows, rows: slice, value_sizes: Integers) -> Iterato
             yield RuleCount(name, len(sizes), int(sizes.sum()))
 
 
-def _rebuilt(batch: _SentBatch, decided: DecidedRows, *, may_grow: bool) -> list[bytes]:
+def _rebuilt(batch: _SentBatch, kept: _KeptRows, *, may_grow: bool) -> list[bytes]:
     """Return one columnar batch whenever that can hold the records, because a retry is recognized
     by the sequence numbers of a whole batch."""
     header = batch.decoded.header
-    kept = batch.rows.start + np.flatnonzero(decided.is_kept[batch.rows])
-    if not len(kept):
+    own = kept.of(batch)
+    if own.start == own.stop:
         return [emptied(header, keep_transaction=True)]
-    rows = {name: taken(decided.rows[name], kept) for name in BATCH_COLUMNS}
-    size_bytes = _payload_bytes(rows)
+    size_bytes = kept.payload_bytes(own)
     if size_bytes > PAYLOAD_BYTES_MAX and may_grow:
         raise _GrownTooLargeError
-    times_ms = numbers_of(rows[schema.CREATE_TIME])
+    times_ms = numbers_of(kept.rows[schema.CREATE_TIME])[own]
     are_near = np.abs(times_ms - header.base_timestamp_ms).max() <= TIMESTAMP_DELTA_MS_MAX
     if size_bytes > PAYLOAD_BYTES_MAX or not are_near:
+        indexes = np.arange(own.start, own.stop)
+        rows = {name: taken(kept.rows[name], indexes) for name in BATCH_COLUMNS}
         return list(divided(header, _records(rows)))
     newest_ms = min(header.max_timestamp_ms, int(times_ms.max()))
     columnar = header._replace(
         attributes=_columnar_attributes(header, size_bytes),
-        record_count=len(kept),
+        record_count=own.stop - own.start,
         max_timestamp_ms=newest_ms,
     )
-    return [BatchBuilder(rows).batch(columnar, 0, len(kept))]
+    return [kept.builder.batch(columnar, own.start, own.stop)]
 
 
 def _columnar_attributes(header: BatchHeader, size_bytes: int) -> int:
@@ -148,15 +190,6 @@ def _columnar_attributes(header: BatchHeader, size_bytes: int) -> int:
     if header.is_kafka and size_bytes <= PLAIN_BYTES_MAX:
         attributes &= ~CODEC_MASK
     return attributes
-
-
-def _payload_bytes(rows: Rows) -> int:
-    """Return an upper bound for the size of the uncompressed columns."""
-    bounds, names, values = headers_of(rows[schema.HEADERS])
-    columns = (strings_of(rows[schema.KEY]), strings_of(rows[schema.VALUE]), names, values)
-    size_bytes = sum(int(column.bounds[-1] - column.bounds[0]) for column in columns)
-    size_bytes += _HEADER_FRAMING_BYTES * int(bounds[-1] - bounds[0])
-    return size_bytes + _RECORD_FRAMING_BYTES * len(rows[schema.VALUE])
 
 
 def _records(rows: Rows) -> list[DecodedRecord]:
