@@ -3,19 +3,18 @@
 The results are those of ``CompiledRule.fields_in``, as a sparse column for each field.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import lru_cache, partial
 from itertools import compress, repeat, starmap
 from operator import itemgetter, methodcaller, ne, not_
 from typing import NamedTuple
 
 from millstream_server.logs.entries.sparse_columns import mapped
+from millstream_server.logs.line.bare_regex import NO_SPAN, SpanSearch, span_search
 from millstream_server.logs.line.formats.text import COLOUR
 from millstream_server.logs.line.layers import ABSENT_VALUES
 from millstream_server.logs.line.parsers.rule import ParserRule
 
-_Span = tuple[int, int]
-_NO_SPAN = (-1, -1)
 _is_absent = frozenset(ABSENT_VALUES).__contains__
 
 
@@ -27,7 +26,7 @@ class RuleMatches:
         self._search = _compiled(rule.expression)
         data = list(map(str.encode, texts.values(), repeat("utf-8"), repeat("surrogatepass")))
         spans = list(map(self._search.spans_in, data, repeat(0), map(len, data)))
-        is_match = list(map(ne, map(itemgetter(0), spans), repeat(_NO_SPAN)))
+        is_match = list(map(ne, map(itemgetter(0), spans), repeat(NO_SPAN)))
         #: The texts that match.
         self.texts = dict(compress(texts.items(), is_match))
         self._data = list(compress(data, is_match))
@@ -57,8 +56,7 @@ def visible_texts(texts: dict[int, str]) -> dict[int, str]:
 
 
 class _Search(NamedTuple):
-    #: Takes a text and the range to search. Returns the span of the match, and of each group.
-    spans_in: Callable[[bytes, int, int], list[_Span]]
+    spans_in: SpanSearch
     group_numbers: dict[bytes, int]
 
 
@@ -68,7 +66,5 @@ def _compiled(expression: str) -> _Search:
 
     options = re2.Options()
     options.log_errors = False
-    # The public functions of google-re2 wrap this class in Python code, which runs for each text.
-    regex = re2._re2.RE2(expression.encode(), options)
-    spans_in = partial(regex.Match, re2._re2.RE2.Anchor.UNANCHORED)
-    return _Search(spans_in, dict(regex.NamedCapturingGroups()))
+    regex = re2.compile(expression.encode(), options)
+    return _Search(span_search(regex), regex.groupindex)

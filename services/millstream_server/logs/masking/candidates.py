@@ -13,6 +13,7 @@ import pyarrow as pa
 
 from millstream_server.logs.columns import buffers
 from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.line.bare_regex import span_search
 
 _Form = TypeVar("_Form")
 # A hint such as ``a[^z]*`` may run through all later items, so one search covers only this many.
@@ -36,15 +37,15 @@ class JoinedItems:
         count = len(self.items)
         starts = self._starts
         found_items = []
-        for hint in hints:
+        for search in map(span_search, hints):
             item = 0
             while item < count:
                 end = min(item + _SEARCHED_ITEMS_MAX, count)
-                found = hint.search(self._data, starts[item], starts[end] - 1)
-                if found is None:
+                position = search(self._data, starts[item], starts[end] - 1)[0][0]
+                if position < 0:
                     item = end
                 else:
-                    item = bisect_right(starts, found.start())
+                    item = bisect_right(starts, position)
                     found_items.append(item - 1)
         is_candidate = np.zeros(count, bool)
         is_candidate[found_items] = True
