@@ -157,9 +157,10 @@ provisioning:
   # Alerts on log lines, as in a file for `millstream alert apply`. The rules search with the permissions of the admin token.
   alerts:
     # Each has a name, a kind (such as webhook or slack) and a urlSecret, which is the name of a Secret with the key `url`.
-    # A URL that is no secret may be given as url instead.
+    # A URL that is no secret may be given as url instead. The kind email also has recipients and a sender. The kind template has
+    # a body, a contentType and headers, each with a name and a valueSecret (a Secret with the key `value`) or a value.
     destinations: []
-    # Such as {name: errors, topics: otlp-logs, query: level>=error, above: 10, within: 5m, to: [oncall]}.
+    # Such as {name: errors, topics: otlp-logs, query: level>=error, above: 10, within: 5m, for: 2m, keepFiring: 10m, to: [oncall]}.
     rules: []
     # Delete the rules that the chart created and that the values now omit.
     prune: false

@@ -26,6 +26,7 @@ FIRST_POLICY = "provisioning.policies[0]"
 POLICY = f"{FIRST_POLICY}.name=a,{FIRST_POLICY}.topics=@logs"
 RULE = "provisioning.alerts.rules[0].name=a,provisioning.alerts.rules[0].topics=logs"
 HOOK = "provisioning.alerts.destinations[0]"
+TEMPLATE_HOOK = f"{HOOK}.name=a,{HOOK}.kind=template,{HOOK}.urlSecret=a"
 PLAIN_NODE_PORT = f"{NODE_PORT},external.tls.enabled=false,external.allowInsecure=true"
 
 
@@ -59,6 +60,13 @@ def templates(values):
         (f"{FIRST_POLICY}.name=a,{FIRST_POLICY}.drop=true", "topics"),
         (f"{HOOK}.name=a,{HOOK}.kind=slack", "exactly one of urlSecret and url"),
         (f"{HOOK}.name=a,{HOOK}.kind=slack,{HOOK}.urlSecret=https://a", "not the url itself"),
+        (f"{HOOK}.name=a,{HOOK}.kind=email,{HOOK}.urlSecret=a", "needs recipients and a sender"),
+        (TEMPLATE_HOOK, "needs a body"),
+        (f"{TEMPLATE_HOOK},{HOOK}.headers[0].name=A", "exactly one of valueSecret and value"),
+        (
+            f"{TEMPLATE_HOOK},{HOOK}.headers[0].name=A,{HOOK}.headers[0].valueSecret=Bearer a",
+            "not the value itself",
+        ),
         ("tls.enable=true", "enable"),
         ("syslog.enabled=true,tls.enabled=true", "Set syslog.user"),
         ("syslog.enabled=true,syslog.tls=true", "syslog.tls needs"),
@@ -352,6 +360,36 @@ def test_the_job_applies_alerts_with_urls_from_secrets(tmp_path):
     text = of_kind(objects, "ConfigMap")["millstream-provisioning"]["data"]["declaration.json"]
     [rule], [destination] = parse_declaration(text.encode(), "").alerts.resolved(tmp_path)
     assert (secret, item["key"], destination.url, rule.above) == ("hook", "url", "the URL", 0)
+
+
+def test_the_job_applies_the_delays_of_rules_and_the_settings_of_destinations(tmp_path):
+    (tmp_path / "values.yaml").write_text("""
+provisioning:
+  alerts:
+    rules: [{name: a, topics: logs, above: 1, for: 2m, keepFiring: 10m, remind: 0}]
+    destinations:
+    - {name: mail, kind: email, urlSecret: smtp, recipients: [a@b.test], sender: c@b.test}
+    - name: own
+      kind: template
+      urlSecret: hook
+      body: "{{summary}}"
+      contentType: text/plain
+      headers: [{name: Title, value: Alert}, {name: Authorization, valueSecret: token}]
+""")
+    objects = render_chart("--values", str(tmp_path / "values.yaml"))
+    [job] = read_manifests(objects).jobs
+    for secret, [item] in secret_sources(job.volumes["provisioning"]):
+        (tmp_path / item["path"]).write_text(f"{item['key']} of {secret}")
+    text = of_kind(objects, "ConfigMap")["millstream-provisioning"]["data"]["declaration.json"]
+    [rule], [mail, own] = parse_declaration(text.encode(), "").alerts.resolved(tmp_path)
+    assert (rule.for_ms, rule.keep_firing_ms, rule.remind_ms) == (120_000, 600_000, 0)
+    assert (mail.url, mail.recipients, mail.sender) == ("url of smtp", ("a@b.test",), "c@b.test")
+    assert (own.url, own.body_template, own.content_type) == (
+        "url of hook",
+        "{{summary}}",
+        "text/plain",
+    )
+    assert own.headers == {"Title": "Alert", "Authorization": "value of token"}
 
 
 def test_the_job_applies_parsers():

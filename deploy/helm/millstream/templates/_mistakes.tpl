@@ -47,6 +47,9 @@ auth.authentication must be required or optional. To turn authentication off, re
 {{- end }}
 {{- range $index, $destination := (($values.provisioning).alerts).destinations }}
   {{- $_ := set $secrets (printf "provisioning.alerts.destinations[%d].urlSecret" $index) (list "url" .urlSecret) }}
+  {{- range $number, $header := .headers }}
+    {{- $_ := set $secrets (printf "provisioning.alerts.destinations[%d].headers[%d].valueSecret" $index $number) (list "value" .valueSecret) }}
+  {{- end }}
 {{- end }}
 {{- range $name, $secret := $secrets }}
   {{- $key := first $secret }}

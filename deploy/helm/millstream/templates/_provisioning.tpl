@@ -19,7 +19,16 @@
       {{- $destinations := list -}}
       {{- range $index, $destination := .alerts.destinations -}}
         {{- $url := empty .urlSecret | ternary (dict "url" .url) (dict "urlFile" (printf "url-%d" $index)) -}}
-        {{- $destinations = append $destinations (merge $url (pick . "name" "kind")) -}}
+        {{- $declared := merge $url (pick . "name" "kind" "recipients" "sender" "body" "contentType") -}}
+        {{- $headers := list -}}
+        {{- range $number, $header := .headers -}}
+          {{- $value := empty .valueSecret | ternary (dict "value" .value) (dict "valueFile" (printf "header-%d-%d" $index $number)) -}}
+          {{- $headers = append $headers (merge $value (pick . "name")) -}}
+        {{- end -}}
+        {{- with $headers -}}
+          {{- $_ := set $declared "headers" . -}}
+        {{- end -}}
+        {{- $destinations = append $destinations $declared -}}
       {{- end -}}
       {{- /* Adopting keeps the rules working when a later upgrade turns on auth. */ -}}
       {{- $_ := set $declaration "alerts" (merge (dict "source" "helm" "adopt" true "destinations" $destinations) (pick .alerts "rules" "prune")) -}}
@@ -76,6 +85,18 @@ The policy {{ .name }} in provisioning.policies masks nothing, so it cannot have
   {{- range (.alerts).destinations }}
     {{- if eq (empty .url) (empty .urlSecret) }}
 The destination {{ .name }} in provisioning.alerts needs exactly one of urlSecret and url.
+    {{- end }}
+    {{- if and (eq .kind "email") (not (and .recipients .sender)) }}
+The destination {{ .name }} in provisioning.alerts needs recipients and a sender.
+    {{- end }}
+    {{- if and (eq .kind "template") (not .body) }}
+The destination {{ .name }} in provisioning.alerts needs a body.
+    {{- end }}
+    {{- $destination := .name }}
+    {{- range .headers }}
+      {{- if eq (empty .value) (empty .valueSecret) }}
+Each header of the destination {{ $destination }} in provisioning.alerts needs exactly one of valueSecret and value.
+      {{- end }}
     {{- end }}
   {{- end }}
   {{- range (.alerts).rules }}

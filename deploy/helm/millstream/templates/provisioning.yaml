@@ -128,5 +128,13 @@ spec:
                   items:
                     - {key: url, path: url-{{ $index }}}
               {{- end }}
+              {{- range $number, $header := .headers }}
+              {{- with .valueSecret }}
+              - secret:
+                  name: {{ quote . }}
+                  items:
+                    - {key: value, path: header-{{ $index }}-{{ $number }}}
+              {{- end }}
+              {{- end }}
               {{- end }}
 {{- end }}

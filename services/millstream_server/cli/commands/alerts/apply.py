@@ -45,8 +45,14 @@ def apply(
           to: [oncall]
 
     A rule can also have `silence`, `newPattern`, `stats`, `by`, `baseline`, `remind`, `labels` and
-    `description`, as in `millstream alert create`. A destination's `kind` is {kinds}.
-    It has a `url`, a `urlEnv`, or a `urlFile` that is relative to the file.
+    `description`, as in `millstream alert create`.
+
+    A destination's `kind` is {kinds}. It has a `url`, a `urlEnv`, or a
+    `urlFile` that is relative to the file. For PagerDuty, these hold the key. An e-mail also has
+    `recipients` and a `sender`. A template has a `body` or a `bodyFile`, and may have a
+    `contentType` and a list of `headers`, each with a `name` and a `value`, `valueEnv` or
+    `valueFile`.
+
     `--prune` recognizes the file by its `source`, or else by its absolute path.
     """
     from millstream_server.cli.commands.alerts.rule_file import RuleFile

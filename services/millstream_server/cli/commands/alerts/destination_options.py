@@ -66,15 +66,30 @@ def destinations_of(name: str, urls: UrlsByKind) -> list["AlertDestination"]:
     destinations = []
     for kind, values in urls.items():
         for given in values:
-            url = read_url(Path(given[1:])) if given.startswith("@") else given.strip()
+            url = read_secret(Path(given[1:])) if given.startswith("@") else given.strip()
             if not url:
                 raise UsageError(f"the URL of {_OPTION_BY_KIND[kind]} is empty")
             destinations.append(AlertDestination(name, kind, url))
     return destinations
 
 
-def read_url(path: Path) -> str:
-    """Return the URL in a file. Raises OSError or UsageError."""
-    if any(part.lower() in ("http:", "https:") for part in path.parts):
+def distinct_headers(headers: Sequence[tuple[str, str]]) -> dict[str, str]:
+    """Return the value of each header by its name. Raises UsageError for a duplicate."""
+    if len({name.lower() for name, _ in headers}) < len(headers):
+        raise UsageError("two headers of a destination have the same name")
+    return dict(headers)
+
+
+def read_secret(path: Path) -> str:
+    """Return the URL, key or header value in a file. Raises OSError or UsageError."""
+    if any(part.lower() in ("http:", "https:", "smtp:", "smtps:") for part in path.parts):
         raise UsageError("a URL was given in place of the file that holds it")
     return path.read_text("utf-8-sig", "replace").strip()
+
+
+def read_body(path: Path) -> str:
+    """Return the template in a file, without its last line break. Raises OSError or UsageError."""
+    try:
+        return path.read_text("utf-8-sig").removesuffix("\n")
+    except UnicodeDecodeError:
+        raise UsageError(f"{path} is not UTF-8 text") from None

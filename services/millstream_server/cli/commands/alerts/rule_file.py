@@ -8,7 +8,11 @@ from msgspec import field
 
 from millstream import AlertDestination, AlertRule
 from millstream_metadata.security.principals import TEXT_BYTES_MAX
-from millstream_server.cli.commands.alerts.destination_options import read_url
+from millstream_server.cli.commands.alerts.destination_options import (
+    distinct_headers,
+    read_body,
+    read_secret,
+)
 from millstream_server.cli.commands.alerts.options import (
     duration_ms,
     duration_or_zero_ms,
@@ -24,6 +28,20 @@ _Names = str | tuple[str, ...]
 _Duration = str | int
 
 
+class DeclaredHeader(YamlMapping, frozen=True):
+    """An HTTP header of a destination, with one source of its value."""
+
+    name: str
+    value: str | None = None
+    value_env: str | None = None
+    value_file: str | None = None
+
+    def resolved(self, destination: str, folder: Path) -> str:
+        """Read the value. Raises UsageError or OSError."""
+        named = f"a header of {destination}"
+        return _secret(named, "value", self.value, self.value_env, self.value_file, folder)
+
+
 class DeclaredDestination(YamlMapping, frozen=True):
     """A destination, with one source of its URL."""
 
@@ -32,21 +50,31 @@ class DeclaredDestination(YamlMapping, frozen=True):
     url: str | None = None
     url_env: str | None = None
     url_file: str | None = None
+    recipients: _Names = ()
+    sender: str = ""
+    body: str = ""
+    body_file: str | None = None
+    content_type: str = ""
+    headers: tuple[DeclaredHeader, ...] = ()
 
     def resolved(self, folder: Path) -> AlertDestination:
-        """Read the URL. Raises UsageError or OSError."""
+        """Read the URL, the body and the headers. Raises UsageError or OSError."""
         named = f"the destination {self.name}"
-        if sum(source is not None for source in (self.url, self.url_env, self.url_file)) != 1:
-            raise UsageError(f"{named} needs exactly one of url, urlEnv and urlFile")
-        url = self.url if self.url_file is None else read_url(folder / self.url_file)
-        if self.url_env is not None:
-            if not self.url_env.isidentifier():
-                raise UsageError(f"the urlEnv of {named} must be a variable's name, without $")
-            if (url := os.environ.get(self.url_env)) is None:
-                raise UsageError(f"{named} needs the environment variable {self.url_env}")
-        if not (url and url.strip()):
-            raise UsageError(f"the URL of {named} is empty")
-        return AlertDestination(self.name, self.kind, url.strip())
+        if self.body and self.body_file is not None:
+            raise UsageError(f"{named} cannot have both body and bodyFile")
+        headers = [(header.name, header.resolved(named, folder)) for header in self.headers]
+        return AlertDestination(
+            self.name,
+            self.kind,
+            _secret(named, "url", self.url, self.url_env, self.url_file, folder),
+            recipients=split(self.recipients),
+            sender=self.sender,
+            body_template=self.body
+            if self.body_file is None
+            else read_body(folder / self.body_file),
+            content_type=self.content_type,
+            headers=distinct_headers(headers),
+        )
 
 
 class DeclaredRule(YamlMapping, frozen=True):
@@ -140,3 +168,22 @@ class RuleFile(YamlMapping, frozen=True):
         return self.source or os.fsencode(os.path.abspath(file))[-TEXT_BYTES_MAX:].decode(
             errors="ignore"
         )
+
+
+def _secret(
+    owner: str, key: str, text: str | None, variable: str | None, file: str | None, folder: Path
+) -> str:
+    """Return the secret that an entry gives by one of three keys, such as ``url``, ``urlEnv`` and
+    ``urlFile``. Raises UsageError or OSError."""
+    if sum(source is not None for source in (text, variable, file)) != 1:
+        raise UsageError(f"{owner} needs exactly one of {key}, {key}Env and {key}File")
+    if file is not None:
+        text = read_secret(folder / file)
+    if variable is not None:
+        if not variable.isidentifier():
+            raise UsageError(f"the {key}Env of {owner} must be a variable's name, without $")
+        if (text := os.environ.get(variable)) is None:
+            raise UsageError(f"{owner} needs the environment variable {variable}")
+    if not (text and text.strip()):
+        raise UsageError(f"the {key} of {owner} is empty")
+    return text.strip()
