@@ -43,10 +43,37 @@ def _field(number, value):
     return bytes(delimited(number, value.encode() if isinstance(value, str) else value))
 
 
-def push(address, body, headers=None):
+def as_otlp(resource, *records, scope=None):
+    """Encode an OTLP export in JSON. Bodies and attributes are plain values."""
+    encoded = [
+        record
+        | {"body": _any_value(record.get("body")), "attributes": _pairs(record.get("attributes"))}
+        for record in records
+    ]
+    scope = scope or {}
+    scope = scope | {"attributes": _pairs(scope.get("attributes"))}
+    scopes = [{"scope": scope, "logRecords": encoded}]
+    logs = {"resource": {"attributes": _pairs(resource)}, "scopeLogs": scopes}
+    return json.dumps({"resourceLogs": [logs]}).encode()
+
+
+def _pairs(values):
+    return [{"key": key, "value": _any_value(one)} for key, one in (values or {}).items()]
+
+
+def _any_value(value):
+    if isinstance(value, dict):
+        return {"kvlistValue": {"values": _pairs(value)}}
+    if isinstance(value, list):
+        return {"arrayValue": {"values": list(map(_any_value, value))}}
+    kinds = {str: "stringValue", int: "intValue", float: "doubleValue", bool: "boolValue"}
+    return {} if value is None else {kinds[type(value)]: value}
+
+
+def push(address, body, headers=None, path="/loki/api/v1/push"):
     """Return the status and the text of the response. The default content type is JSON."""
     with closing(HTTPConnection(address, timeout=LIMIT_S)) as connection:
         headers = {"Content-Type": "application/json", **(headers or {})}
-        connection.request("POST", "/loki/api/v1/push", body, headers)
+        connection.request("POST", path, body, headers)
         response = connection.getresponse()
-        return response.status, response.read().decode()
+        return response.status, response.read().decode(errors="replace")

@@ -1,6 +1,9 @@
 """Lines that are posted to /loki/api/v1/push."""
 
+import gzip
+import json
 import time
+from datetime import UTC, datetime
 
 import pytest
 
@@ -98,6 +101,23 @@ def test_pieces_have_their_lines_level_and_id_and_whole_values(address, app, for
     assert "".join(found.lines) == line
     assert sum(piece.count("green tea") for piece in found.lines) == 1_000
     assert len(hits(address, f"split_line={labels['split_line']}")) == len(found.lines) > 1
+
+
+def test_the_deprecated_path_accepts_protobuf_and_the_older_json(address):
+    entries = [{"ts": datetime.now(UTC).isoformat(), "line": "json"}]
+    older = json.dumps({"streams": [{"labels": '{path="old"}', "entries": entries}]})
+    protobuf = as_protobuf(({"path": "old"}, [(NOW, "protobuf")]))
+    assert push(address, older, path="/api/prom/push") == (204, "")
+    assert push(address, protobuf, PROTOBUF, "/api/prom/push") == (204, "")
+    assert sorted(hit.value for hit in hits(address, "path=old")) == [b"json", b"protobuf"]
+
+
+def test_a_retry_is_stored_once_even_if_it_is_compressed_again(address):
+    body = as_json(({"app": "retried"}, [(NOW, "a"), (NOW + 1, "b")]))
+    for mtime in (1, 2):
+        compressed = gzip.compress(body, mtime=mtime)
+        assert push(address, compressed, {"Content-Encoding": "gzip"}) == (204, "")
+    assert [hit.value for hit in hits(address, "app=retried")] == [b"a", b"b"]
 
 
 def test_an_empty_push_succeeds(address):

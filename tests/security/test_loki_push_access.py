@@ -6,7 +6,7 @@ from base64 import b64encode
 import pytest
 
 from millstream.v1 import security_service_pb2 as pb
-from tests.cluster.loki_pushes import as_json, push
+from tests.cluster.loki_pushes import as_json, as_otlp, push
 from tests.security.secured import acl, secured_cluster
 
 BODY = as_json(({"app": "shop"}, [(time.time_ns(), "line")]))
@@ -33,6 +33,23 @@ def test_a_push_needs_valid_credentials(secured):
         headers = {"Authorization": b"Basic " + b64encode(login)}
         assert push(secured.addresses[0], BODY, headers)[0] == status
     assert push(secured.addresses[0], BODY)[0] == 401
+
+
+@pytest.mark.parametrize("path", ["/api/prom/push", "/otlp/v1/logs"])
+def test_the_other_paths_have_the_same_logins_permissions_and_quotas(secured, path):
+    user = path.replace("/", "")
+    body, success = (as_otlp({}, {"body": "line"}), 200) if "otlp" in path else (BODY, 204)
+    token = secured.token(user, ("WRITE", "topic:logs.a"))
+
+    def status_for(tenant):
+        headers = {"Authorization": f"Bearer {token}", "X-Scope-OrgID": tenant}
+        return push(secured.addresses[0], body, headers, path)[0]
+
+    assert push(secured.addresses[0], body, path=path)[0] == 401
+    assert list(map(status_for, ("a", "b", ""))) == [success, 403, 403]
+    quota = {"entity": pb.QuotaEntity(user=user), "set": {"producer_byte_rate": 0.001}}
+    secured.admin.security.AlterQuotas(pb.AlterQuotasRequest(**quota))
+    assert [status_for("a") for _ in range(2)] == [success, 429]
 
 
 def test_a_tenant_grants_no_access(secured):

@@ -20,6 +20,7 @@ import sys
 import tempfile
 import time
 from base64 import b64decode
+from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from http.client import HTTPConnection
 from itertools import cycle, islice, product
@@ -52,6 +53,8 @@ _SIZES = (512, _SMALL)
 _LINES = 5 * 512
 _RESOURCE = {"service.name": "shop", "host.name": "shop-1"}
 _RATIO_MAX = 0.5
+# A placeholder for the time of an export's first record.
+_FIRST_TIME_NS = 1_234_567_890_123_456_789
 _KINDS = {str: "string_value", int: "int_value", float: "double_value", bool: "bool_value"}
 
 
@@ -63,7 +66,7 @@ def _export(lines: list[bytes], encoding: str) -> bytes:
     records = logs.scope_logs.add().log_records
     for line in map(json.loads, lines):
         record = records.add(
-            time_unix_nano=time.time_ns(),
+            time_unix_nano=time.time_ns() if records else _FIRST_TIME_NS,
             severity_text=line.pop("level"),
             body={"string_value": line.pop("message")},
             trace_id=bytes.fromhex(line.pop("trace_id", "")),
@@ -81,6 +84,16 @@ def _export(lines: list[bytes], encoding: str) -> bytes:
     return json.dumps(document, separators=(",", ":")).encode()
 
 
+def _distinct(bodies: list[bytes], encoding: str) -> Iterator[bytes]:
+    """Repeat the exports, each with a new time, because a broker does not store a retry."""
+
+    def encoded(time_ns: int) -> bytes:
+        return time_ns.to_bytes(8, "little") if encoding == "Protobuf" else b"%d" % time_ns
+
+    for before, after in cycle([body.split(encoded(_FIRST_TIME_NS)) for body in bodies]):
+        yield before + encoded(time.time_ns()) + after
+
+
 def _cpu_with_workers_s(pid: int) -> float:
     workers = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
     return sum(map(cpu_seconds, [pid, *map(int, workers)]))
@@ -89,7 +102,7 @@ def _cpu_with_workers_s(pid: int) -> float:
 def _cpu_per_export_s(
     cluster: LocalCluster, bodies: list[bytes], encoding: str, seconds: float
 ) -> float:
-    [pid], count, endless = broker_pids(cluster), 0, cycle(bodies)
+    [pid], count, endless = broker_pids(cluster), 0, _distinct(bodies, encoding)
     headers = {"Content-Type": _CONTENT_TYPES[encoding]}
     with closing(HTTPConnection(cluster.bootstrap_servers, timeout=60)) as connection:
         before_s, end_s = _cpu_with_workers_s(pid), time.monotonic() + seconds

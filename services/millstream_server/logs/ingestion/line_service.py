@@ -30,7 +30,11 @@ def topic_of(request: LineRequest) -> str:
 
 
 def line_service_with(
-    method: str, handler: Callable[[Any, Any, Caller], Any], *, api: str, http_path: str
+    method: str,
+    handler: Callable[[Any, Any, Caller], Any],
+    *,
+    api: str,
+    http_paths: tuple[str, ...],
 ) -> ServiceRows:
     """Return `LineService` with the row of one method. Its callers need permission to write to the
     request's topic, and are subject to the write quotas."""
@@ -42,7 +46,7 @@ def line_service_with(
         api=api,
         quotas=WRITING,
         request_bytes_max=BODY_BYTES_MAX,
-        http_path=http_path,
+        http_paths=http_paths,
     )
     return ServiceRows(_DESCRIPTOR, row)
 

@@ -29,6 +29,7 @@ from millstream_metadata.topics.topic_config import (
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders, LineHeaders
 from millstream_server.logs.ingestion.partition_lines import PartitionLines
+from millstream_server.logs.ingestion.stored_requests import TopicIds
 from millstream_server.logs.ingestion.whole_lines import LinePolicies, WholeLine
 from millstream_server.logs.line.parsers.rule import ParserRule
 from millstream_server.runtime.rpc.access import topics
@@ -165,6 +166,8 @@ class LineWriter:
         #: The number of lines that can never be stored, and the error of the first.
         self.rejected = 0
         self.first_error: ServiceError | None = None
+        #: The topics of all targets so far.
+        self.topic_ids: TopicIds = ()
         self._store = store
         self._caller = caller
         self._request_bytes = request_bytes
@@ -198,6 +201,7 @@ class LineWriter:
                     await self._caller.access.check(topics([name]))
                 topic = await store.publisher.writable_topic(name, self._caller)
                 self._topics[name] = topic, settings(topic.configs, store.topic_defaults)
+                self.topic_ids += ((name, topic.topic_id),)
             except ServiceError as error:
                 if error.reason not in _PERMANENT_FOR_A_TOPIC:
                     raise _unavailable(error) from None

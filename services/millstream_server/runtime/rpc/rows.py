@@ -85,9 +85,9 @@ class MethodRow(Struct, frozen=True):
     urgent: bool = False
     #: Replaces the port's size limit of a request. A higher limit also needs ``parse``.
     request_bytes_max: int | None = None
-    #: The path of an HTTP route that calls this method. The same login and size limit apply to it.
-    #: If it ends with a slash, it stands for all paths below it, and GET also calls the method.
-    http_path: str = ""
+    #: The paths of the HTTP routes that call this method, with the same login and size limit. A
+    #: path that ends with a slash stands for all paths below it, and GET also calls the method.
+    http_paths: tuple[str, ...] = ()
 
     def audit_line(self, request: Any | None, caller: Caller, names: Names) -> AuditLine:
         """Begin the audit line of a call. ``request`` is None if it could not be parsed."""

@@ -132,10 +132,9 @@ class CallTable:
 
     def _index(self, path: str, row: MethodRow) -> None:
         self.rows[path] = row
-        if row.http_path:
-            self._methods_by_http_path[row.http_path] = path
+        self._methods_by_http_path |= dict.fromkeys(row.http_paths, path)
         if row.request_bytes_max is not None:
-            for limited in filter(None, (path, row.http_path)):
+            for limited in (path, *row.http_paths):
                 self.request_bytes_max[limited] = row.request_bytes_max
 
     def method_at(self, http_method: bytes, path: str) -> str | None:

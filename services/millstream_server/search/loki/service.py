@@ -14,7 +14,7 @@ _QUERY = MethodRow(
     always(ANY_TOPIC),
     api="search",
     quotas=(REQUESTS, SEARCH_TIME),
-    http_path=PREFIX,
+    http_paths=(PREFIX,),
 )
 LOKI_QUERY_SERVICE = ServiceRows(pb.DESCRIPTOR.services_by_name["LokiQueryService"], _QUERY)
 METHOD = LOKI_QUERY_SERVICE.path(_QUERY.method)

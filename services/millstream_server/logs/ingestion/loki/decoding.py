@@ -1,6 +1,9 @@
 """Decompresses the body of a push, and passes it to its format's decoder. Does no I/O."""
 
 import zlib
+from collections.abc import Callable
+from functools import partial
+from hashlib import sha256
 
 import grpc
 
@@ -8,6 +11,7 @@ from millstream.record import compression
 from millstream.transport.messages import MessageFault
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.loki.json_push import decode_json
+from millstream_server.logs.ingestion.loki.otlp_push import decode_otlp
 from millstream_server.logs.ingestion.loki.protobuf_push import decode_protobuf
 from millstream_server.logs.ingestion.loki.push import LokiPush, TooSlowForEventLoopError, too_large
 from millstream_server.runtime.rpc.encodings import ENCODINGS
@@ -36,18 +40,35 @@ def decode_if_quick(body: bytes, *, is_json: bool, encoding: str) -> LokiPush | 
 
 def decode(body: bytes, *, is_json: bool, encoding: str) -> LokiPush:
     """Decode a body that has this ``content-encoding``. Raises ServiceError."""
+
+    def read(data: bytes) -> LokiPush:
+        if is_json:
+            return decode_json(data)
+        return decode_protobuf(data if "snappy" in encoding else _decompressed(data, "snappy"))
+
+    return _decoded(body, encoding, read, f"a push in {'JSON' if is_json else _PROTOBUF}")
+
+
+def decode_export(body: bytes, *, is_json: bool, encoding: str, now_ns: int) -> LokiPush:
+    """Like ``decode``, for an OTLP export. Records without a time get ``now_ns``."""
+    read = partial(decode_otlp, is_json=is_json, now_ns=now_ns)
+    return _decoded(body, encoding, read, "an ExportLogsServiceRequest")
+
+
+def _decoded(
+    body: bytes, encoding: str, read: Callable[[bytes], LokiPush], expected: str
+) -> LokiPush:
     if encoding and encoding.encode() not in ENCODINGS:
         known = b", ".join(ENCODINGS).decode()
         raise ServiceError(Reason.INVALID_REQUEST, f"content-encoding must be one of {known}")
     try:
-        if encoding:
-            body = _decompressed(body, encoding)
-        if is_json:
-            return decode_json(body)
-        return decode_protobuf(body if "snappy" in encoding else _decompressed(body, "snappy"))
+        data = _decompressed(body, encoding) if encoding else body
+        push = read(data)
     except (ValueError, zlib.error) as error:
-        message = f"the body is not a push in {'JSON' if is_json else _PROTOBUF}: {error}"
-        raise ServiceError(Reason.INVALID_REQUEST, message) from None
+        raise ServiceError(Reason.INVALID_REQUEST, f"the body is not {expected}: {error}") from None
+    if encoding not in ("", "snappy"):  # The header of gzip has the time of the compression.
+        push.digest = sha256(data).digest()
+    return push
 
 
 def _decompressed(body: bytes, encoding: str) -> bytes:

@@ -11,7 +11,7 @@ in the last digits of the mark, so their values come from one template::
 from array import array
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain, compress, repeat
-from operator import add, contains
+from operator import add, attrgetter, mod
 
 from millstream_server.logs.ingestion.encoded_headers import (
     EncodedHeaders,
@@ -22,6 +22,12 @@ from millstream_server.logs.line.fields import STREAM_HEADER
 from millstream_server.logs.line.streams import DETECTED_LEVEL, PushedStream
 
 _NANOS_DIGITS_MAX = 6
+# The labels are encoded once more for each level in the metadata.
+_LEVELS_MAX = 8
+_labels_of = attrgetter("_labels")
+_mark_template_of = attrgetter("_mark_template")
+_values_of = attrgetter("values")
+_value_sizes_of = attrgetter("value_sizes")
 
 Pairs = tuple[tuple[str, str], ...]
 
@@ -32,6 +38,7 @@ class StreamHeaders:
     __slots__ = (
         "_labels",
         "_mark_template",
+        "_pairs",
         "_plain",
         "_value_sizes",
         "_values_template",
@@ -39,6 +46,7 @@ class StreamHeaders:
     )
 
     def __init__(self, labels: Mapping[str, str]) -> None:
+        self._pairs = labels
         stream = PushedStream(labels)
         self._labels = EncodedHeaders.of(stream.shared_headers)
         self._mark_template = stream.mark_template
@@ -58,7 +66,7 @@ class StreamHeaders:
 
     def of_lines(self, nanos: Iterable[int], metadata: Sequence[Pairs]) -> LineHeaders | None:
         """Return the headers of lines, given the arguments of ``PushedStream.headers`` for each.
-        Returns None if the metadata of a line may change its labels."""
+        Returns None if their metadata has too many different levels."""
         if any(metadata):
             return self._with_metadata(nanos, metadata)
         headers = self._plain.repeated(len(metadata))
@@ -69,21 +77,35 @@ class StreamHeaders:
     def _with_metadata(self, nanos: Iterable[int], pairs: Sequence[Pairs]) -> LineHeaders | None:
         # A repeated name keeps its first position and its last value.
         metadata: list[dict[str, str]] = list(map(dict, pairs))
-        if any(map(contains, metadata, repeat(DETECTED_LEVEL))):
+        streams = self._streams_by_level(metadata)
+        if streams is None:
             return None
         # Each of the following has an item for each line. Pairs with an empty value are dropped.
+        labels = list(map(_labels_of, streams))
         texts = list(map(dict.values, metadata))
-        names = list(map(tuple, map(compress, metadata, texts)))
+        names = list(zip(streams, map(tuple, map(compress, metadata, texts)), strict=True))
         metadata_values = map(map, repeat(str.encode), map(compress, texts, texts))
-        marks = map(self._mark_template.__mod__, nanos)
+        marks = map(mod, map(_mark_template_of, streams), nanos)
         own_values = list(map(tuple, map(chain, metadata_values, zip(marks))))
         own_sizes = map(bytes, map(array, repeat("I"), map(map, repeat(len), own_values)))
         # The lines of one sender have few different lists of names.
-        by_names = {own_names: self._names_with(own_names) for own_names in set(names)}
+        by_names = {key: StreamHeaders._names_with(*key) for key in set(names)}
         headers = LineHeaders.of(list(map(by_names.__getitem__, names)))
-        headers.values = list(map(add, repeat(self._labels.values), map(b"".join, own_values)))
-        headers.value_sizes = list(map(add, repeat(self._labels.value_sizes), own_sizes))
+        headers.values = list(map(add, map(_values_of, labels), map(b"".join, own_values)))
+        headers.value_sizes = list(map(add, map(_value_sizes_of, labels), own_sizes))
         return headers
+
+    def _streams_by_level(self, metadata: list[dict[str, str]]) -> list["StreamHeaders"] | None:
+        """Move each line's ``detected_level`` from its metadata to its labels, and return the
+        stream of each line. Returns None if there are too many levels."""
+        if self._pairs.get(DETECTED_LEVEL):
+            return [self] * len(metadata)
+        levels = list(map(dict.pop, metadata, repeat(DETECTED_LEVEL), repeat("")))
+        distinct = set(levels) - {""}
+        if len(distinct) > _LEVELS_MAX:
+            return None
+        by_level = {one: StreamHeaders({**self._pairs, DETECTED_LEVEL: one}) for one in distinct}
+        return list(map(by_level.get, levels, repeat(self)))
 
     def _names_with(self, metadata_names: Sequence[str]) -> EncodedHeaders:
         """Return the headers of a line with this metadata, without their values."""

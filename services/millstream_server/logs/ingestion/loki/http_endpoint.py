@@ -1,4 +1,4 @@
-"""Serves ``POST /loki/api/v1/push`` as a call of `PushStreams`.
+"""Serves ``POST /loki/api/v1/push`` and ``/api/prom/push`` as a call of `PushStreams`.
 
 Senders retry after 429 and 5xx, and drop the batch after any other status. Many of them do so
 without a message, so the node reports every failure too.
@@ -30,6 +30,8 @@ _parse_response = lru_cache(maxsize=64)(PushStreamsResponse.FromString)
 class PushTranslation:
     """Implements ``Translation``. Errors are plain text."""
 
+    is_otlp = False
+
     def __init__(self, context: WebContext, reports: PushReports) -> None:
         self._context = context
         self._reports = reports
@@ -47,6 +49,7 @@ class PushTranslation:
             topic=_topic_of(fields.get(b"x-scope-orgid", b"").decode("latin-1")),
             is_json=fields.get(b"content-type", b"").lower().startswith(JSON),
             content_encoding="" if encoding == "identity" else encoding,
+            is_otlp=self.is_otlp,
         )
         return BuiltRequest(request, len(body))
 
@@ -60,23 +63,28 @@ class PushTranslation:
     def end(self, status: Status) -> None:
         """Respond with 204 if every line was stored, and otherwise report the failure."""
         context = self._context
-        response = self._response
-        if response.rejected:
-            counts = f"lines stored: {response.stored}, rejected: {response.rejected}"
-            message = f"{counts}; the first reason: {response.first_error}"
-            status = Status(grpc.StatusCode.INVALID_ARGUMENT, message, [])
-        elif status.code is grpc.StatusCode.OK:
+        if status.code is grpc.StatusCode.OK and not self._response.rejected:
             context.exchange.respond(204, context.fields)
             context.exchange.end(b"")
             return
-        elif status.code is grpc.StatusCode.RESOURCE_EXHAUSTED and not status.trailers:
-            # The transport's error does not say what to do.
-            status = Status.of(too_large(f"{BODY_BYTES_MAX >> 20} MiB"))
+        status = self._failure(status)
         http_status = http_status_of(status)
         body = f"{status.message}\n".encode()
         self._reports.note_failure(context.request.peer, http_status, status.message)
         fields = context.fields + retry_fields(http_status, status.proto)
         respond_whole(context.exchange, http_status, fields, b"text/plain; charset=utf-8", body)
+
+    def _failure(self, status: Status) -> Status:
+        """Return the error for a call that has failed or has rejected lines."""
+        response = self._response
+        if response.rejected:
+            counts = f"lines stored: {response.stored}, rejected: {response.rejected}"
+            message = f"{counts}; the first reason: {response.first_error}"
+            return Status(grpc.StatusCode.INVALID_ARGUMENT, message, [])
+        if status.code is grpc.StatusCode.RESOURCE_EXHAUSTED and not status.trailers:
+            # The transport's error does not say what to do.
+            return Status.of(too_large(f"{BODY_BYTES_MAX >> 20} MiB"))
+        return status
 
 
 def _topic_of(tenant: str) -> str:

@@ -21,8 +21,8 @@ OVERFLOW = "_overflow"
 _PART_BYTES = 150
 # Every record repeats its labels, so a small push could otherwise fill a disk.
 _REPEATED_BYTES_MAX = 256 * 1024 * 1024
-# A current time in a larger unit falls in early 1970, where retention would delete the line.
-_TIMES_NS = range(10**16, 2**63)
+#: A current time in a larger unit falls in early 1970, where retention would delete the line.
+TIMES_NS = range(10**16, 2**63)
 # The event loop decodes a push with at most this many parts, which takes a few milliseconds. A part
 # that is not decoded in bulk counts as several.
 _ON_LOOP_PARTS_MAX = 4096
@@ -48,6 +48,8 @@ class PushRequest(Struct, gc=False):
     topic: str
     is_json: bool
     content_encoding: str
+    #: True if the body is an OTLP export. Only an HTTP route can set this.
+    is_otlp: bool = False
 
 
 class PushEntry(Struct, gc=False):
@@ -106,6 +108,13 @@ class LokiPush(Struct):
     #: The number of invalid entries, and the reason for the first.
     rejected: int = 0
     first_problem: str = ""
+    #: The warnings about an OTLP export, and the one about its first unknown field.
+    warnings: set[str] = set()
+    unknown_field: str = ""
+    #: The number of entries that have the time of their arrival. Only OTLP allows this.
+    lines_without_time: int = 0
+    #: Identifies a body whose compression may differ in a retry. It is empty for other bodies.
+    digest: bytes = b""
     _parts: int = 0
     _weighted_parts: int = 0
     _repeated_bytes: int = 0
@@ -138,11 +147,13 @@ class LokiPush(Struct):
         for name, value in pairs:
             self.count_part()
             result.append((name.decode(errors="replace") or "_", value.decode(errors="replace")))
-        if len(result) > PAIRS_MAX:
-            # Unlike `dumps`, `iterencode` does not hold the GIL for the whole object.
-            parts = json.JSONEncoder(ensure_ascii=False).iterencode(dict(result[PAIRS_MAX:]))
-            result[PAIRS_MAX:] = [(OVERFLOW, "".join(parts))]
-        return tuple(result)
+        return tuple(result) if len(result) <= PAIRS_MAX else with_overflow(result)
+
+    def count_repeated(self, size_bytes: int) -> None:
+        """Count text that the request has once, and that several records repeat."""
+        self._repeated_bytes += size_bytes
+        if self._repeated_bytes > _REPEATED_BYTES_MAX:
+            raise too_large(f"{_REPEATED_BYTES_MAX >> 20} MiB of labels, counted once per line")
 
     def add(self, parse: LabelParser, label_text: bytes, columns: EntryColumns) -> None:
         """Add a stream unless it is empty, or reject its entries if its labels are invalid."""
@@ -151,9 +162,7 @@ class LokiPush(Struct):
         except ValueError as problem:
             self.reject(len(columns), problem)
             return
-        self._repeated_bytes += len(columns.lines) * labels.length
-        if self._repeated_bytes > _REPEATED_BYTES_MAX:
-            raise too_large(f"{_REPEATED_BYTES_MAX >> 20} MiB of labels, counted once per line")
+        self.count_repeated(len(columns.lines) * labels.length)
         if columns.lines:
             self.streams.append(PushStream(labels, columns))
 
@@ -177,6 +186,13 @@ class LokiPush(Struct):
             self.first_problem = str(problem)
 
 
+def with_overflow(pairs: Sequence[tuple[str, str]]) -> Pairs:
+    """Replace the pairs after the first ``PAIRS_MAX`` with one JSON object."""
+    # Unlike `dumps`, `iterencode` does not hold the GIL for the whole object.
+    parts = json.JSONEncoder(ensure_ascii=False).iterencode(dict(pairs[PAIRS_MAX:]))
+    return (*pairs[:PAIRS_MAX], (OVERFLOW, "".join(parts)))
+
+
 def too_large(limit: str) -> ServiceError:
     """Return the error for a push that exceeds a limit."""
     message = f"the push exceeds {limit}, and nothing was stored: send smaller batches"
@@ -185,7 +201,7 @@ def too_large(limit: str) -> ServiceError:
 
 def checked_time(time_ns: int) -> int:
     """Return the time of an entry. Raises ValueError if it is implausible."""
-    if time_ns not in _TIMES_NS:
+    if time_ns not in TIMES_NS:
         digits = len(str(abs(time_ns)))
         raise ValueError(f"a time of {digits} digits is out of range: send nanoseconds since 1970")
     return time_ns
@@ -194,7 +210,7 @@ def checked_time(time_ns: int) -> int:
 def need_no_correction(times_ns: Sequence[int], metadata: Sequence[Pairs]) -> bool:
     """Return True if ``checked_time`` accepts every time, and ``LokiPush.pairs`` would change no
     entry's metadata. There must be at least one entry."""
-    if min(times_ns) < _TIMES_NS.start or max(times_ns) >= _TIMES_NS.stop:
+    if min(times_ns) < TIMES_NS.start or max(times_ns) >= TIMES_NS.stop:
         return False
     if not any(metadata):
         return True

@@ -1,4 +1,4 @@
-"""The row and the HTTP route of Loki's push API.
+"""The row and the HTTP routes of Loki's push API.
 
 The modules that serve a push are imported by the first push, because many nodes never receive one.
 """
@@ -16,7 +16,9 @@ from millstream_server.logs.ingestion.line_service import (
     topic_of,
 )
 from millstream_server.logs.ingestion.loki.reports import PushReports
+from millstream_server.logs.ingestion.retries import RetryFilter
 from millstream_server.logs.ingestion.writer import LineStore
+from millstream_server.logs.line.otlp_names import LOKI_OTLP_PATH
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.table import ApiCounters, CallTable
 from millstream_server.runtime.web.call import Translation, WebCall, WebContext
@@ -27,14 +29,15 @@ if TYPE_CHECKING:
     from millstream_server.logs.ingestion.loki.push import PushRequest
 
 _METHOD = "PushStreams"
-_PUSH_PATH = "/loki/api/v1/push"
+# Loki's deprecated path accepts the same formats.
+_PUSH_PATHS = ("/loki/api/v1/push", "/api/prom/push")
 
 
 class PushServicer:
     """Serves `PushStreams`."""
 
     def __init__(self, store: LineStore, decoder: ThreadedConverter, reports: PushReports) -> None:
-        self._store = store
+        self._retries = RetryFilter(store, reports.note_retry)
         self._decoder = decoder
         self._reports = reports
 
@@ -43,7 +46,7 @@ class PushServicer:
     ) -> PushStreamsResponse:
         """Store the lines of a push, and count them. Raises ServiceError."""
         topic = topic_of(request)
-        response = await self._store_push(request, topic, caller, self._store, self._decoder)
+        response = await self._store_push(request, topic, caller, self._retries, self._decoder)
         self._reports.note_result(caller.address, response)
         return response
 
@@ -55,7 +58,10 @@ class PushServicer:
 
 
 LOKI_PUSH_SERVICE = line_service_with(
-    _METHOD, PushServicer.push_streams, api="push_streams", http_path=_PUSH_PATH
+    _METHOD,
+    PushServicer.push_streams,
+    api="push_streams",
+    http_paths=(*_PUSH_PATHS, LOKI_OTLP_PATH),
 )
 _METHOD_PATH = LOKI_PUSH_SERVICE.path(_METHOD)
 
@@ -66,7 +72,10 @@ class LokiReceiver:
     def __init__(self, registry: CollectorRegistry, decoder: ThreadedConverter) -> None:
         self._decoder = decoder
         self._reports = PushReports(registry)
-        self.routes = [HttpRoute(_PUSH_PATH, {b"POST": self._post})]
+        self.routes = [
+            *(HttpRoute(path, {b"POST": self._post}) for path in _PUSH_PATHS),
+            HttpRoute(LOKI_OTLP_PATH, {b"POST": self._post_otlp}),
+        ]
 
     def register(self, table: CallTable) -> None:
         """Reject pushes, until ``accept`` is called."""
@@ -78,6 +87,11 @@ class LokiReceiver:
 
     def _post(self, context: WebContext) -> Awaitable[None]:
         return WebCall(context, _METHOD_PATH, self._translation(context, self._reports)).run()
+
+    def _post_otlp(self, context: WebContext) -> Awaitable[None]:
+        from millstream_server.logs.ingestion.loki.otlp_endpoint import OtlpPushTranslation
+
+        return WebCall(context, _METHOD_PATH, OtlpPushTranslation(context, self._reports)).run()
 
     @cached_property
     def _translation(self) -> Callable[[WebContext, PushReports], Translation]:

@@ -24,15 +24,25 @@ class PushReports(Collector):
         registry.register(self)
         self._dropped = Counter(
             "millstream_loki_rejected_pushes",
-            "Requests to /loki/api/v1/push that failed with a status that senders do not retry.",
+            "Requests to Loki's push routes that failed with a status that senders do not retry.",
             registry=registry,
         )
+        self._retries = Counter(
+            "millstream_loki_duplicate_pushes",
+            "Requests to Loki's push routes that were not stored, because they were retries of "
+            "stored requests.",
+            registry=registry,
+        )
+
+    def note_retry(self) -> None:
+        """Count a push that had already been stored."""
+        self._retries.inc()
 
     def collect(self) -> Iterator[CounterMetricFamily]:
         """Report the counts of lines. They are plain numbers, because every push changes them."""
         lines = CounterMetricFamily(
             "millstream_loki_pushed_lines",
-            "Lines in completed requests to /loki/api/v1/push, by result: stored or rejected.",
+            "Lines in completed requests to Loki's push routes, by result: stored or rejected.",
             labels=("result",),
         )
         lines.add_metric(("stored",), self._stored)

@@ -9,7 +9,7 @@ from millstream.v1.line_service_pb2 import PushStreamsRequest, PushStreamsRespon
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders, LineHeaders
-from millstream_server.logs.ingestion.loki.decoding import decode, decode_if_quick
+from millstream_server.logs.ingestion.loki.decoding import decode, decode_export, decode_if_quick
 from millstream_server.logs.ingestion.loki.labels import StreamLabels
 from millstream_server.logs.ingestion.loki.pieces import (
     entry_of,
@@ -20,11 +20,13 @@ from millstream_server.logs.ingestion.loki.pieces import (
 )
 from millstream_server.logs.ingestion.loki.push import (
     EntryColumns,
+    LokiPush,
     PushEntry,
     PushRequest,
     PushStream,
 )
-from millstream_server.logs.ingestion.writer import LineSource, LineStore, LineTarget, LineWriter
+from millstream_server.logs.ingestion.retries import Attempt, RetryFilter
+from millstream_server.logs.ingestion.writer import LineSource, LineTarget, LineWriter
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.split_lines import kept_split_id, new_split_id
 from millstream_server.logs.line.streams import PushedStream
@@ -46,37 +48,53 @@ async def store_push(
     request: PushStreamsRequest | PushRequest,
     topic: str,
     caller: Caller,
-    store: LineStore,
+    retries: RetryFilter,
     decoder: ThreadedConverter,
 ) -> PushStreamsResponse:
-    """Serve `PushStreams`. Raises ServiceError."""
+    """Serve `PushStreams`. A retry of a stored push reports no lines. Raises ServiceError."""
     body = request.body
+    is_json = request.is_json
     encoding = request.content_encoding
     check_topic_name(topic)
-    push = decode_if_quick(body, is_json=request.is_json, encoding=encoding)
-    if push is None:
-        decode_body = partial(decode, is_json=request.is_json, encoding=encoding)
+    push: LokiPush | None
+    if isinstance(request, PushRequest) and request.is_otlp:
+        now_ns = retries.store.clock.wall_ms() * NANOS_PER_MS
+        decode_body = partial(decode_export, is_json=is_json, encoding=encoding, now_ns=now_ns)
+        push = await decoder.request(decode_body, body, slow=bool(encoding))
+    elif (push := decode_if_quick(body, is_json=is_json, encoding=encoding)) is None:
+        decode_body = partial(decode, is_json=is_json, encoding=encoding)
         push = await decoder.request(decode_body, body, slow=True)
+    # The table of calls has charged only the compressed size.
+    if caller.account.limited:
+        caller.account.charge(BYTES_IN, max(0, push.body_bytes - len(body)))
     # The call holds the body three times: encoded, parsed, and as bytes.
-    with store.writer(caller, 3 * len(body) + push.memory_bytes) as writer:
-        # The table of calls has charged only the compressed size.
-        if caller.account.limited:
-            caller.account.charge(BYTES_IN, max(0, push.body_bytes - len(body)))
-        line_count = 0
-        for stream in push.streams:
-            line_count += await _write(writer, topic, stream)
-        try:
-            await writer.finish()
-        except ServiceError as error:
-            if error is not writer.first_error:  # The response counts rejected lines.
-                raise
-    if not (push.rejected or writer.rejected):
+    memory_bytes = 3 * len(body) + push.memory_bytes
+    write = partial(_write_push, push, topic)
+    response = await retries.store_once(caller, topic, push.digest or body, memory_bytes, write)
+    return _all_stored(0) if response is None else response
+
+
+async def _write_push(
+    push: LokiPush, topic: str, writer: LineWriter, attempt: Attempt
+) -> PushStreamsResponse:
+    if push.rejected or push.lines_without_time:
+        attempt.exclude()
+    line_count = 0
+    for stream in push.streams:
+        line_count += await _write(writer, topic, stream)
+    try:
+        await writer.finish()
+    except ServiceError as error:
+        if error is not writer.first_error:  # The response counts rejected lines.
+            raise
+    if not (push.rejected or writer.rejected or push.warnings or push.unknown_field):
         return _all_stored(line_count)
     topic_problem = writer.first_error.message if writer.first_error else ""
+    messages = [push.first_problem or topic_problem, *sorted(push.warnings), push.unknown_field]
     return PushStreamsResponse(
         stored=line_count - writer.rejected,
         rejected=push.rejected + writer.rejected,
-        first_error=push.first_problem or topic_problem,
+        first_error="; ".join(filter(None, messages)),
     )
 
 
@@ -143,7 +161,7 @@ def _fit(
 async def _write_each(
     writer: LineWriter, target: LineTarget, labels: StreamLabels, columns: EntryColumns
 ) -> int:
-    """Like ``_write``, for entries that may be too large, or have a level in their metadata."""
+    """Like ``_write``, for entries that may be too large, or have many different levels."""
     stream = PushedStream(dict(labels.pairs))
     topic = target.source.topic
     bytes_max = target.settings.max_message_bytes

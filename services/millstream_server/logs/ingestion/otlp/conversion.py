@@ -91,6 +91,29 @@ def convert_if_cheap(
     return result if _add_in_bulk(piece, False, result) else None
 
 
+def decode_records(
+    scope_logs: bytes, are_json: bool, result: ConvertedRecords
+) -> RecordColumns | None:
+    """Return the valid records of an encoded `ScopeLogs`, if it has any, without converting them.
+    The problems are added to ``result``."""
+    columns = _usual_columns(scope_logs, are_json)
+    if columns is not None:
+        return columns
+    messages = JsonMessages()
+    read = partial(_of_json, messages) if are_json else _of_protobuf
+    valid = list(_each_valid(scope_logs, read, result))
+    result.unknown_field = messages.warning
+    return columns_of(valid) if valid else None
+
+
+def _usual_columns(scope_logs: bytes, are_json: bool) -> RecordColumns | None:
+    """Decode records, or return None if any is invalid or unusual."""
+    try:
+        return usual_columns(records_in(scope_logs)) if are_json else record_columns(scope_logs)
+    except DecodeError:
+        return None
+
+
 def _joined(piece: Sequence[ScopeRecords]) -> bytes:
     """Return one `ScopeLogs` with all records."""
     return b"".join([records.encoded for records in piece])
@@ -98,11 +121,7 @@ def _joined(piece: Sequence[ScopeRecords]) -> bytes:
 
 def _add_in_bulk(piece: Sequence[ScopeRecords], are_json: bool, result: ConvertedRecords) -> bool:
     """Add the lines of records. Returns False, and adds nothing, if any is invalid or unusual."""
-    joined = _joined(piece)
-    try:
-        columns = usual_columns(records_in(joined)) if are_json else record_columns(joined)
-    except DecodeError:
-        return False
+    columns = _usual_columns(_joined(piece), are_json)
     if columns is None:
         return False
     _add_columns(piece, columns, [records.count for records in piece], result)

@@ -19,7 +19,8 @@ from millstream_server.logs.ingestion.otlp.values import plain_object, plain_val
 
 # Each level covers four severity numbers, starting at 1.
 _LEVEL_NAMES = ("TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL")
-_LEVELS = {index + 1: _LEVEL_NAMES[index // 4] for index in range(4 * len(_LEVEL_NAMES))}
+#: The name of the level for each severity number.
+SEVERITY_NAMES = {index + 1: _LEVEL_NAMES[index // 4] for index in range(4 * len(_LEVEL_NAMES))}
 # The core fields that identify the sender, and their attributes.
 _ORIGIN = {"service": "service.name", "host": "host.name", "pid": "process.pid"}
 #: The attributes of a record that ``derived_fields`` reads.
@@ -96,7 +97,7 @@ def severity_fields(text: str, number: int) -> SeverityFields:
 
 
 def _severity(text: str, number: int) -> SeverityFields:
-    level = text.upper() or _LEVELS.get(number, "")
+    level = text.upper() or SEVERITY_NAMES.get(number, "")
     return SeverityFields(
         b'"level": %b, ' % _encode_compactly(level) if level else b"",
         _present(severity_text="" if text == level else text, severity_number=number),

@@ -3,7 +3,8 @@
 An export can fail in three ways. If some records can never be stored, the response counts them in a
 partial success, and the others are stored. If no record can be stored, the export fails
 permanently. A temporary error fails the export with UNAVAILABLE. The exporter then retries it,
-which duplicates the records that were already stored.
+which duplicates the records that were already stored. Only the retry of an export that was stored
+completely is recognized.
 """
 
 import asyncio
@@ -42,6 +43,7 @@ from millstream_server.logs.ingestion.otlp.lines import LineScope
 from millstream_server.logs.ingestion.otlp.rejections import RejectionReports
 from millstream_server.logs.ingestion.otlp.repair import PRUNED_WARNING, decode
 from millstream_server.logs.ingestion.otlp.worker import convert_in_worker
+from millstream_server.logs.ingestion.retries import Attempt, RetryFilter
 from millstream_server.logs.ingestion.templates import key_of, topic_of
 from millstream_server.logs.ingestion.writer import (
     LineSource,
@@ -82,7 +84,7 @@ class LogExports:
     ) -> None:
         """``topic`` and ``key`` are templates. Only a partial success is reported to
         ``rejections`` here, because the ports report exports that fail."""
-        self._store = store
+        self._retries = RetryFilter(store, rejections.note_retry)
         self._rejections = rejections
         self._is_enabled = bool(topic)
         self._to_source = partial(_source_of, topic, key)
@@ -94,8 +96,14 @@ class LogExports:
                 Reason.UNSUPPORTED,
                 "this broker does not accept OTLP logs: otlp.logs.topic is empty",
             )
-        with self._store.writer(caller, len(request)) as writer:
-            response = await _RunningExport(self._to_source, writer, request).run()
+        write = partial(self._write, request, caller)
+        response = await self._retries.store_once(caller, "", request, len(request), write)
+        return otlp.ExportLogsServiceResponse() if response is None else response
+
+    async def _write(
+        self, request: bytes, caller: Caller, writer: LineWriter, attempt: Attempt
+    ) -> otlp.ExportLogsServiceResponse:
+        response = await _RunningExport(self._to_source, writer, attempt, request).run()
         error = writer.first_error
         if error is not None:
             self._rejections.note_records(caller.address, writer.rejected, error.message)
@@ -107,6 +115,7 @@ class _RunningExport(Struct):
 
     _to_source: Callable[[Resource], tuple[LineSource, ResourceFields]]
     _writer: LineWriter
+    _attempt: Attempt
     _request: bytes
     # The records that wait for their conversion, and the target of each entry.
     _piece: list[ScopeRecords] = []
@@ -208,6 +217,8 @@ class _RunningExport(Struct):
                 converted.rejected, ServiceError(Reason.INVALID_REQUEST, converted.first_problem)
             )
         for target, (lines, timestamps_ms) in zip(targets, converted.scopes, strict=True):
+            if None in timestamps_ms:
+                self._attempt.exclude()
             await writer.add_all(target, lines, timestamps_ms)
 
     async def _convert_piece(self) -> ConvertedRecords:

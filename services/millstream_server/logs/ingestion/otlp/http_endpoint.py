@@ -25,7 +25,7 @@ from millstream_server.runtime.web.routes import HttpError, HttpRoute, path_of
 from millstream_server.runtime.web.statuses import Status
 
 LOGS_PATH = "/v1/logs"
-_PROTOBUF = b"application/x-protobuf"
+PROTOBUF = b"application/x-protobuf"
 _RPC_PATH = re.compile(rb"/\w+\.[\w.]+/\w+")
 
 
@@ -47,7 +47,7 @@ def routes_of(
 
 
 def _looks_like_export(request: HttpRequest) -> bool:
-    return not _RPC_PATH.match(request.path) and _content_type(request) in (_PROTOBUF, JSON)
+    return not _RPC_PATH.match(request.path) and content_type_of(request) in (PROTOBUF, JSON)
 
 
 async def _reject_path(context: WebContext) -> None:
@@ -61,8 +61,8 @@ async def _reject_path(context: WebContext) -> None:
 
 
 def _export(method: str, rejections: RejectionReports, context: WebContext) -> Awaitable[None]:
-    if _content_type(context.request) not in (_PROTOBUF, JSON):
-        message = f"content-type must be {_PROTOBUF.decode()} or {JSON.decode()}"
+    if content_type_of(context.request) not in (PROTOBUF, JSON):
+        message = f"content-type must be {PROTOBUF.decode()} or {JSON.decode()}"
         raise HttpError(415, Reason.INVALID_REQUEST, message)
     encoding = _encoding(context.request)
     if encoding != b"identity" and encoding not in ENCODINGS:
@@ -88,7 +88,7 @@ class _ExportTranslation:
         self._rejections = rejections
         self._decompress = decompress
         self._of_logs = path_of(context.request) == LOGS_PATH
-        self._is_json = _content_type(context.request) != _PROTOBUF
+        self._is_json = content_type_of(context.request) != PROTOBUF
         self._json: JsonExport | None = None
         self._response = b""
 
@@ -142,7 +142,7 @@ class _ExportTranslation:
                 self._rejections.note_records(
                     self._peer, self._json.rejected, self._json.first_problem
                 )
-            self._respond(200, _as_json(self._json.response(self._response)), [])
+            self._respond(200, as_json(self._json.response(self._response)), [])
 
     def fail(self, http_status: int, status: Status) -> None:
         """Send an error. A permanent one is also reported."""
@@ -150,23 +150,24 @@ class _ExportTranslation:
         retry = retry_fields(http_status, proto)
         if not retry:
             self._rejections.note_export(self._peer, status.message, of_logs=self._of_logs)
-        body = _as_json(proto) if self._is_json else proto.SerializeToString()
+        body = as_json(proto) if self._is_json else proto.SerializeToString()
         self._respond(http_status, body, retry)
 
     def _respond(self, http_status: int, body: bytes, fields: Fields) -> None:
         context = self._context
-        content_type = JSON if self._is_json else _PROTOBUF
+        content_type = JSON if self._is_json else PROTOBUF
         respond_whole(context.exchange, http_status, context.fields + fields, content_type, body)
 
 
-def _as_json(message: Message) -> bytes:
+def as_json(message: Message) -> bytes:
     """Encode a response or a ``google.rpc.Status`` as JSON."""
     if not message.ListFields():  # the usual response
         return b"{}"
     return json.dumps(json_format.MessageToDict(message), ensure_ascii=False).encode()
 
 
-def _content_type(request: HttpRequest) -> bytes:
+def content_type_of(request: HttpRequest) -> bytes:
+    """Return the content type of a request, without its parameters."""
     return dict(request.fields).get(b"content-type", b"").partition(b";")[0].strip().lower()
 
 

@@ -65,6 +65,11 @@ class JsonExport:
             raise ServiceError(Reason.INVALID_REQUEST, self.first_problem)
         self._request: bytes = WithJsonRecords(request)
 
+    @property
+    def unknown_field(self) -> str:
+        """The warning about the first unknown field outside of the log records, if there is one."""
+        return self._messages.warning
+
     def take_request(self) -> bytes:
         """Return the serialised request, and stop holding it."""
         request = self._request

@@ -32,7 +32,7 @@ _EXPORT_LOGS = MethodRow(
     # Every exporter retries after UNAVAILABLE, but some drop logs after THROTTLED.
     throttled_as=Reason.UNAVAILABLE,
     request_bytes_max=EXPORT_BYTES_MAX,
-    http_path=LOGS_PATH,
+    http_paths=(LOGS_PATH,),
 )
 OTLP_LOGS_SERVICE = ServiceRows(EXPORT.containing_service, _EXPORT_LOGS)
 LOGS_METHOD = OTLP_LOGS_SERVICE.path(EXPORT.name)
@@ -41,7 +41,7 @@ LOGS_METHOD = OTLP_LOGS_SERVICE.path(EXPORT.name)
 def _other_signal(signal: str, service: str) -> tuple[str, MethodRow, str]:
     return (
         service,
-        replace(_EXPORT_LOGS, request_bytes_max=None, http_path=f"/v1/{signal}"),
+        replace(_EXPORT_LOGS, request_bytes_max=None, http_paths=(f"/v1/{signal}",)),
         f"Millstream stores logs, not {signal}: set OTEL_{signal.upper()}_EXPORTER=none, or send "
         f"{signal} elsewhere with OTEL_EXPORTER_OTLP_{signal.upper()}_ENDPOINT",
     )
@@ -59,7 +59,7 @@ _SIGNALS = (
     _other_signal("metrics", "opentelemetry.proto.collector.metrics.v1.MetricsService"),
 )
 #: The gRPC method for each path of OTLP/HTTP.
-METHODS = {row.http_path: f"/{service}/{row.method}" for service, row, _ in _SIGNALS}
+METHODS = {row.http_paths[0]: f"/{service}/{row.method}" for service, row, _ in _SIGNALS}
 # Exporters retry after these statuses of a node. After any other, they drop the records.
 _RETRIED_CODES = frozenset(
     {grpc.StatusCode.CANCELLED, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNAVAILABLE}

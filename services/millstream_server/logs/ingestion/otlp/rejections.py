@@ -12,7 +12,7 @@ _log = structlog.get_logger()
 
 
 class RejectionReports:
-    """Reports the rejected exports and records of all ports of a node."""
+    """Reports the rejected and duplicate exports of all ports of a node."""
 
     def __init__(
         self,
@@ -33,6 +33,15 @@ class RejectionReports:
             "Log records that were rejected from OTLP exports whose other records were stored.",
             registry=registry,
         )
+        self._retries = Counter(
+            "millstream_otlp_duplicate_exports",
+            "OTLP exports that were not stored, because they were retries of stored exports.",
+            registry=registry,
+        )
+
+    def note_retry(self) -> None:
+        """Count an export that had already been stored."""
+        self._retries.inc()
 
     def note_export(self, peer: str, reason: str, *, of_logs: bool) -> None:
         """Report a failed export. ``of_logs`` is false for another signal and for a wrong path."""

@@ -11,7 +11,7 @@ from millstream_server.runtime.web.converter import ThreadedConverter
 
 _METHOD = "WriteLines"
 TEXT_UPLOAD_SERVICE = line_service_with(
-    _METHOD, UploadServicer.write_lines, api="write_lines", http_path=LINES_PATH
+    _METHOD, UploadServicer.write_lines, api="write_lines", http_paths=(LINES_PATH,)
 )
 
 

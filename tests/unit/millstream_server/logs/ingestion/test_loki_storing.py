@@ -17,6 +17,7 @@ from millstream_server.logs.ingestion import json_cursor, writer
 from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders
 from millstream_server.logs.ingestion.loki import pieces, protobuf_push, storing
 from millstream_server.logs.ingestion.loki.push import PushEntry
+from millstream_server.logs.ingestion.retries import RetryFilter
 from millstream_server.logs.ingestion.writer import LineSource, LineStore
 from millstream_server.logs.line.streams import PushedStream
 from millstream_server.runtime.rpc.callers import Caller
@@ -43,7 +44,7 @@ class Broker:
 
     def __init__(self):
         self.records = defaultdict(list)
-        clock = SimpleNamespace(wall_ms=lambda: NOW_MS)
+        clock = SimpleNamespace(wall_ms=lambda: NOW_MS, monotonic_ms=lambda: 0)
         policies = SimpleNamespace(topic_ids=())
         budget = ByteBudget(10**9, "test")
         self.store = LineStore(self, budget, clock, {}, 10**6, 0, None, None, policies)
@@ -151,7 +152,8 @@ async def test_a_push_stores_the_records_of_its_single_lines(encode, has_small_l
         streams = [random_stream(chance) for _ in range(chance.randint(1, 5))]
         broker = Broker()
         request = PushStreamsRequest(body=encode(*streams), is_json=encode is as_json)
-        response = await storing.store_push(request, "logs", Caller("", ""), broker.store, broker)
+        retries = RetryFilter(broker.store, pytest.fail)
+        response = await storing.store_push(request, "logs", Caller("", ""), retries, broker)
         records, rejected = stored_line_by_line(streams)
         assert broker.records == records, seed
         assert (response.stored, response.rejected) == (sum(map(len, records.values())), rejected)

@@ -8,6 +8,7 @@ from contextlib import nullcontext
 from datetime import UTC, datetime
 from random import Random
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
@@ -15,6 +16,7 @@ from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsSer
 from millstream.record.wire import encode_varint
 from millstream_server.logs.ingestion.otlp import worker
 from millstream_server.logs.ingestion.otlp.export import LogExports
+from millstream_server.runtime.rpc.callers import Caller
 
 NOW_NS = 1_790_000_000 * 10**9
 # This character is replaced with two bytes that are not UTF-8, after the export has been encoded.
@@ -213,6 +215,7 @@ class CollectingWriter:
         self.tasks = 0
         self.rejected = 0
         self.first_error = None
+        self.topic_ids = ()
 
     def writer(self, caller, size):
         return nullcontext(self)
@@ -234,7 +237,7 @@ class CollectingWriter:
         pass
 
     async def export(self, request):
-        return await LogExports(self, None, "logs", "").export(request, None)
+        return await LogExports(self, Mock(), "logs", "").export(request, Caller("", ""))
 
 
 @pytest.mark.parametrize("first_seed", [0, 100, 200])
