@@ -7,10 +7,12 @@ from collections.abc import Mapping
 from copy import deepcopy
 
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from millstream.v1 import alert_service_pb2 as public
 from millstream.v1.saved_search_service_pb2 import SavedSearch
 from millstream_metadata.mappings import updated
+from millstream_metadata.metadata_version import check_alert_options_allowed
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 #: The number of former definitions of policies that searches can mention.
@@ -18,11 +20,54 @@ ENDED_POLICIES_MAX = 200
 
 
 class StoredDestination(Struct, frozen=True):
-    """A receiver of notifications. Its representation omits the URL, which is a secret."""
+    """A receiver of notifications. Its representation omits the secrets: the URL and headers."""
 
     name: str
     kind: "public.AlertDestinationKind.ValueType"
-    url: str
+    url: str = ""
+    recipients: tuple[str, ...] = ()
+    sender: str = ""
+    body_template: str = ""
+    content_type: str = ""
+    #: Names and values, sorted.
+    headers: tuple[tuple[str, str], ...] = ()
+
+    @classmethod
+    def of(cls, message: public.AlertDestination) -> "StoredDestination":
+        """Convert a message."""
+        return cls(
+            name=message.name,
+            kind=message.kind,
+            url=message.url,
+            recipients=tuple(dict.fromkeys(message.recipients)),
+            sender=message.sender,
+            body_template=message.body_template,
+            content_type=message.content_type,
+            headers=tuple(sorted(message.headers.items())),
+        )
+
+    def message(self) -> public.AlertDestination:
+        """Return the message, with the secrets."""
+        return public.AlertDestination(
+            name=self.name,
+            kind=self.kind,
+            url=self.url,
+            recipients=self.recipients,
+            sender=self.sender,
+            body_template=self.body_template,
+            content_type=self.content_type,
+            headers=dict(self.headers),
+        )
+
+    def without_secrets(self) -> "StoredDestination":
+        """Return the destination for a backup or a listing."""
+        return replace(self, url="", headers=())
+
+    def size(self) -> int:
+        """Return the bytes that count towards the limit of the catalog."""
+        texts = [self.url, *self.recipients, self.sender, self.body_template, self.content_type]
+        texts += (name + value for name, value in self.headers)
+        return len("".join(texts).encode())
 
     def __repr__(self) -> str:
         return f"Destination({self.name!r})"
@@ -31,6 +76,12 @@ class StoredDestination(Struct, frozen=True):
 def destination_kind_name(kind: "public.AlertDestinationKind.ValueType") -> str:
     """Return ``slack`` for ALERT_DESTINATION_KIND_SLACK. Raises ValueError for an unknown kind."""
     return public.AlertDestinationKind.Name(kind).removeprefix("ALERT_DESTINATION_KIND_").lower()
+
+
+def check_destination_allowed(kind: "public.AlertDestinationKind.ValueType", version: int) -> None:
+    """Raise ServiceError UNSUPPORTED if a node with this metadata version may not know the kind."""
+    if kind > public.ALERT_DESTINATION_KIND_ALERTMANAGER:
+        check_alert_options_allowed("destinations of this kind", version)
 
 
 class Catalog(Struct, frozen=True):
@@ -54,10 +105,7 @@ class Catalog(Struct, frozen=True):
         parsers = {record.parser.name: deepcopy(record) for record in change.parsers}
         policies = {record.policy.name: deepcopy(record) for record in change.policies}
         ended_policies = (*self.ended_policies, *map(deepcopy, change.ended_policies))
-        destinations = {
-            added.name: StoredDestination(added.name, added.kind, added.url)
-            for added in change.destinations
-        }
+        destinations = {added.name: StoredDestination.of(added) for added in change.destinations}
         return Catalog(
             change.revision,
             updated(self.rules, change.removed_rules, rules),
@@ -73,10 +121,7 @@ class Catalog(Struct, frozen=True):
         return pb.ChangeCatalog(
             revision=self.revision,
             rules=[self.rules[name] for name in sorted(self.rules)],
-            destinations=[
-                public.AlertDestination(name=name, kind=destination.kind, url=destination.url)
-                for name, destination in sorted(self.destinations.items())
-            ],
+            destinations=[self.destinations[name].message() for name in sorted(self.destinations)],
             searches=[self.searches[name] for name in sorted(self.searches)],
             parsers=[self.parsers[name] for name in sorted(self.parsers)],
             policies=[self.policies[name] for name in sorted(self.policies)],

@@ -11,9 +11,9 @@ from millstream_protocol.v1.backup_metadata_pb2 import RestoreOrigin
 
 def export_metadata(image: Image) -> bytes:
     """Return a snapshot for ``decode_image`` with only what a restore needs. Credentials are
-    hashes already. The URLs of alert destinations are secrets, so they are left out."""
+    hashes already. The URLs and headers of alert destinations are secrets, and are left out."""
     destinations = {
-        name: replace(destination, url="")
+        name: destination.without_secrets()
         for name, destination in image.catalog.destinations.items()
     }
     return encode_image(

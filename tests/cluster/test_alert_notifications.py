@@ -30,7 +30,7 @@ def test_an_alert_fires_with_its_lines_and_resolves(alerting):
     assert "&q=service===shop&" in unquote(direct.body["link"])
     assert alert["generatorURL"] == direct.body["link"]
     assert alert["annotations"]["notification_id"] == direct.body["id"]
-    assert "Ask ‹!channel› at https∶//other․invalid" in alert["annotations"]["description"]
+    assert "Ask &lt;!channel> at https://other.invalid" in alert["annotations"]["description"]
 
     alerting.cause("shop", "resolved")
     resolution, forwarded = alerting.wait_for("shop", "resolved")

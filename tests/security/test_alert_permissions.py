@@ -159,6 +159,23 @@ def test_only_administrators_add_destinations_and_only_readers_use_them(user, ro
         root.delete_alert_destination("team")
 
 
+def test_only_administrators_see_a_template_and_nobody_its_kept_secrets(user, root):
+    def listed(admin):
+        return next(known for known in admin.list_alert_destinations() if known.name == "own")
+
+    with Webhook() as webhook:
+        secrets = {"url": webhook.url, "headers": {"Token": "s3cret"}}
+        root.apply_alerts([], [AlertDestination("own", "template", body_template="1", **secrets)])
+        changed = replace(listed(root), body_template="{{rule}}")
+        root.apply_alerts([], [changed])
+        assert root.test_alert_destination("own") is None
+    (request,) = webhook.requests
+    assert (request.body, request.headers["Token"]) == ("millstream-test", "s3cret")
+    assert (listed(root), bool(changed.url or changed.headers)) == (changed, False)
+    assert not listed(user("onlooker", OPEN)).body_template
+    root.delete_alert_destination("own")
+
+
 def test_the_rule_of_a_deleted_user_fails_until_it_is_adopted(user, root):
     user("leaver", OPEN).create_alert(rule("orphan"))
     root.delete_user("leaver")

@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from millstream_metadata.backups import check_imported
+from millstream_metadata.catalog import check_destination_allowed
 from millstream_metadata.commands.apply import REPLIES_WITHOUT_VERSION, SESSIONS_MAX, answered
 from millstream_metadata.commands.backups import apply_change_backups
 from millstream_metadata.commands.image_builder import ImageBuilder
@@ -126,6 +127,8 @@ def _alter_catalog(image: Image, body: Any, topic_id: bytes, defaults: ClusterDe
         check_parsers_allowed(image.metadata_version)
     if body.change.policies:
         check_policies_allowed(image.metadata_version)
+    for destination in body.change.destinations:
+        check_destination_allowed(destination.kind, image.metadata_version)
     if body.change.revision != image.catalog.revision + 1:
         return Decision(pb.ExecuteResponse(stale_catalog=True))
     creations = topics.alert_topics(image, topic_id, defaults) if body.change.rules else []

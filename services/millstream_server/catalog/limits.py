@@ -55,7 +55,7 @@ def _usage(catalog: Catalog, owner: str | None) -> Iterator[tuple[str, int, int]
     searches = [
         search.ByteSize() for search in catalog.searches.values() if owner in (None, search.owner)
     ]
-    urls = [] if owner else [len(destination.url) for destination in catalog.destinations.values()]
+    destinations = [] if owner else [known.size() for known in catalog.destinations.values()]
     parsers = [
         record.ByteSize()
         for record in catalog.parsers.values()
@@ -66,8 +66,12 @@ def _usage(catalog: Catalog, owner: str | None) -> Iterator[tuple[str, int, int]
     ]
     yield "alert rules", len(rules), ITEMS_MAX
     yield "saved searches", len(searches), ITEMS_MAX
-    yield "destinations", len(urls), ITEMS_MAX
-    yield "bytes of alerts and saved searches", sum(rules + searches + urls), CATALOG_BYTES_MAX
+    yield "destinations", len(destinations), ITEMS_MAX
+    yield (
+        "bytes of alerts and saved searches",
+        sum(rules + searches + destinations),
+        CATALOG_BYTES_MAX,
+    )
     yield "parsers", len(parsers), PARSERS_MAX
     yield "bytes of compiled parsers", sum(parsers), PARSER_BYTES_MAX
     yield "policies", len(policies), POLICIES_MAX

@@ -2,10 +2,12 @@
 
 import pytest
 
+from millstream_metadata.export import export_metadata
 from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC
 from millstream_metadata.image_codec import decode_image, encode_image
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
 from tests.fakes import metadata_images as images
 from tests.fakes.metadata_requests import execute
 
@@ -68,6 +70,24 @@ def test_parsers_are_stored_from_metadata_version_11():
     assert list(restored.catalog.parsers) == ["shop"]
     assert encode_image(restored) == encode_image(image)
     assert not alter(restored, 2, removed_parsers=["shop"])[0].catalog.parsers
+
+
+def test_newer_destinations_are_stored_from_version_13_and_backed_up_without_secrets():
+    headers = dict.fromkeys("abcdefgh", "s3cret")
+    template = HOOK | {"kind": 9, "body_template": "1", "content_type": "a/b", "headers": headers}
+    mail = HOOK | {"name": "mail", "kind": 4, "recipients": ["a@b"], "sender": "c@d"}
+    image = images.image_with(1)
+    image = images.after(image, images.raise_version(image, 12))
+    with pytest.raises(ServiceError, match="need metadata version 13"):
+        alter(image, 1, destinations=[mail])
+    image, _ = alter(upgraded(image), 1, destinations=[template, mail])
+    restored = decode_image(encode_image(image))
+    assert restored.catalog.snapshot() == ChangeCatalog(revision=1, destinations=[template, mail])
+    assert encode_image(restored) == encode_image(image)
+    backup = export_metadata(image)
+    destinations = decode_image(backup).catalog.destinations
+    assert (destinations["hook"].body_template, destinations["mail"].sender) == ("1", "c@d")
+    assert b"s3cret" not in backup
 
 
 def test_policies_are_stored_from_metadata_version_12():

@@ -14,6 +14,7 @@ import msgspec
 import structlog
 
 from millstream_server.alerts.delivery.failures import DeliveryFailure
+from millstream_server.alerts.delivery.group_timers import GroupTimers
 from millstream_server.alerts.delivery.outbox import (
     DeliveryOutcome,
     DeliveryStatus,
@@ -30,6 +31,7 @@ _log = structlog.get_logger()
 _BACKOFF_MS = 1000, 30_000
 #: How often a task checks whether a retry is due, and whether its destination has changed.
 _POLL_S = 0.5
+_TIMERS_AGE_MS_MAX = 300_000
 
 
 class _DestinationQueue(msgspec.Struct):
@@ -37,6 +39,8 @@ class _DestinationQueue(msgspec.Struct):
     refreshes: RefreshSchedule = msgspec.field(default_factory=RefreshSchedule)
     has_work: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
     logged_reason: str = ""
+    timers: GroupTimers = GroupTimers()
+    timers_expire_ms: int = 0
 
 
 class NotificationDispatcher:
@@ -64,6 +68,10 @@ class NotificationDispatcher:
 
     def send(self, destination: str, notification: Notification) -> None:
         """Queue a notification, unless its id is already queued."""
+        known = self._destination_of(destination)
+        if notification.is_reminder and known and not DESTINATION_KINDS[known.kind].takes_reminders:
+            self._on_outcome(DeliveryOutcome(destination, notification))
+            return
         queue = self._queue_of(destination)
         now_ms = self._clock.monotonic_ms()
         if self._needs_refreshes(destination):
@@ -116,6 +124,7 @@ class NotificationDispatcher:
             if destination != previous:
                 previous = destination
                 queue.outbox.retry_now()
+                queue.timers_expire_ms = 0
             queue.has_work.clear()
             has_sent = self._is_leader() and (
                 await self._send(destination, queue) or await self._refresh(destination, queue)
@@ -130,23 +139,38 @@ class NotificationDispatcher:
 
     async def _send(self, destination: Destination, queue: _DestinationQueue) -> bool:
         """Send the next notifications. Returns False if none is due."""
+        kind = DESTINATION_KINDS[destination.kind]
 
         async def attempt(batch: list[Notification]) -> None:
-            failure = await self._post(destination, queue, batch)
+            failure = await self._post(destination, queue, batch, queue.outbox.reached(batch[0].id))
+            if failure and kind.ignores_duplicates:
+                failure = msgspec.structs.replace(failure, may_have_arrived=False)
+            now_ms = self._clock.monotonic_ms()
+            queue.outbox.throttle(now_ms + kind.request_pause_ms)
             for sent in batch:
-                self._report(queue.outbox.finish(sent.id, failure, self._clock.monotonic_ms()))
+                self._report(queue.outbox.finish(sent.id, failure, now_ms))
 
-        kind = DESTINATION_KINDS[destination.kind]
+        hold_ms_of = None
+        if kind.needs_delayed_resolutions and queue.outbox.has_resolution():
+            hold_ms_of = await self._holds(destination, queue)
         batch_size = kind.notifications_per_request_max
-        due = queue.outbox.take(
-            batch_size * kind.concurrent_requests_max,
-            self._clock.monotonic_ms(),
-            holds=kind.needs_delayed_resolutions,
-        )
+        count_max = batch_size * kind.concurrent_requests_max
+        due = queue.outbox.take(count_max, self._clock.monotonic_ms(), hold_ms_of)
         if due:
             batches = [due[start : start + batch_size] for start in range(0, len(due), batch_size)]
             await asyncio.gather(*map(attempt, batches))
         return bool(due)
+
+    async def _holds(
+        self, destination: Destination, queue: _DestinationQueue
+    ) -> Callable[[Notification], int]:
+        """Return the time for which an Alertmanager must know the firing of each resolution.
+        Routes usually group by ``alertname``, so the alerts of one rule may share a group."""
+        if self._clock.monotonic_ms() >= queue.timers_expire_ms:
+            queue.timers = await self._sender.read_timers(destination)
+            queue.timers_expire_ms = self._clock.monotonic_ms() + _TIMERS_AGE_MS_MAX
+        shared = queue.refreshes.rules_with_several_alerts()
+        return lambda resolution: queue.timers.hold_ms(joins_group=resolution.rule in shared)
 
     async def _refresh(self, destination: Destination, queue: _DestinationQueue) -> bool:
         """Send the next refreshes. Returns False if none is due."""
@@ -164,9 +188,13 @@ class NotificationDispatcher:
         return bool(due)
 
     async def _post(
-        self, destination: Destination, queue: _DestinationQueue, batch: list[Notification]
+        self,
+        destination: Destination,
+        queue: _DestinationQueue,
+        batch: list[Notification],
+        reached: frozenset[str] = frozenset(),
     ) -> DeliveryFailure | None:
-        failure = await self._sender.post(destination, batch, self._clock.wall_ms())
+        failure = await self._sender.post(destination, batch, self._clock.wall_ms(), reached)
         reason = failure.reason if failure else ""
         if reason != queue.logged_reason:
             queue.logged_reason = reason

@@ -2,14 +2,20 @@
 
 The notifications of an alert are sent in order. Backoff delays only retries, which take turns, so
 a message that always fails does not delay other alerts. Times are monotonic.
+
+A failed attempt is *unconfirmed* if somebody may have received the message nevertheless, as after a
+timeout. Retrying it like an outage would flood a receiver that works, and would keep the resolution
+from it. So such retries are few and far apart, and they end when the alert has a newer message.
 """
 
 from collections import Counter
+from collections.abc import Callable
 from typing import Protocol
 
 import msgspec
 
 from millstream_server.alerts.delivery.failures import DeliveryFailure
+from millstream_server.alerts.delivery.group_timers import HOLD_MS_MAX
 from millstream_server.alerts.delivery.payloads.notification import Notification
 
 PENDING_MAX = 1000
@@ -17,8 +23,10 @@ AGE_MS_MAX = 24 * 3_600_000
 REJECTIONS_MAX = 3
 #: How long the status reports a dropped notification.
 DROP_REPORT_MS = 3_600_000
-#: Longer than Alertmanager's default ``group_wait``.
-HOLD_MS_MAX = 35_000
+#: The least pause after each unconfirmed attempt but the last.
+UNCONFIRMED_PAUSES_MS = (0, 15_000, 120_000, 600_000, 3_600_000, 6 * 3_600_000)
+#: After this many unconfirmed attempts, a message no longer delays the next one of its alert.
+BLOCKING_ATTEMPTS_MAX = 3
 
 
 class RetryPauses(Protocol):
@@ -64,6 +72,10 @@ class _PendingNotification(msgspec.Struct):
     added_ms: int
     is_in_flight: bool = False
     rejections: int = 0
+    unconfirmed_attempts: int = 0
+    not_before_ms: int = 0
+    #: The recipients of an e-mail who have it already.
+    reached: frozenset[str] = frozenset()
     #: The number of this entry's last failure among all failures of the outbox, or 0.
     failure_number: int = 0
     problem: _DeliveryProblem | None = None
@@ -88,8 +100,17 @@ class NotificationOutbox:
 
     def add(self, notification: Notification, now_ms: int) -> list[DeliveryOutcome]:
         """Queue a notification. A full outbox drops its oldest, so the latest states arrive."""
+        if notification.id in self._entries:
+            return []
         entry = _PendingNotification(notification, notification.alert_id, now_ms)
-        self._entries.setdefault(notification.id, entry)
+        earlier = next(iter(self._entries_of(entry.alert_id)), None)
+        if earlier and _gives_way(earlier) and not earlier.is_in_flight:
+            self._entries[notification.id] = entry
+            return [self._drop_unconfirmed(earlier, now_ms)]
+        if earlier and notification.is_reminder:
+            # Reminders must not pile up during an outage, and push the firings out.
+            return [DeliveryOutcome(self._destination, notification)]
+        self._entries[notification.id] = entry
         if len(self._entries) <= PENDING_MAX:
             return []
         oldest = next(entry for entry in self._entries.values() if not entry.is_in_flight)
@@ -99,15 +120,29 @@ class NotificationOutbox:
         """Return the ids of the alerts that have a pending notification."""
         return {entry.alert_id for entry in self._entries.values()}
 
+    def has_resolution(self) -> bool:
+        """Return True if a resolution is pending."""
+        return any(entry.notification.status == "resolved" for entry in self._entries.values())
+
+    def reached(self, notification_id: str) -> frozenset[str]:
+        """Return the recipients who must not get a pending e-mail again."""
+        return self._entries[notification_id].reached
+
+    def throttle(self, until_ms: int) -> None:
+        """Send nothing before this time."""
+        self._throttled_until_ms = max(self._throttled_until_ms, until_ms)
+
     def is_throttled(self, now_ms: int) -> bool:
         """Return True while the destination has asked for a pause."""
         return now_ms < self._throttled_until_ms
 
-    def take(self, count_max: int, now_ms: int, *, holds: bool = False) -> list[Notification]:
+    def take(
+        self, count_max: int, now_ms: int, hold_ms_of: Callable[[Notification], int] | None = None
+    ) -> list[Notification]:
         """Return one retry or several first attempts. Call ``finish`` for each of them.
 
-        Alertmanager does not forward a firing whose resolution follows at once, as it can after an
-        outage. With ``holds``, an alert's last resolution keeps its distance from the firing."""
+        ``hold_ms_of`` returns the least time between a firing and the resolution that it is given.
+        A resolution that another firing follows is never held."""
         self._fired_ms = {
             key: ms for key, ms in self._fired_ms.items() if now_ms - ms < HOLD_MS_MAX
         }
@@ -116,13 +151,17 @@ class NotificationOutbox:
         oldest: dict[str, _PendingNotification] = {}
         for entry in self._entries.values():
             oldest.setdefault(entry.alert_id, entry)
-        ready = [entry for entry in oldest.values() if not entry.is_in_flight]
-        if holds:
+        ready = [
+            entry
+            for entry in oldest.values()
+            if not entry.is_in_flight and now_ms >= entry.not_before_ms
+        ]
+        if hold_ms_of is not None:
             counts = Counter(entry.alert_id for entry in self._entries.values())
             ready = [
                 entry
                 for entry in ready
-                if counts[entry.alert_id] > 1 or not self._is_early(entry, now_ms)
+                if counts[entry.alert_id] > 1 or not self._is_early(entry, hold_ms_of, now_ms)
             ]
         failed = [entry for entry in ready if entry.problem]
         if failed and now_ms >= self._retry_at_ms:
@@ -140,11 +179,14 @@ class NotificationOutbox:
         entry = self._entries[notification_id]
         if failure is None:
             del self._entries[notification_id]
-            if entry.notification.status == "firing":
+            if entry.notification.status == "firing" and not entry.notification.is_reminder:
                 self._fired_ms[entry.alert_id] = now_ms
             self._delivered += 1
             self._retry_at_ms = 0
             self._pauses.reset()
+            for waiting in self._entries.values():
+                if not waiting.reached:  # its failures were probably an outage, which has ended
+                    waiting.not_before_ms = 0
             return [DeliveryOutcome(self._destination, entry.notification)]
         # Attempts that fail together increase the pause only once.
         if now_ms >= self._retry_at_ms:
@@ -153,8 +195,17 @@ class NotificationOutbox:
         entry.problem = self._fail(entry.problem, failure, now_ms)
         entry.failure_number = self._failed_attempts
         entry.rejections += failure.is_rejection
+        entry.reached |= failure.reached
         if entry.rejections >= REJECTIONS_MAX or now_ms - entry.added_ms >= AGE_MS_MAX:
             return [self._drop(entry, failure.reason, now_ms)]
+        # Like a duplicate, one deferred recipient must not keep the resolution from the others.
+        if failure.may_have_arrived or entry.reached:
+            entry.unconfirmed_attempts += 1
+            is_blocking = len(self._entries_of(entry.alert_id)) > 1
+            is_last = entry.unconfirmed_attempts > len(UNCONFIRMED_PAUSES_MS)
+            if is_last or (_gives_way(entry) and (is_blocking or failure.is_persistent)):
+                return [self._drop_unconfirmed(entry, now_ms)]
+            entry.not_before_ms = now_ms + UNCONFIRMED_PAUSES_MS[entry.unconfirmed_attempts - 1]
         return []
 
     def finish_refresh(self, failure: DeliveryFailure | None, now_ms: int) -> None:
@@ -168,6 +219,9 @@ class NotificationOutbox:
         self._retry_at_ms = 0
         self._throttled_until_ms = 0
         self._pauses.reset()
+        for entry in self._entries.values():
+            entry.not_before_ms = 0
+            entry.unconfirmed_attempts = 0
 
     def drop_all(self, reason: str, now_ms: int) -> list[DeliveryOutcome]:
         """Drop the pending notifications."""
@@ -189,25 +243,44 @@ class NotificationOutbox:
             failing_since_ms=wall_ms - (now_ms - problem.since_ms) if problem else None,
         )
 
-    def _is_early(self, entry: _PendingNotification, now_ms: int) -> bool:
-        sent = entry.notification
-        fired_ms = self._fired_ms.get(entry.alert_id)
-        if sent.status == "firing" or fired_ms is None:
+    def _entries_of(self, alert_id: str) -> list[_PendingNotification]:
+        return [entry for entry in self._entries.values() if entry.alert_id == alert_id]
+
+    def _is_early(
+        self, entry: _PendingNotification, hold_ms_of: Callable[[Notification], int], now_ms: int
+    ) -> bool:
+        resolution = entry.notification
+        if resolution.status == "firing":
             return False
-        return now_ms - fired_ms < sent.at_ms - sent.started_ms
+        # The firing may have been delivered long ago, or by the previous evaluator.
+        estimate_ms = entry.added_ms - (resolution.at_ms - resolution.started_ms)
+        return now_ms - self._fired_ms.get(entry.alert_id, estimate_ms) < hold_ms_of(resolution)
 
     def _fail(
         self, earlier: _DeliveryProblem | None, failure: DeliveryFailure, now_ms: int
     ) -> _DeliveryProblem:
         self._failed_attempts += 1
-        self._throttled_until_ms = max(self._throttled_until_ms, now_ms + failure.retry_after_ms)
+        self.throttle(now_ms + failure.retry_after_ms)
         return _DeliveryProblem(earlier.since_ms if earlier else now_ms, failure.reason)
 
+    def _drop_unconfirmed(self, entry: _PendingNotification, now_ms: int) -> DeliveryOutcome:
+        assert entry.problem is not None
+        reason = entry.problem.reason
+        if not entry.reached:
+            reason += f"; each of {entry.unconfirmed_attempts} attempts may have arrived"
+        return self._drop(entry, reason, now_ms)
+
     def _drop(self, entry: _PendingNotification, reason: str, now_ms: int) -> DeliveryOutcome:
+        if entry.reached:
+            reason += "; the other recipients have it"
         del self._entries[entry.notification.id]
         self._dropped += 1
         self._last_drop = _DeliveryProblem(now_ms, f"a notification was dropped: {reason}")
         return DeliveryOutcome(self._destination, entry.notification, reason)
+
+
+def _gives_way(entry: _PendingNotification) -> bool:
+    return entry.unconfirmed_attempts >= BLOCKING_ATTEMPTS_MAX
 
 
 def _message_of(entry: _PendingNotification) -> Notification:

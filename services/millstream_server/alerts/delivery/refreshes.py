@@ -5,6 +5,7 @@ so are recent resolutions: Alertmanager ignores a resolution that is ahead of it
 delayed request from the previous evaluator can fire an alert again.
 """
 
+from collections import Counter
 from collections.abc import Container, Iterable
 
 import msgspec
@@ -30,6 +31,12 @@ class RefreshSchedule:
     def is_unneeded(self) -> bool:
         """True if no alert is firing or has recently resolved."""
         return not self._firing and not self._resolved
+
+    def rules_with_several_alerts(self) -> set[str]:
+        """Return the rules that have more than one firing or recently resolved alert."""
+        resolutions = (resolution for _, resolution in self._resolved.values())
+        counts = Counter(alert.rule for alert in (*self._firing.values(), *resolutions))
+        return {rule for rule, count in counts.items() if count > 1}
 
     def note(self, notification: Notification, now_ms: int) -> None:
         """Record a transition, so that no refresh reverts it."""

@@ -19,8 +19,16 @@ _SAMPLE_LENGTH_MAX = 4000
 
 def destination_of(stored: catalog.StoredDestination) -> Destination:
     """Convert a destination of the metadata."""
-    kind = catalog.destination_kind_name(stored.kind)
-    return Destination(name=stored.name, kind=kind, url=stored.url)
+    return Destination(
+        name=stored.name,
+        kind=catalog.destination_kind_name(stored.kind),
+        url=stored.url,
+        recipients=stored.recipients,
+        sender=stored.sender,
+        body_template=stored.body_template,
+        content_type=stored.content_type,
+        headers=dict(stored.headers),
+    )
 
 
 def notification_of(

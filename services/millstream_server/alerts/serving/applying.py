@@ -7,6 +7,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from copy import deepcopy
 
+from msgspec.structs import replace
+
 from millstream.v1 import alert_service_pb2 as pb
 from millstream_metadata.catalog import StoredDestination, destination_kind_name
 from millstream_metadata.image import Image
@@ -15,7 +17,8 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord, ChangeCatalog
 from millstream_server.alerts.delivery.payloads.kinds import DESTINATION_KINDS, alternatives
 from millstream_server.alerts.owners import owner_caller, owner_of
-from millstream_server.alerts.serving.validation import check_supported, check_url, checked_rule
+from millstream_server.alerts.serving.destination_validation import check_destination
+from millstream_server.alerts.serving.validation import check_supported, checked_rule
 from millstream_server.catalog.limits import ITEMS_MAX
 from millstream_server.catalog.names import check_name, invalid
 from millstream_server.catalog.store import CatalogStore
@@ -77,28 +80,32 @@ class ApplyPlan:
     ) -> pb.AlertChange:
         if not requested.kind or requested.kind not in pb.AlertDestinationKind.values():
             raise invalid(f"the kind must be {alternatives(DESTINATION_KINDS)}")
-        name = requested.name or self._name_for(requested)
+        new = StoredDestination.of(requested)
+        name = requested.name or self._name_for(new)
         old = self._destinations.get(name)
         if old and old.url and requested.name and self._request.create_only:
             raise ServiceError(Reason.RESOURCE_ALREADY_EXISTS, "it already exists")
-        new = StoredDestination(name, requested.kind, requested.url or (old.url if old else ""))
+        new = replace(new, name=name)
+        if old and not new.url:
+            kept_headers = old.headers if new.kind == old.kind else ()
+            new = replace(new, url=old.url, headers=new.headers or kept_headers)
         if not new.url and new != old:
             raise invalid("a new destination needs a URL")
         if new == old:
             return pb.AlertChange(name=name, action=pb.ALERT_ACTION_UNCHANGED)
-        check_url(new.url)
+        check_destination(new, self._image.metadata_version)
         self._destinations[name] = new
-        change.destinations.add(name=name, kind=new.kind, url=new.url)
+        change.destinations.append(new.message())
         action = pb.ALERT_ACTION_UPDATED if old else pb.ALERT_ACTION_CREATED
         return pb.AlertChange(name=name, action=action)
 
-    def _name_for(self, requested: pb.AlertDestination) -> str:
+    def _name_for(self, requested: StoredDestination) -> str:
         """Return the name of an equal destination, or else an unused name."""
         for name, known in sorted(self._destinations.items()):
-            if (known.kind, known.url) == (requested.kind, requested.url):
+            if known == replace(requested, name=name):
                 return name
         used = {*self._destinations, *(other.name for other in self._request.destinations)}
-        kind = destination_kind_name(requested.kind)
+        kind = destination_kind_name(requested.kind).replace("_", "-")
         names = (f"{kind}-{number}" for number in itertools.count(1))
         return next(name for name in names if name not in used)
 

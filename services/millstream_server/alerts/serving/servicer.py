@@ -169,11 +169,14 @@ class AlertServicer:
     async def list_destinations(
         self, request: pb.ListAlertDestinationsRequest, caller: Caller
     ) -> pb.ListAlertDestinationsResponse:
-        """Return the names and kinds of all destinations."""
+        """Return all destinations, without their secrets. The call needs no permission, so only
+        administrators get the addresses and templates."""
         destinations = (await self._store.newest_image()).catalog.destinations
         response = pb.ListAlertDestinationsResponse()
-        for name in sorted(destinations):
-            response.destinations.add(name=name, kind=destinations[name].kind)
+        is_admin = self._store.permissions(caller).is_admin
+        for name, known in sorted(destinations.items()):
+            visible = known.without_secrets() if is_admin else StoredDestination(name, known.kind)
+            response.destinations.append(visible.message())
         return response
 
     async def delete_destination(

@@ -1,12 +1,10 @@
-"""Checks rules, destinations and saved searches, independently of the cluster's state. No I/O.
+"""Checks rules and saved searches, independently of the cluster's state. No I/O.
 
 Every check raises ServiceError INVALID_REQUEST.
 """
 
 import math
-import re
 from copy import deepcopy
-from urllib.parse import urlsplit
 
 from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1.saved_search_service_pb2 import SavedSearch
@@ -29,24 +27,6 @@ _GROUP_FIELDS_MAX = 4
 _FIELD_LENGTH_MAX = 500
 _DESTINATIONS_MAX = 10
 _LABELS_MAX = 20
-_URL_LENGTH_MAX = 2000
-
-
-def check_url(url: str) -> None:
-    """Check the URL of a destination. The error quotes no part of it."""
-    if len(url) > _URL_LENGTH_MAX:
-        raise invalid(f"the URL can have at most {_URL_LENGTH_MAX} characters")
-    if not re.fullmatch("[!-~]+", url):
-        raise invalid("the URL must have only visible ASCII characters, and no spaces")
-    if not url.lower().startswith(("http://", "https://")):
-        raise invalid("the URL must begin with http:// or https://")
-    try:
-        parts = urlsplit(url)
-        is_valid = parts.port != 0 and re.fullmatch(r"([\w:%-]{1,63}(\.|$))+", parts.hostname or "")
-    except ValueError:
-        is_valid = False
-    if not is_valid:
-        raise invalid("the URL needs a valid host, and a port from 1 to 65535 if it has one")
 
 
 def checked_rule(requested: pb.AlertRule) -> pb.AlertRule:

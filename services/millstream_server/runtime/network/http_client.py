@@ -12,6 +12,7 @@ import ssl
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from ipaddress import ip_address, ip_network
+from typing import Any
 from urllib.request import getproxies_environment, proxy_bypass
 
 import httpx
@@ -29,6 +30,10 @@ _HEADERS = {"User-Agent": "millstream", "Accept-Encoding": "identity", "Connecti
 
 class RequestError(OSError):
     """A request got no usable response."""
+
+
+class NoResponseError(RequestError):
+    """The request was sent, so the server may have acted on it."""
 
 
 class HttpResponse(msgspec.Struct, frozen=True):
@@ -67,8 +72,12 @@ def request(
     URL are sent as Basic authentication. ``tls`` is called only for HTTPS. Connecting can take
     seconds, so ``is_wanted`` can cancel the request just before it is written.
     """
+    was_sent = False
 
-    async def trace(event: str, _: object) -> None:
+    async def trace(event: str, details: Mapping[str, Any]) -> None:
+        nonlocal was_sent
+        if event.endswith("receive_response_headers.started"):
+            was_sent = details["request"].method != b"CONNECT"
         if event.endswith("send_request_headers.started") and not is_wanted():
             raise RequestError("the request was cancelled")
 
@@ -76,13 +85,16 @@ def request(
         target = httpx.URL(url)
         context = tls() if target.scheme == "https" else new_context(ssl.PROTOCOL_TLS_CLIENT)
         proxy = _proxy_for(target, tls) if use_proxy else None
+        all_headers = httpx.Headers(_HEADERS)
+        for name, value in headers.items():
+            all_headers[name] = value  # names that differ only in case are one header
         async with (
             asyncio.timeout(timeout_s),
             httpx.AsyncClient(verify=context, proxy=proxy, trust_env=False, timeout=None) as client,
             client.stream(
                 method,
                 target,
-                headers={**_HEADERS, **headers},
+                headers=all_headers,
                 content=body,
                 extensions={"trace": trace},
             ) as response,
@@ -100,10 +112,10 @@ def request(
         except TimeoutError:
             reason = f"there was no complete response within {timeout_s:g} s"
         except (httpx.HTTPError, httpx.InvalidURL, OSError, ValueError) as error:
-            reason = _reason_of(error)
+            reason = reason_of(error)
         finally:
             loop.run_until_complete(_finish_tasks())
-    raise RequestError(reason)
+    raise NoResponseError(reason) if was_sent else RequestError(reason)
 
 
 async def _finish_tasks() -> None:
@@ -129,7 +141,7 @@ def _proxy_for(target: httpx.URL, tls: Callable[[], ssl.SSLContext]) -> httpx.Pr
     return httpx.Proxy(f"http://{url.removeprefix('http://')}")
 
 
-def _reason_of(error: BaseException) -> str:
+def reason_of(error: BaseException) -> str:
     """Describe an error without its message, which may name the host or quote the response."""
     match error:
         case ssl.SSLCertVerificationError():
@@ -147,6 +159,6 @@ def _reason_of(error: BaseException) -> str:
         case httpx.InvalidURL() | httpx.UnsupportedProtocol() | UnicodeError():
             return "the URL is invalid"
         case BaseExceptionGroup():
-            return _reason_of(error.exceptions[0])
+            return reason_of(error.exceptions[0])
     cause = error.__cause__ or error.__context__
-    return _reason_of(cause) if cause else f"the request failed ({type(error).__name__})"
+    return reason_of(cause) if cause else f"the request failed ({type(error).__name__})"

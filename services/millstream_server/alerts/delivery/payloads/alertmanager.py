@@ -1,22 +1,26 @@
-"""The request for version 2 of Alertmanager's API."""
+"""The request for version 2 of Alertmanager's API.
+
+A reminder has the labels and the start of its firing, so Alertmanager takes it for a refresh.
+"""
 
 import re
 from collections.abc import Iterable, Sequence
 
 import msgspec
 
+from millstream_server.alerts.delivery.payloads.label_values import label_value
+from millstream_server.alerts.delivery.payloads.markdown import forwardable, forwardable_block
 from millstream_server.alerts.delivery.payloads.notification import (
     Destination,
     HttpPost,
     Notification,
 )
-from millstream_server.alerts.delivery.payloads.text import details, inert, inert_label, iso_time
+from millstream_server.alerts.delivery.payloads.text import details, excerpt, iso_time
 
 #: Alertmanager resolves an alert that was not refreshed for this long. Prometheus uses minutes,
 #: with which an outage of the cluster would look like the end of every incident.
 LIFETIME_MS = 24 * 3_600_000
 _TEST_LIFETIME_MS = 5 * 60_000
-_PATH = "/api/v2/alerts"
 
 
 def request(
@@ -26,10 +30,11 @@ def request(
     return HttpPost(url=endpoint(destination.url), body=body(notifications, now_ms))
 
 
-def endpoint(url: str) -> str:
-    """Return the URL for posting alerts, given that URL or Alertmanager's base URL."""
+def endpoint(url: str, resource: str = "alerts") -> str:
+    """Return the URL of a resource, given Alertmanager's base URL or its URL for posting alerts."""
     base, mark, query = url.partition("#")[0].partition("?")
-    return re.sub(r"/api/v[12](/alerts)?$", "", base.rstrip("/")) + _PATH + mark + query
+    base = re.sub(r"/api/v[12](/alerts)?$", "", base.rstrip("/"))
+    return f"{base}/api/v2/{resource}{mark}{query}"
 
 
 def body(notifications: Iterable[Notification], now_ms: int) -> bytes:
@@ -40,9 +45,11 @@ def body(notifications: Iterable[Notification], now_ms: int) -> bytes:
 def _alert(notification: Notification, now_ms: int) -> dict[str, object]:
     lifetime_ms = _TEST_LIFETIME_MS if notification.kind == "test" else LIFETIME_MS
     ends_ms = now_ms + lifetime_ms if notification.status == "firing" else notification.at_ms
+    lines = details(notification)
+    block = forwardable_block("\n".join(lines)) if lines else ""
     annotations = {
-        "summary": inert(notification.summary),
-        "description": "\n".join([notification.description, *details(notification)]).strip(),
+        "summary": forwardable(excerpt(notification.summary)),
+        "description": f"{notification.description}\n{block}".strip(),
         "count": str(notification.count),
         "notification_id": notification.id,
     }
@@ -68,7 +75,7 @@ def _labels(notification: Notification) -> dict[str, str]:
         "millstream_kind": notification.kind,
         "millstream_alert_id": notification.alert_id,
     }
-    group = [(field, inert_label(value)) for field, value in sorted(notification.group.items())]
+    group = [(field, label_value(value)) for field, value in sorted(notification.group.items())]
     for field, value in [*sorted(notification.labels.items()), *group]:
         name = re.sub(r"[^A-Za-z0-9]", "_", field)
         while name in labels or not re.match(r"_?[A-Za-z]", name):

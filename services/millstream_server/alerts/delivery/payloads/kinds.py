@@ -10,15 +10,30 @@ from collections.abc import Callable, Iterable, Sequence
 
 import msgspec
 
-from millstream_server.alerts.delivery.payloads import alertmanager, slack, webhook
+from millstream_server.alerts.delivery.payloads import (
+    alertmanager,
+    discord,
+    google_chat,
+    mail,
+    pagerduty,
+    slack,
+    teams,
+    template,
+    webhook,
+)
 from millstream_server.alerts.delivery.payloads.notification import (
     Destination,
     HttpPost,
     Notification,
 )
+from millstream_server.alerts.delivery.payloads.urls import check_url
 
 #: Returns the request that delivers some notifications, given the wall time in milliseconds.
-RequestBuilder = Callable[[Destination, Sequence[Notification], int], HttpPost]
+RequestBuilder = Callable[[Destination, Sequence[Notification], int], HttpPost | mail.Mail]
+
+
+def _check_http_url(destination: Destination) -> None:
+    check_url(destination.url)
 
 
 class DestinationKind(msgspec.Struct, frozen=True, kw_only=True):
@@ -28,25 +43,40 @@ class DestinationKind(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     #: The help text of the kind's option on the command line, such as ``--slack URL``.
     option_help: str
+    option_metavar: str = "URL"
+    #: The fields of ``AlertDestination`` that the kind has besides the name and the URL.
+    settings: tuple[str, ...] = ()
+    #: Raises ValueError for an invalid destination. The message quotes no secret.
+    check: Callable[[Destination], None] = _check_http_url
     build_request: RequestBuilder
     notifications_per_request_max: int = 1
     #: Only first attempts are concurrent, and only those of different alerts.
     concurrent_requests_max: int = 4
+    #: The time between two requests that keeps within the service's rate limit.
+    request_pause_ms: int = 0
+    #: True if a second copy of a notification has no effect, so that retries need no limit.
+    ignores_duplicates: bool = False
+    takes_reminders: bool = True
     #: True if the receiver forgets its alerts, so that they must be sent again periodically.
     needs_refreshes: bool = False
     #: True if the receiver ignores a firing whose resolution follows at once.
     needs_delayed_resolutions: bool = False
 
 
-def _posting(body_of: Callable[[Notification], bytes]) -> RequestBuilder:
-    """Return a builder that posts a single notification to the destination's URL."""
+def _singly(
+    request_for: Callable[[Destination, Notification], HttpPost | mail.Mail],
+) -> RequestBuilder:
+    """Return a builder for a kind that has one notification in each request."""
 
     def build(
         destination: Destination, notifications: Sequence[Notification], wall_ms: int
-    ) -> HttpPost:
+    ) -> HttpPost | mail.Mail:
         (notification,) = notifications
-        headers = {"Idempotency-Key": notification.id}
-        return HttpPost(url=destination.url, body=body_of(notification), headers=headers)
+        request = request_for(destination, notification)
+        if isinstance(request, mail.Mail):
+            return request
+        headers = {"Idempotency-Key": notification.id} | request.headers
+        return msgspec.structs.replace(request, headers=headers)
 
     return build
 
@@ -55,12 +85,12 @@ _ROWS = (
     DestinationKind(
         name="webhook",
         option_help="Notify a JSON webhook. `@FILE` reads a URL from a file.",
-        build_request=_posting(webhook.body),
+        build_request=_singly(webhook.request),
     ),
     DestinationKind(
         name="slack",
         option_help="Notify a Slack-compatible incoming webhook.",
-        build_request=_posting(slack.body),
+        build_request=_singly(slack.request),
     ),
     DestinationKind(
         name="alertmanager",
@@ -68,8 +98,55 @@ _ROWS = (
         build_request=alertmanager.request,
         notifications_per_request_max=64,
         concurrent_requests_max=1,
+        ignores_duplicates=True,
         needs_refreshes=True,
         needs_delayed_resolutions=True,
+    ),
+    DestinationKind(
+        name="email",
+        option_help="Send e-mail through `smtp://USER:PASSWORD@HOST:PORT` or `smtps://`.",
+        settings=("recipients", "sender"),
+        check=mail.check,
+        build_request=_singly(mail.request),
+        concurrent_requests_max=2,
+    ),
+    DestinationKind(
+        name="teams",
+        option_help="Notify the webhook of a Microsoft Teams workflow.",
+        build_request=_singly(teams.request),
+        concurrent_requests_max=1,
+        request_pause_ms=250,
+    ),
+    DestinationKind(
+        name="google_chat",
+        option_help="Notify the webhook of a Google Chat space.",
+        build_request=_singly(google_chat.request),
+        concurrent_requests_max=1,
+        request_pause_ms=1000,
+    ),
+    DestinationKind(
+        name="discord",
+        option_help="Notify the webhook of a Discord channel.",
+        build_request=_singly(discord.request),
+        concurrent_requests_max=1,
+        request_pause_ms=400,
+    ),
+    DestinationKind(
+        name="pagerduty",
+        option_help="Notify PagerDuty, with the integration key for its Events API v2.",
+        option_metavar="KEY",
+        check=pagerduty.check,
+        build_request=_singly(pagerduty.request),
+        ignores_duplicates=True,
+        # A reminder would open a new incident if somebody has resolved the first one.
+        takes_reminders=False,
+    ),
+    DestinationKind(
+        name="template",
+        option_help="Post a body of your own to a webhook.",
+        settings=("body_template", "content_type", "headers"),
+        check=template.check,
+        build_request=_singly(template.request),
     ),
 )
 #: By name, in the order in which help texts and errors list them.

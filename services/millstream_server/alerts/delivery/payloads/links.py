@@ -1,9 +1,11 @@
 """Links from a notification to the console."""
 
 from collections.abc import Sequence
-from urllib.parse import quote
+from urllib.parse import quote, urlsplit
 
 from millstream_server.alerts.delivery.payloads.text import iso_time
+
+_DISCORD_URL_LENGTH_MAX = 2048
 
 
 def search_link(
@@ -23,6 +25,13 @@ def search_link(
 def rule_link(console_url: str, rule: str) -> str:
     """Return the URL of a rule's page."""
     return f"{console_url.rstrip('/')}/#/alerts/{_encode(rule)}"
+
+
+def is_valid_for_discord(link: str) -> bool:
+    """Discord rejects a whole message whose title links to a long URL, or to a host without a
+    domain, such as ``http://logs:9092``."""
+    host = urlsplit(link).hostname or ""
+    return "." in host.strip(".") and len(link) <= _DISCORD_URL_LENGTH_MAX
 
 
 def _encode(text: str) -> str:

@@ -9,22 +9,29 @@ SAMPLES_MAX = 3
 
 
 class Destination(msgspec.Struct, frozen=True, kw_only=True):
-    """A receiver of notifications. Its URL is a secret."""
+    """A receiver of notifications. Its URL and headers are secrets."""
 
     name: str
     #: A key of ``DESTINATION_KINDS``.
     kind: str
     url: str
+    # Only some kinds have the following settings. ``AlertDestination`` describes them.
+    recipients: tuple[str, ...] = ()
+    sender: str = ""
+    body_template: str = ""
+    content_type: str = ""
+    headers: dict[str, str] = {}
 
     def __repr__(self) -> str:
         return f"Destination(name={self.name!r}, kind={self.kind!r})"
 
 
 class HttpPost(msgspec.Struct, frozen=True, kw_only=True):
-    """A request with a JSON body. Its representation omits the URL, which is a secret."""
+    """A request. Its representation omits the URL and the headers, which are secrets."""
 
     url: str
     body: bytes
+    content_type: str = "application/json"
     headers: dict[str, str] = {}
 
     def __repr__(self) -> str:
@@ -76,3 +83,9 @@ class Notification(msgspec.Struct, frozen=True, kw_only=True):
         """Identifies the alert: all firings and resolutions of a rule's group share this id."""
         identity = self.cluster, self.rule, self.kind, sorted(self.group.items())
         return hashlib.sha256(ascii(identity).encode()).hexdigest()[:16]
+
+    @property
+    def incident_id(self) -> str:
+        """Identifies one firing of the alert, with its reminders and its resolution."""
+        identity = self.alert_id, self.started_ms, sorted(self.labels.items())
+        return hashlib.sha256(ascii(identity).encode()).hexdigest()[:32]

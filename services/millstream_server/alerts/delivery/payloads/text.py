@@ -1,48 +1,81 @@
-"""Prepares text for programs that would find mentions, links and markup in it.
+"""The words of a notification for people, without the markup of any service.
 
-Chat services and mail readers share no way to escape text, and Alertmanager passes text to any of
-them unchanged. So each character that could be active is replaced with one that looks similar.
+Log text stays exact, so that a person can copy it into a search. Only control characters are
+written as escapes, and long texts lose their middle. Each kind of destination then disables
+mentions, links and markup in the way that its service offers.
 """
 
-import re
+from collections.abc import Callable
 from datetime import UTC, datetime
+from typing import TypeVar
 
 from millstream_server.alerts.delivery.payloads.notification import SAMPLES_MAX, Notification
-from millstream_server.runtime.text.control_characters import visible
+from millstream_server.runtime.text.control_characters import visible, visible_lines
 
+LINK_TITLE = "Open in the console"
 _LENGTH_MAX = 400
+_LENGTH_MIN = 25
+_GROUP_LENGTH_MAX = 100
 _YEAR_10000_MS = 253_402_300_800_000
-_DOT = "\N{ONE DOT LEADER}"
-_COLON = "\N{RATIO}"
-_SIMILAR = dict(zip("<>@`*~_#&|$]\\", "‹›＠ˋ∗∼＿＃＆¦＄］＼", strict=True))
-_SIMILAR |= {":": _COLON} | dict.fromkeys(".。．｡", _DOT)
-_ACTIVE = re.compile(
-    r"""
-      [<>@`*~|]
-    | (?<![a-z0-9])_ | _(?![a-z0-9])                 # emphasis, unlike in snake_case
-    | \#(?=\S) | ^\#                                 # a channel or a heading
-    | &(?=\#|\w+;)                                   # an HTML entity
-    | \](?=\s*[(:])                                  # a Markdown link, or its definition
-    | \$(?=.*\$) | \\(?=[(\[\\])                     # a formula, or a network share
-    | (?<=\S)[.。．｡](?=[^\W\d_][^\x00-@\[-`{-~])    # a domain name
-    | (?<=www)\.(?=\w)
-    | (?<=\d)\.(?=\d+\.\d+\.\d)                      # an IP address
-    | :(?=//) | (?<=[a-z]):(?=[\w/+%])               # a URL's scheme
-    | (?<![\w"]):(?=[\w+-]+:)                        # an emoji
-    """,
-    re.VERBOSE | re.IGNORECASE,
-)
+
+_Rendered = TypeVar("_Rendered")
 
 
-def inert(text: str) -> str:
-    """Return a short, single line without mentions, links or markup."""
-    line = visible(" ".join(shortened(text, _LENGTH_MAX).split()))
-    return _ACTIVE.sub(lambda found: _SIMILAR[found[0]], shortened(line, _LENGTH_MAX))
+def title(notification: Notification) -> str:
+    """Return the state and the rule, such as ``Firing: errors``. This has no log text."""
+    state = "Still firing" if notification.is_reminder else notification.status.capitalize()
+    problem = " cannot be evaluated" if notification.kind == "error" else ""
+    return f"{state}: {notification.rule}{problem}"
 
 
-def inert_label(text: str) -> str:
-    """Like ``inert``, but host names stay easy to type into a matcher: ``example[.]com``."""
-    return re.sub(rf"{_COLON}(?=[\w/])", "[:]", re.sub(rf"{_DOT}(?=\w)", "[.]", inert(text)))
+def group_text(notification: Notification) -> str:
+    """Return the pattern or the values of the group as a short line of log text, or nothing."""
+    text = notification.pattern or ", ".join(notification.group.values())
+    return shortened(visible(shortened(text, _GROUP_LENGTH_MAX)), _GROUP_LENGTH_MAX)
+
+
+def headline(notification: Notification) -> str:
+    """Return the title and the group, for a place that displays plain text."""
+    group = group_text(notification)
+    return f"{title(notification)} ({group})" if group else title(notification)
+
+
+def details(notification: Notification, length_max: int = _LENGTH_MAX) -> list[str]:
+    """Return an excerpt for the count, the group or pattern, and each sample."""
+    lines = [] if notification.kind in ("error", "test") else [f"Lines: {notification.count:,}"]
+    if notification.pattern:
+        lines.append(f"Pattern: {notification.pattern}")
+    elif group := notification.group:
+        lines.append("Group: " + ", ".join(f"{name}={value}" for name, value in group.items()))
+    lines += (f"Sample: {sample.text}" for sample in notification.samples[:SAMPLES_MAX])
+    return [excerpt(line, length_max) for line in lines]
+
+
+def report(notification: Notification, length_max: int = _LENGTH_MAX) -> str:
+    """Return the summary and the details as lines."""
+    summary = excerpt(notification.summary, length_max)
+    return "\n".join([summary, *details(notification, length_max)])
+
+
+def description(notification: Notification, length_max: int = _LENGTH_MAX) -> str:
+    """Return the text of the rule's author, which may be longer than an excerpt."""
+    return shortened(notification.description, length_max * 5 // 2)
+
+
+def excerpt(text: str, length_max: int = _LENGTH_MAX) -> str:
+    """Return log text of a limited length. Its further lines are indented, so that they cannot
+    pass for a part of the notification."""
+    lines = visible_lines(shortened(text.rstrip("\r\n"), length_max).replace("\r\n", "\n"))
+    return shortened(lines, length_max).replace("\n", "\n  ")
+
+
+def fitted(render: Callable[[int], _Rendered], fits: Callable[[_Rendered], bool]) -> _Rendered:
+    """Call ``render`` with ever lower limits for the length of an excerpt, until the result fits.
+    Escaping can multiply a length, and services count in different units."""
+    length_max = _LENGTH_MAX
+    while not fits(rendered := render(length_max)) and length_max > _LENGTH_MIN:
+        length_max //= 2
+    return rendered
 
 
 def shortened(text: str, length_max: int) -> str:
@@ -52,18 +85,6 @@ def shortened(text: str, length_max: int) -> str:
         tail = length_max // 3
         text = f"{text[: length_max - tail - 1]}…{text[-tail:]}"
     return text.encode(errors="replace").decode()
-
-
-def details(notification: Notification) -> list[str]:
-    """Return the count, group, pattern and samples as inert lines. None of them begins with log
-    text, which could start a list."""
-    lines = [] if notification.kind in ("error", "test") else [f"Lines: {notification.count:,}"]
-    if notification.pattern:
-        lines.append(f"Pattern: {notification.pattern}")
-    elif group := notification.group:
-        lines.append("Group: " + ", ".join(f"{name}={value}" for name, value in group.items()))
-    lines += (f"Sample: {sample.text}" for sample in notification.samples[:SAMPLES_MAX])
-    return [inert(line) for line in lines]
 
 
 def iso_time(time_ms: int) -> str:

@@ -2,18 +2,35 @@
 
 import msgspec
 
-from millstream_server.alerts.delivery.payloads.notification import SAMPLES_MAX, Notification
-from millstream_server.alerts.delivery.payloads.text import inert, iso_time, shortened
+from millstream_server.alerts.delivery.payloads.markdown import forwardable
+from millstream_server.alerts.delivery.payloads.notification import (
+    SAMPLES_MAX,
+    Destination,
+    HttpPost,
+    Notification,
+)
+from millstream_server.alerts.delivery.payloads.text import excerpt, iso_time, shortened
 
 _LENGTH_MAX = 4000
 
 
+def request(destination: Destination, notification: Notification) -> HttpPost:
+    """Return the request."""
+    return HttpPost(url=destination.url, body=body(notification))
+
+
 def body(notification: Notification) -> bytes:
-    """Log text is unescaped data here, under keys that no chat service displays."""
+    """Return the JSON object."""
+    document = values(notification)
+    # Relays post the summary to chats, and it can name groups. An error has no log text.
+    if notification.kind != "error":
+        document["summary"] = forwardable(excerpt(notification.summary))
+    return msgspec.json.encode(document)
+
+
+def values(notification: Notification) -> dict[str, object]:
+    """Return the keys of the JSON object, with unescaped values."""
     group = {name: shortened(value, _LENGTH_MAX) for name, value in notification.group.items()}
-    # An error has no log text, and its names and commands must be fit to paste.
-    summary = notification.summary
-    summary = shortened(summary, _LENGTH_MAX) if notification.kind == "error" else inert(summary)
     samples = [
         {
             "topic": sample.topic,
@@ -24,25 +41,24 @@ def body(notification: Notification) -> bytes:
         }
         for sample in notification.samples[:SAMPLES_MAX]
     ]
-    return msgspec.json.encode(
-        {
-            "id": notification.id,
-            "alert_id": notification.alert_id,
-            "status": notification.status,
-            "cluster": notification.cluster,
-            "rule": notification.rule,
-            "kind": notification.kind,
-            "description": notification.description,
-            "labels": notification.labels,
-            "group": group,
-            "pattern": shortened(notification.pattern, _LENGTH_MAX),
-            "summary": summary,
-            "count": notification.count,
-            "value": notification.value,
-            "threshold": notification.threshold,
-            "started": iso_time(notification.started_ms),
-            "time": iso_time(notification.at_ms),
-            "samples": samples,
-            "link": notification.link,
-        }
-    )
+    return {
+        "id": notification.id,
+        "alert_id": notification.alert_id,
+        "status": notification.status,
+        "reminder": notification.is_reminder,
+        "cluster": notification.cluster,
+        "rule": notification.rule,
+        "kind": notification.kind,
+        "description": notification.description,
+        "labels": notification.labels,
+        "group": group,
+        "pattern": shortened(notification.pattern, _LENGTH_MAX),
+        "summary": shortened(notification.summary, _LENGTH_MAX),
+        "count": notification.count,
+        "value": notification.value,
+        "threshold": notification.threshold,
+        "started": iso_time(notification.started_ms),
+        "time": iso_time(notification.at_ms),
+        "samples": samples,
+        "link": notification.link,
+    }

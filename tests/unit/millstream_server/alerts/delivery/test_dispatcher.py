@@ -6,6 +6,7 @@ import ssl
 import threading
 from random import Random
 
+import msgspec
 import pytest
 import trustme
 from structlog.testing import capture_logs
@@ -35,8 +36,11 @@ class Deliveries(dispatcher.NotificationDispatcher):
         self.leader_checks += 1
         return self.leads
 
-    def configure(self, name, url, kind="webhook"):
-        self.destinations[name] = Destination(name=name, kind=kind, url=url)
+    def configure(self, name, url, kind="webhook", **settings):
+        self.destinations[name] = Destination(name=name, kind=kind, url=url, **settings)
+
+    async def hurry_until(self, condition):
+        return await until(lambda: self.clock.advance(5000) or condition())
 
     async def failure(self):
         return await until(lambda: self.statuses()[0].error)
@@ -134,6 +138,65 @@ async def test_only_an_alertmanager_is_refreshed_and_a_failure_is_reported(deliv
     first, second = webhook.requests
     assert (second.path, len(second.body), deliveries.outcomes) == ("/api/v2/alerts", 2, [])
     assert second.body[0]["endsAt"] > first.body[0]["endsAt"]
+
+
+async def test_a_receiver_that_never_responds_gets_few_copies_and_the_resolution(
+    deliveries, webhook
+):
+    webhook.respond = lambda _: None
+    deliveries.send("team", FIRING)
+    deliveries.send("team", RESOLVED)
+    await deliveries.hurry_until(lambda: webhook.accepted(status="resolved"))
+    assert len(webhook.accepted(status="firing")) == 3
+    assert "3 attempts may have arrived" in deliveries.outcomes[0].error
+    assert deliveries.statuses()[0].error
+
+
+async def test_pagerduty_is_retried_without_a_limit_and_gets_no_reminder(deliveries, webhook):
+    deliveries.configure("team", webhook.url.replace("//", f"//{'k' * 32}@"), "pagerduty")
+    deliveries.send("team", notification(id="again", is_reminder=True))
+    webhook.status = lambda _: 500 if len(webhook.requests) < 4 else 202
+    deliveries.send("team", FIRING)
+    deliveries.send("team", RESOLVED)
+    await deliveries.hurry_until(lambda: len(deliveries.outcomes) == 3)
+    actions = [request.body["event_action"] for request in webhook.requests]
+    assert actions == ["trigger"] * 5 + ["resolve"]
+
+
+async def test_a_chat_with_a_rate_limit_gets_its_messages_with_pauses(deliveries, webhook):
+    deliveries.configure("team", webhook.url, "google_chat")
+    deliveries.send("team", FIRING)
+    deliveries.send("team", notification("other"))
+    await until(lambda: deliveries.outcomes)
+    checks = deliveries.leader_checks
+    await until(lambda: deliveries.leader_checks > checks + 2)
+    assert len(webhook.requests) == 1
+    deliveries.clock.advance(1000)
+    await until(lambda: len(webhook.requests) == 2)
+
+
+async def test_a_templates_headers_replace_the_default_ones(deliveries, webhook):
+    settings = {"content_type": "application/a+json", "headers": {"user-agent": "s3cret"}}
+    deliveries.configure("team", webhook.url, "template", body_template="[{{count}}]", **settings)
+    deliveries.send("team", FIRING)
+    (request,) = await until(webhook.accepted)
+    assert (request.body, request.headers["Content-Type"]) == ([14], "application/a+json")
+    assert request.headers.get_all("User-Agent") == ["s3cret"]
+
+
+async def test_a_resolution_waits_for_the_interval_if_it_may_have_joined_a_group(
+    deliveries, webhook
+):
+    deliveries.configure("team", webhook.origin, "alertmanager")
+    for sent in (FIRING, RESOLVED, notification("other", group={"a": "b"}), notification("other")):
+        deliveries.send("team", msgspec.structs.replace(sent, id=f"{sent.id} {sent.group}"))
+    deliveries.send("team", notification("other", "resolved"))
+    await until(lambda: len(deliveries.outcomes) == 3)
+    deliveries.clock.advance(35_000)
+    await until(lambda: len(deliveries.outcomes) > 3)
+    assert [outcome.notification.rule for outcome in deliveries.outcomes[3:]] == ["errors"]
+    deliveries.clock.advance(270_000)
+    await until(lambda: len(deliveries.outcomes) == 5)
 
 
 async def test_a_private_ca_is_trusted_once_its_file_has_it(tmp_path, monkeypatch):

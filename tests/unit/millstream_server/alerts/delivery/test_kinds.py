@@ -11,6 +11,13 @@ from millstream_server.alerts.delivery.payloads.notification import Destination
 from tests.fakes.notifications import TIME_MS, notification
 from tests.helm.rendering import CHART
 
+HOOK = {"url": "https://hooks.invalid/secret"}
+SETTINGS = {
+    "email": {"url": "smtp://a:secret@mail.invalid", "recipients": ("a@b",), "sender": "a@b"},
+    "pagerduty": {"url": f"https://{'secret':0<32}@pager.invalid"},
+    "template": HOOK | {"body_template": "{{text}}", "headers": {"Token": "secret"}},
+}
+
 
 def test_each_value_of_the_enum_has_a_row():
     names = [destination_kind_name(number) for number in AlertDestinationKind.values() if number]
@@ -26,9 +33,9 @@ def test_the_charts_schema_accepts_exactly_the_kinds_of_the_table():
 
 @pytest.mark.parametrize("kind", DESTINATION_KINDS.values(), ids=DESTINATION_KINDS)
 def test_each_kind_builds_a_full_request_whose_representation_hides_the_url(kind):
-    destination = Destination(name="team", kind=kind.name, url="https://hooks.invalid/secret")
+    destination = Destination(name="team", kind=kind.name, **SETTINGS.get(kind.name, HOOK))
+    kind.check(destination)
     notifications = [notification()] * kind.notifications_per_request_max
     request = kind.build_request(destination, notifications, TIME_MS)
-    assert request.url.startswith("https://hooks.invalid/")
-    assert json.loads(request.body)
-    assert "secret" not in repr(request)
+    assert b"Checkout failed" in (request.content if kind.name == "email" else request.body)
+    assert "secret" not in f"{request!r} {destination!r}"

@@ -8,7 +8,6 @@ from millstream_server.alerts.delivery.failures import RETRY_AFTER_MS_MAX, failu
 from millstream_server.alerts.delivery.outbox import (
     AGE_MS_MAX,
     DROP_REPORT_MS,
-    HOLD_MS_MAX,
     PENDING_MAX,
     NotificationOutbox,
 )
@@ -43,13 +42,63 @@ def test_a_failing_message_delays_only_its_own_alert():
     assert outbox.status(1000, TIME_MS).error == ""
 
 
-@pytest.mark.parametrize(("lasted_ms", "held_ms"), [(5000, 5000), (600_000, HOLD_MS_MAX)])
-def test_an_alertmanager_gets_time_to_forward_a_late_firing(lasted_ms, held_ms):
+@pytest.mark.parametrize("lasted_ms", [5000, 600_000])
+def test_an_alertmanager_gets_time_to_forward_a_short_or_late_firing(lasted_ms):
     resolved = notification(status="resolved", at_ms=TIME_MS + lasted_ms)
     outbox = outbox_with(FIRING, resolved)
     attempt(outbox, 0)
-    assert outbox.take(4, held_ms - 1, holds=True) == []
-    assert outbox.take(4, held_ms, holds=True) == [resolved]
+    assert outbox.take(4, 34_999, lambda _: 35_000) == []
+    assert outbox.take(4, 35_000, lambda _: 35_000) == [resolved]
+
+
+def test_a_resolution_is_also_held_if_the_previous_evaluator_sent_the_firing():
+    outbox = outbox_with(RESOLVED)
+    assert outbox.take(4, 29_999, lambda _: 35_000) == []
+    assert outbox.take(4, 30_000, lambda _: 35_000) == [RESOLVED]
+
+
+def attempts_of_a_day(outbox, status):
+    times_ms = [*range(0, 3_600_000, 1000), *range(3_600_000, AGE_MS_MAX, 60_000)]
+    return [sent for now_ms in times_ms for sent in attempt(outbox, now_ms, status)]
+
+
+@pytest.mark.parametrize(("status", "copies"), [(302, 3), (303, 3), (301, 7), (500, 7), (504, 7)])
+def test_a_receiver_that_may_have_acted_gets_few_copies_and_the_resolution(status, copies):
+    outbox = outbox_with(FIRING, RESOLVED)
+    assert attempts_of_a_day(outbox, status) == [FIRING] * 3 + [RESOLVED] * copies
+    assert f"{copies} attempts may have arrived" in outbox.status(0, 0).error
+
+
+@pytest.mark.parametrize("status", [404, 502, 503])
+def test_a_firing_waits_for_a_receiver_that_has_not_acted(status):
+    outbox = outbox_with(FIRING, RESOLVED)
+    assert RESOLVED not in attempts_of_a_day(outbox, status)
+    assert outbox.status(0, 0).dropped == 0
+
+
+def unconfirmed_three_times():
+    outbox = outbox_with(FIRING)
+    assert [attempt(outbox, ms, 500) for ms in (0, 5000, 20_000, 60_000)] == [[FIRING]] * 3 + [[]]
+    return outbox
+
+
+def test_a_resolution_does_not_wait_for_the_next_copy_of_its_firing():
+    outbox = unconfirmed_three_times()
+    (dropped,) = outbox.add(RESOLVED, 60_000)
+    assert (dropped.notification, attempt(outbox, 60_000)) == (FIRING, [RESOLVED])
+
+
+def test_an_unconfirmed_firing_is_retried_as_soon_as_the_receiver_works():
+    outbox = unconfirmed_three_times()
+    outbox.add(OTHER, 60_000)
+    assert [attempt(outbox, 60_000) for _ in range(2)] == [[OTHER], [FIRING]]
+
+
+def test_a_reminder_is_skipped_while_its_alert_has_a_pending_message():
+    outbox, reminder = outbox_with(FIRING), notification(id="again", is_reminder=True)
+    (skipped,) = outbox.add(reminder, 0)
+    assert (skipped.notification, skipped.error, attempt(outbox, 0)) == (reminder, "", [FIRING])
+    assert (outbox.add(reminder, 0), attempt(outbox, 0)) == ([], [reminder])
 
 
 def test_retries_take_turns_and_slow_down():

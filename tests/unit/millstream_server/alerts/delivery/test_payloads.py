@@ -1,4 +1,4 @@
-"""Each destination gets the facts of an alert, and log text stays text."""
+"""A webhook, Slack and Alertmanager get the facts of an alert, and labels are inert."""
 
 import json
 import random
@@ -9,8 +9,8 @@ import pytest
 from markdown_it import MarkdownIt
 
 from millstream_server.alerts.delivery.payloads import alertmanager, slack, webhook
+from millstream_server.alerts.delivery.payloads.label_values import label_value
 from millstream_server.alerts.delivery.payloads.links import search_link
-from millstream_server.alerts.delivery.payloads.text import inert, inert_label
 from tests.fakes.notifications import TIME_MS, notification
 
 # Each text, and the part of it that some program would act on.
@@ -42,30 +42,50 @@ def alert_of(sent):
 
 
 @pytest.mark.parametrize("text", ACTIVE, ids=ascii)
-def test_log_text_has_no_effect_in_a_chat_or_through_alertmanager(text):
-    for pattern in ("", text):
-        sent = notification(line=text, summary=text, group={"path": text}, pattern=pattern)
-        assert ACTIVE[text] not in slack.body(sent).decode()
-        assert json.loads(slack.body(sent))["text"].count("`") == 2
-        assert ACTIVE[text] not in alertmanager.body([sent], TIME_MS).decode()
-        assert ACTIVE[text] not in json.loads(webhook.body(sent))["summary"]
+def test_a_label_has_no_effect_in_a_chat(text):
+    assert ACTIVE[text] not in json.dumps(label_value(text), ensure_ascii=False)
 
 
-def test_a_markdown_parser_finds_only_text_in_any_escaped_line():
+def test_labels_keep_the_values_that_routes_match_and_the_description_is_exact():
+    alert = alert_of(notification(group={"host.name": "web.prod", "user": "@a tel:1"}))
+    assert (alert["labels"]["host_name"], alert["labels"]["user"]) == ("web[.]prod", "＠a tel[:]1")
+    assert "Group: host.name=web.prod, user=@a tel:1" in alert["annotations"]["description"]
+
+
+@pytest.mark.parametrize(
+    ("summary", "forwarded"),
+    [
+        ("p95(http.duration_ms) is 7", "p95(http.duration_ms) is 7"),
+        ("such as @all, <!here>", "```\nsuch as @all, &lt;!here>\n```"),
+    ],
+)
+def test_a_summary_is_code_only_if_a_chat_would_act_on_it(summary, forwarded):
+    sent = notification(summary=summary)
+    assert json.loads(webhook.body(sent))["summary"] == forwarded
+    assert alert_of(sent)["annotations"]["summary"] == forwarded
+
+
+def test_a_reminder_is_marked_for_a_webhook_and_is_the_same_alert_for_alertmanager():
+    reminder = notification(id="again", is_reminder=True, at_ms=TIME_MS + 60_000)
+    assert json.loads(webhook.body(reminder))["reminder"] is True
+    for key in ("labels", "startsAt"):
+        assert alert_of(reminder)[key] == alert_of(notification())[key]
+
+
+def test_a_markdown_parser_finds_only_text_in_any_label():
     parser, rng = MarkdownIt().enable("strikethrough"), random.Random(1)
     parts = [*"<>[]()!*_~`\\&#;:./ \n․∶", "](", "ab", "1", "é", "www", "http", "lt"]
     for _ in range(3000):
         text = "".join(rng.choices(parts, k=12))
-        for escaped in (inert(text), inert_label(text)):
-            assert "<" not in parser.renderInline(escaped), text
+        assert "<" not in parser.renderInline(label_value(text)), text
 
 
 @pytest.mark.parametrize(
     "text",
     ["p95(duration_ms) is 1.5", "GET /api/v1/orders?a=1&b=2 at 12:30:01", '[main] {"a":"b"} Größe'],
 )
-def test_ordinary_text_is_unchanged(text):
-    assert inert(text) == inert_label(text) == text
+def test_an_ordinary_label_is_unchanged(text):
+    assert label_value(text) == text
 
 
 def test_a_webhook_gets_the_exact_values():
@@ -87,15 +107,6 @@ def test_the_headline_and_the_preview_of_a_chat_message_name_the_group():
     body = json.loads(slack.body(notification(group={"path": "/pay"})))
     assert body["attachments"][0]["fallback"] == "Firing: errors (/pay)"
     assert body["text"] == "Firing: errors (`/pay`)"
-
-
-def test_long_texts_fit_into_a_discord_embed_and_keep_their_end():
-    text = "\0&" * 50_000 + "ValueError"
-    samples = notification(line=text).samples * 9
-    sent = notification(samples=samples, summary=text, pattern=text, description=text)
-    shown = json.loads(slack.body(sent))["attachments"][0]["text"]
-    assert len(shown) < 4096
-    assert len(re.findall("Sample: .*ValueError", shown)) == 3
 
 
 def test_labels_are_valid_and_a_field_cannot_replace_the_label_of_a_route():

@@ -9,7 +9,7 @@ from millstream_metadata.catalog import Catalog
 from millstream_metadata.metadata_version import ALERT_OPTIONS_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
-from millstream_server.alerts.serving.validation import check_supported, check_url, checked_rule
+from millstream_server.alerts.serving.validation import check_supported, checked_rule
 from millstream_server.catalog.limits import ITEMS_MAX, USER_SHARES, check_limits
 
 
@@ -63,29 +63,6 @@ def test_a_checked_rule_has_its_defaults_and_does_not_change_again():
     rule = checked(kind=pb.ALERT_KIND_NEW_PATTERN)
     assert (rule.query, rule.window_ms, rule.baseline_ms) == ("level>=error", 300_000, 86_400_000)
     assert checked_rule(rule) == rule
-
-
-@pytest.mark.parametrize(
-    "url",
-    [
-        "s3cret",
-        "ftp://s3cret",
-        "http:///s3cret",
-        "http://a:s3cret",
-        "http://[s3cret",
-        "http://a..b/s3cret",
-        "http://a/s3cret\n",
-    ],
-)
-def test_the_error_for_an_invalid_url_does_not_quote_it(url):
-    with pytest.raises(ServiceError) as failure:
-        check_url(url)
-    assert "s3cret" not in str(failure.value)
-
-
-@pytest.mark.parametrize("url", ["https://u:p@a.invalid./x?y=1", "http://[::1]:1", "http://a_b"])
-def test_credentials_addresses_and_container_names_are_valid_in_a_url(url):
-    check_url(url)
 
 
 def test_a_user_cannot_fill_the_catalog_but_can_always_delete():
