@@ -51,6 +51,8 @@ def test_under_faults_nothing_acknowledged_is_lost_doubled_or_reordered(tmp_path
     assert result["realtime_lag_ms"]["max"] > 0
     assert result["realtime_lag_ms"]["at_end"] == 0
     assert result["transactions"]["processed_records"] > 0
+    alerts = result["alerts"]
+    assert alerts["incidents"] == alerts["notified"] == alerts["resolved"] > 0
     assert ":type :ok :f :txn :value [[:poll {" in history.read_text()
     assert complaints(history.read_text().splitlines()) == []
 
@@ -67,7 +69,8 @@ def test_records_survive_an_unreliable_archive_and_a_replaced_disk(tmp_path: Pat
 
 
 @pytest.mark.parametrize(
-    ("kind", "found"), [("lost", {"lost-write"}), ("duplicated", {"duplicate"})]
+    ("kind", "found"),
+    [("lost", {"lost-write"}), ("duplicated", {"duplicate"}), ("missed-alert", {"alert-missed"})],
 )
 def test_what_was_tampered_with_is_found(tmp_path: Path, kind: str, found: set[str]) -> None:
     history = tmp_path / "history.edn"
@@ -78,6 +81,7 @@ def test_what_was_tampered_with_is_found(tmp_path: Path, kind: str, found: set[s
         TRANSACTIONS="0",
         ARCHIVE="0",
         BACKUPS="0",
+        ALERTS="1" if kind == "missed-alert" else "0",
         FAULTS_TAMPER=kind,
         EDN=str(history),
     )

@@ -11,14 +11,18 @@ Variables:
 - ARCHIVE: ``0`` leaves out the archive, which needs the program ``minio``.
 - BACKUPS: ``0`` leaves out backups, erasures and restores. So does a run whose fault classes only
   measure unavailability, such as ``F1-leader``.
+- ALERTS: ``0`` leaves out the incidents, of which alert rules must notify and resolve every one.
+  So does a run whose fault classes only measure unavailability.
 - EDN: a file that receives the history of the topics with the strongest guarantees, in the format
   of ``jepsen.tests.kafka``.
 - FOLDER: where to keep all files. By default, they are kept only if the run fails.
-- FAULTS_TAMPER: ``lost`` or ``duplicated`` falsifies the records read, so the run must fail.
+- FAULTS_TAMPER: ``lost`` or ``duplicated`` falsifies the records read, and ``missed-alert`` the
+  notifications, so the run must fail.
 
 Ctrl-C stops the faults, heals the cluster, runs the checks and prints the result. A run is void,
 and fails, if it injected no fault, if less than a tenth of the offered records were acknowledged,
-if its processors committed no output, or if no record was sealed or left only in the archive.
+if its processors committed no output, if no incident was acknowledged, or if no record was sealed
+or left only in the archive.
 """
 
 import os
@@ -41,7 +45,7 @@ _WRITERS = 4
 
 
 def main() -> int:
-    """Return 0 if no record was lost, duplicated or reordered, and the run was not void."""
+    """Return 0 if the checks found no anomaly, and the run was not void."""
     begin_s = time.monotonic()
     # A shell starts background jobs with SIGINT ignored, so install the handler explicitly.
     for number in (signal.SIGINT, signal.SIGTERM):
@@ -64,6 +68,7 @@ def main() -> int:
         return 2
     minutes = float(os.environ.get("MINUTES") or 2)
     edn = os.environ.get("EDN")
+    measures_only = set(chosen) <= set(CLASSES_ALONE)
     plan = Plan(
         seed=integer("SEED", 1),
         seconds=minutes * 60,
@@ -73,7 +78,8 @@ def main() -> int:
         disks=disks,
         transactions=os.environ.get("TRANSACTIONS") != "0",
         archive=archive,
-        backups=os.environ.get("BACKUPS") != "0" and not set(chosen) <= set(CLASSES_ALONE),
+        backups=os.environ.get("BACKUPS") != "0" and not measures_only,
+        alerts=os.environ.get("ALERTS") != "0" and not measures_only,
         tamper=os.environ.get("FAULTS_TAMPER", ""),
         edn=Path(edn) if edn else None,
     )
@@ -103,6 +109,8 @@ def _result(campaign: Campaign, verdict: Verdict, skipped: dict[str, str]) -> di
         void.append("no segment was sealed")
     if plan.archive and not verdict.evicted_records:
         void.append("no archived segment was evicted")
+    if verdict.alerts and not verdict.alerts["incidents"]:
+        void.append("no incident was acknowledged")
     verdict.problems += [f"void: {reason}" for reason in void]
     killed = verdict.gaps.pop("killed", Gaps())
     return {
@@ -111,6 +119,7 @@ def _result(campaign: Campaign, verdict: Verdict, skipped: dict[str, str]) -> di
         "unknown": verdict.unknown,
         "failed": verdict.failed,
         "transactions": dict(sorted(verdict.transactions.items())),
+        "alerts": verdict.alerts,
         "lost": verdict.lost,
         "lost_places": dict(verdict.lost_places),
         "duplicated": verdict.anomalies["duplicate"],

@@ -10,6 +10,7 @@ from pathlib import Path
 from random import Random
 
 from millstream import MillstreamError
+from tools.campaigns.faults.alerts.workload import Alerts
 from tools.campaigns.faults.archive import Archive
 from tools.campaigns.faults.archive_checks import archive_backlog, awaited_eviction
 from tools.campaigns.faults.backups.workload import Backups
@@ -59,20 +60,25 @@ class Campaign:
             self.folder, Random(plan.seed), plan.rate, plan.disks, plan.transactions, archive
         )
         self.backups = Backups(self.world, plan.seed) if plan.backups else None
+        self.alerts = Alerts(self.world, plan.seed) if plan.alerts else None
 
     def run(self) -> Verdict:
         """Run the campaign. Ctrl-C stops the faults early, but the results are still checked."""
-        world, backups, plan = self.world, self.backups, self.plan
+        world, backups, alerts, plan = self.world, self.backups, self.alerts, self.plan
         try:
             world.start()
             if backups:
                 backups.start()
+            if alerts:
+                alerts.start()
             begin_s = time.monotonic()
             try:
                 self._disturb(draw(plan.seed, plan.seconds, plan.classes, plan.skipped))
             except KeyboardInterrupt:
                 self.say("interrupted: healing, checking")
             seconds = time.monotonic() - begin_s
+            if alerts:
+                alerts.end_incidents()
             if backups:
                 backups.begin_restores()
             self.say("healing")
@@ -90,9 +96,14 @@ class Campaign:
                 self.say("waiting for the archive")
                 problems += _wait_for_none("the archive's backlog", partial(archive_backlog, world))
                 problems += _wait_for_none("pending evictions", partial(awaited_eviction, world))
+            if alerts:
+                self.say("waiting for notifications")
+                problems += _wait_for_none("the awaited notifications", alerts.awaited)
             world.end(world.nodes("broker"))
             self.say("judging")
-            verdict = reach_verdict(world, plan, backups, seconds=seconds, healed_s=self.healed_s)
+            verdict = reach_verdict(
+                world, plan, backups, alerts, seconds=seconds, healed_s=self.healed_s
+            )
             verdict.problems[:0] = problems + world.crashed_clients
             verdict.settled_s = settled_s
             return verdict
@@ -100,6 +111,8 @@ class Campaign:
             if backups:
                 backups.stop()
             world.stop()
+            if alerts:
+                alerts.stop()
 
     # Faults
 
@@ -209,7 +222,7 @@ class Campaign:
 
 
 def _wait_for_none(what: str, measure: Callable[[], dict[str, int]]) -> list[str]:
-    """Wait until ``measure`` returns no partitions. Return a problem if their sum stops falling, so
+    """Wait until ``measure`` returns no counts. Return a problem if their sum stops falling, so
     that a slow machine may take as long as it needs."""
     lowest, fell_s = float("inf"), time.monotonic()
     while True:

@@ -31,6 +31,7 @@ class Plan:
     transactions: bool
     archive: bool
     backups: bool
+    alerts: bool
     # How to falsify the history before it is checked, to prove that the checker finds anomalies.
     tamper: str = ""
     edn: Path | None = None

@@ -15,6 +15,13 @@ from tests.checker.lag import Lag, realtime_lags
 from tests.checker.replicas import ReplicaFiles, compare
 from tests.checker.stored_logs import Entry
 from tests.checker.versions import Anomaly
+from tools.campaigns.faults.alerts.incidents import (
+    incident_anomalies,
+    incident_counts,
+    notification_delays_ms,
+    without_a_firing,
+)
+from tools.campaigns.faults.alerts.workload import Alerts
 from tools.campaigns.faults.archive_checks import archived_entries
 from tools.campaigns.faults.backups.workload import Backups
 from tools.campaigns.faults.schedule import Plan
@@ -45,6 +52,7 @@ _ENDINGS = {
     Outcome.OPEN: "unknown",
 }
 _SHOWN = 20
+_MISSED_ALERT = "missed-alert"
 # The minimum share of the offered records that must be acknowledged over the whole run.
 _HELD_MIN = 0.1
 
@@ -77,6 +85,8 @@ class Verdict:
     evicted_records: int = 0
     errors: Counter[str] = field(default_factory=Counter)
     settled_s: float = 0.0
+    # The figures of incidents and their notifications. None: the run had no alerts.
+    alerts: dict[str, Any] | None = None
 
     @property
     def lost(self) -> int:
@@ -90,12 +100,18 @@ class Verdict:
 
 
 def reach_verdict(
-    world: World, plan: Plan, backups: Backups | None, *, seconds: float, healed_s: float
+    world: World,
+    plan: Plan,
+    backups: Backups | None,
+    alerts: Alerts | None,
+    *,
+    seconds: float,
+    healed_s: float,
 ) -> Verdict:
     """Check the notes of all clients and the files of the stopped brokers. The faults lasted for
     ``seconds``, and the cluster had recovered at the monotonic time ``healed_s``."""
     reading = read_notes(world.fleet.notes, world.retired)
-    if plan.tamper:
+    if plan.tamper and plan.tamper != _MISSED_ALERT:
         tamper(reading.history, plan.tamper)
     if plan.edn is not None:
         with open(plan.edn, "w", encoding="ascii") as file:
@@ -109,10 +125,10 @@ def reach_verdict(
     anomalies = judge(reading.history, Expectations(excused=excuse, visible=_is_replicated))
     for anomaly in anomalies:
         _take(verdict, anomaly, world)
-    for name, text in backups.anomalies(reading.history) if backups else ():
-        verdict.anomalies[name] += 1
-        if verdict.anomalies[name] <= _SHOWN:
-            verdict.shown.append(f"{name}: {text}")
+    if backups:
+        _take_named(verdict, backups.anomalies(reading.history))
+    if alerts:
+        _check_alerts(verdict, alerts, plan)
     verdict.lost_places = lost_places(reading.history, anomalies)
     lags = realtime_lags(reading.history, lambda send: _is_replicated(send) and not excuse(send))
     # These readers start late and from the beginning, so their lag is meaningless.
@@ -185,6 +201,25 @@ def _take(verdict: Verdict, anomaly: Anomaly, world: World) -> None:
     verdict.anomalies[anomaly.name] += 1
     if len(verdict.shown) < _SHOWN:
         verdict.shown.append(str(anomaly)[:400])
+
+
+def _take_named(verdict: Verdict, anomalies: Iterable[tuple[str, str]]) -> None:
+    for name, text in anomalies:
+        verdict.anomalies[name] += 1
+        if verdict.anomalies[name] <= _SHOWN:
+            verdict.shown.append(f"{name}: {text}")
+
+
+def _check_alerts(verdict: Verdict, alerts: Alerts, plan: Plan) -> None:
+    incidents, notices = alerts.incidents, alerts.notices
+    if plan.tamper == _MISSED_ALERT:
+        notices = without_a_firing(incidents, notices)
+    _take_named(verdict, incident_anomalies(incidents, notices))
+    verdict.alerts = {
+        **incident_counts(incidents, notices),
+        **alerts.receiver_counts(),
+        "notified_after_ms": summary(notification_delays_ms(incidents, notices)),
+    }
 
 
 def _check_archive(verdict: Verdict, world: World, history: History) -> dict[Key, list[Entry]]:

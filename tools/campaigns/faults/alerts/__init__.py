@@ -1,0 +1,1 @@
+"""Causes incidents during the faults, and checks that alerts report all of them."""
