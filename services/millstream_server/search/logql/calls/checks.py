@@ -51,6 +51,8 @@ def _log_queries(
             yield from _log_queries(query, node.grouping, *groupings)
         case tree.VectorAggregation():
             yield from _log_queries(node.operand, node.grouping, *groupings)
+        case tree.LabelReplace():
+            yield from _log_queries(node.operand, tree.Grouping((node.source,)), *groupings)
         case tree.BinaryOperation():
             for operand in (node.left, node.right):
                 yield from _log_queries(operand, node.matching, *groupings)

@@ -12,6 +12,7 @@ from millstream_server.search.logql.series import Matrix
 from millstream_server.search.logql.syntax.tree import (
     BinaryOperation,
     Grouping,
+    LabelReplace,
     MetricQuery,
     Number,
     RangeAggregation,
@@ -24,9 +25,10 @@ from millstream_server.search.logql.vectors.aggregations import (
     aggregate,
 )
 from millstream_server.search.logql.vectors.operators import combine, combine_scalars
+from millstream_server.search.logql.vectors.relabeling import replace_label
 from millstream_server.search.results.samples.merge import SampleTotals
 
-#: The labels that the enclosing ``by`` and ``on`` clauses name.
+#: The labels that the enclosing ``by`` and ``on`` clauses name, or that ``label_replace`` reads.
 OuterLabels = tuple[str, ...]
 #: Returns the series of a range aggregation. It may already sum them by the grouping.
 Sampler = Callable[[RangeAggregation, range, Grouping | None, OuterLabels], Awaitable[Matrix]]
@@ -75,6 +77,11 @@ class MetricEvaluator:
                 operand = await self.value_of(node.operand, grouping, inner)
                 assert isinstance(operand, dict)
                 return await _run(aggregate(node, operand))
+            case LabelReplace():
+                inner = _with_named(outer, Grouping((node.source,)))
+                operand = await self.value_of(node.operand, outer=inner)
+                assert isinstance(operand, dict)
+                return await _run(replace_label(node, operand))
             case BinaryOperation():
                 inner = _with_named(outer, node.matching)
                 left = await self.value_of(node.left, outer=inner)

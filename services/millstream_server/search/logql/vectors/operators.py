@@ -3,13 +3,12 @@
 Arithmetic follows IEEE 754 as in PromQL, so it yields infinity or NaN where Python would raise.
 """
 
-import json
 import math
 import operator
 from collections.abc import Callable
 
 from millstream_server.search.logql.errors import LogQLError
-from millstream_server.search.logql.series import Labels, Matrix
+from millstream_server.search.logql.series import Labels, Matrix, format_labels
 from millstream_server.search.logql.syntax.tree import BinaryOperation
 from millstream_server.search.logql.vectors.aggregations import Calculation, group_of
 
@@ -98,10 +97,10 @@ def _by_key(node: BinaryOperation, matrix: Matrix, unique_side: str = "") -> Cal
         key = _key(node, labels)
         merged = result.setdefault(key, {})
         if unique_side and not merged.keys().isdisjoint(samples.keys()):
-            shown = ", ".join(f"{name}={json.dumps(value)}" for name, value in key)
             raise LogQLError(
-                f"several series on the {unique_side} side of {node.operator} match {{{shown}}}; "
-                "aggregate that side, for example with sum by, or match on more labels"
+                f"several series on the {unique_side} side of {node.operator} match "
+                f"{format_labels(key)}; aggregate that side, for example with sum by, or match on "
+                "more labels"
             )
         merged |= samples
         yield len(samples)

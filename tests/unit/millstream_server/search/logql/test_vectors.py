@@ -62,6 +62,16 @@ def evaluated(query, sampled=None, steps=STEPS):
         ("ROLLED * ignoring (pod) sum by (app) (ALL)", {"app=a": {0: 8, 1: 8}}),
         ("ALL and on (app) BAD", {"app=a pod=1": {1: 2}, "app=a pod=2": {1: 6}}),
         ("BAD unless ALL", {"app=a pod=2": {2: 7}}),
+        ('label_replace(BAD, "pod", "p${1}x$$", "pod", "(.)")', {"app=a pod=p2x$": {1: 3, 2: 7}}),
+        ('label_replace(BAD, "a", "$n$9", "app", "(?P<n>.)")', {"a=a app=a pod=2": {1: 3, 2: 7}}),
+        ('label_replace(BAD, "app", "", "none", "")', {"pod=2": {1: 3, 2: 7}}),
+        ('label_replace(BAD, "app", "b", "app", "")', {"app=a pod=2": {1: 3, 2: 7}}),
+        ('label_replace(ROLLED, "pod", "p", "pod", "1|2")', {"app=a pod=p": {0: 2, 1: 1}}),
+        ('label_replace(vector(1), "a", "b", "", "")', {"a=b": {0: 1, 1: 1, 2: 1}}),
+        (
+            'sum by (odd) (label_replace(ALL, "odd", "yes", "pod", "[13]"))',
+            {"": {0: 4, 1: 6}, "odd=yes": {1: 7, 2: 1}},
+        ),
         ("sum(BAD) or vector(0)", {"": {0: 0, 1: 3, 2: 7}}),
         ("BAD or on () vector(0)", {"app=a pod=2": {1: 3, 2: 7}, "": {0: 0}}),
     ],
@@ -112,3 +122,16 @@ def test_only_a_directly_enclosing_sum_is_pushed_down_and_repeats_are_searched_o
 def test_the_limit_on_samples_covers_all_operands() -> None:
     with pytest.raises(LogQLError, match="larger step"):
         evaluated("vector(1) + vector(2)", steps=range(SAMPLES_MAX // 2 + 1))
+
+
+def test_label_replace_rejects_series_that_it_makes_equal_at_one_step() -> None:
+    with pytest.raises(LogQLError, match=r'several series the labels \{app="a", pod="p"\}'):
+        evaluated('label_replace(ALL, "pod", "p", "pod", ".*")')
+
+
+def test_nested_label_replace_cannot_multiply_a_value_without_limit() -> None:
+    query = "BAD"
+    for _ in range(6):
+        query = f'label_replace({query}, "app", "{"$0" * 10}", "app", ".*")'
+    with pytest.raises(LogQLError, match="shorten the replacement"):
+        evaluated(query)
