@@ -23,8 +23,8 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
   messages of `SearchSpan`, and format 2 of sealed segments.
 - Version 11 (release 0.5.0) adds parsers to the catalog.
 - Version 12 (release 0.5.0) adds policies to the catalog. Every leader must apply them.
-- Version 13 (release 0.5.0) adds the delays and reminders of alert rules, and the kinds of
-  destination after Alertmanager.
+- Version 13 (release 0.5.0) adds the delays and reminders of alert rules, the kinds of
+  destination after Alertmanager, and the scans for Grafana's Logs Drilldown.
 """
 
 from collections.abc import Mapping
@@ -63,6 +63,8 @@ PARSERS_VERSION = 11
 POLICIES_VERSION = 12
 #: The version that stores the delays and reminders of rules, and the newer kinds of destination.
 ALERT_OPTIONS_VERSION = 13
+#: The version whose scans return the volumes, label pairs and line patterns for Logs Drilldown.
+DRILLDOWN_VERSION = 13
 #: The highest version that this software supports.
 LATEST_VERSION = 13
 
@@ -145,6 +147,11 @@ def check_policies_allowed(version: int) -> None:
 def check_alert_options_allowed(options: str, version: int) -> None:
     """Raise ServiceError UNSUPPORTED if this version cannot store the named options of alerts."""
     _check_allowed(options, ALERT_OPTIONS_VERSION, version)
+
+
+def check_drilldown_allowed(version: int) -> None:
+    """Raise ServiceError UNSUPPORTED if some leader may not know the scans for Logs Drilldown."""
+    _check_allowed("Loki's volumes, detected labels and patterns", DRILLDOWN_VERSION, version)
 
 
 def _check_allowed(features: str, needed: int, version: int) -> None:

@@ -218,7 +218,7 @@ def test_using_topic_after_a_parser_gives_a_warning(grafana, route, query, warns
         ("query_range", {"query": '{a="b"}', "interval": "1s"}, 400, "interval"),
         ("query_range", {"query": '{a="b"}', "limit": 10**15}, 400, "limit"),
         ("query_range", {"query": 'rate({app="shop"} | json [5m])'}, 400, "__error__"),
-        ("index/volume", {}, 404, "'index/volume'"),
+        ("index/shards", {}, 404, "'index/shards'"),
         ("push/loki/api/v1/push", {}, 404, "only the broker's address"),
         ("labels", {"headers": {"X-Scope-OrgID": "fake|team"}}, 400, "X-Scope-OrgID"),
         ("labels", {"headers": {"X-Scope-OrgID": "a|" * 1000 + "a"}}, 400, "1000 tenants"),
@@ -264,15 +264,18 @@ def test_a_lost_partition_is_a_warning_for_lines_and_an_error_for_metrics():
         cluster.kill(3)
         ask = partial(get, servers.split(",")[0])
         # Each query waits for a new leader.
-        with ThreadPoolExecutor(3) as pool:
+        with ThreadPoolExecutor(8) as pool:
+            routes = "index/volume", "detected_labels", "detected_fields", "patterns"
+            drilldown = [pool.submit(ask, route, query='{topic="logs"}') for route in routes]
+            volumes = pool.submit(ask, "index/volume_range", query='{topic="logs"}')
             lines = pool.submit(ask, "query_range", query='{topic="logs"}')
             labels = pool.submit(ask, "labels")
             count = pool.submit(ask, "query", query='sum(count_over_time({topic="logs"}[1h]))')
     assert lines.result().lines == ["on 2"]
-    for reply in (lines, labels):
+    for reply in (lines, labels, *drilldown):
         [warning] = reply.result().json["warnings"]
         assert "logs" in warning
         assert warning.endswith(".")
-    assert count.result().status == 503
+    assert count.result().status == volumes.result().status == 503
     assert "logs" in count.result().text
     assert ". If the query does not need these topics, add a matcher" in count.result().text

@@ -10,6 +10,15 @@ from tests.cluster.uploads import post
 from tests.security.secured import secured_cluster
 
 ALL = '{service_name=~".+"}'
+DRILLDOWN_ROUTES = (
+    "index/volume",
+    "index/volume_range",
+    "detected_labels",
+    "detected_fields",
+    "detected_field/detected_level/values",
+    "detected_field/word/values",
+    "patterns",
+)
 
 
 def bearer(token):
@@ -40,7 +49,10 @@ def ask(secured, token):
     return partial(get, secured.addresses[0], headers=bearer(token))
 
 
-@pytest.mark.parametrize("route", ["query_range", "label/topic/values", "status/buildinfo"])
+@pytest.mark.parametrize(
+    "route",
+    ["query_range", "label/topic/values", "status/buildinfo", "drilldown-limits", "format_query"],
+)
 def test_a_query_needs_a_login_that_browsers_do_not_remember(ask, route):
     for headers in ({}, bearer("wrong")):
         reply = ask(route, headers=headers, query=ALL)
@@ -80,9 +92,17 @@ def test_permissions_filter_lines_counts_and_lists(secured, ask):
     assert count == "1"
 
 
+def test_permissions_filter_the_volumes_labels_and_patterns_of_drilldown(secured, ask):
+    for route in ("index/volume", "index/volume_range", "patterns"):
+        assert "secret" in ask(route, headers=bearer(secured.admin_token), query=ALL).text
+        assert "secret" not in ask(route, query=ALL).text
+        assert "open" in ask(route, query=ALL).text
+    assert {label["cardinality"] for label in ask("detected_labels").json["detectedLabels"]} == {1}
+
+
 def replies_of_all_routes(ask, selector, headers):
     ask = partial(ask, headers=headers)
-    for route in ("query_range", "labels", "label/topic/values", "index/stats"):
+    for route in ("query_range", "labels", "label/topic/values", "index/stats", *DRILLDOWN_ROUTES):
         yield ask(route, query=selector)
     for route in ("query", "query_range"):
         yield ask(route, query=f"sum(rate({selector}[1h])) or vector(0)")

@@ -107,6 +107,11 @@ class Searches:
         """The version that all nodes of the cluster support."""
         return self._routing.image.metadata_version
 
+    @property
+    def memory_bytes(self) -> int:
+        """The memory in which a search may merge its results."""
+        return self._context.memory_bytes
+
     async def run(
         self, request: pb.SearchRequest, caller: Caller, aggregation: Aggregation | None = None
     ) -> AsyncGenerator[pb.SearchResponse, None]:

@@ -108,7 +108,7 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 {head}
 | Live views per broker | Three quarters of `search.max.concurrent` |
 | A query in LogQL | {_size(parameters.BYTES_MAX)} with its parameters, and {TOKENS_MAX:,} tokens |
-| Lines in a result | {parameters._LIMIT_MAX:,}, and {_RESULT_MIB_MAX} MiB |
+| Lines in a result | {parameters.LIMIT_MAX:,}, and {_RESULT_MIB_MAX} MiB |
 | Points of a range aggregation | {parameters._STEPS_MAX:,} in each series, and {_POINTS_MAX:,} in total |
 | Labels, values or series in a list | {ITEMS_MAX:,} |
 

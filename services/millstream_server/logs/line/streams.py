@@ -50,7 +50,8 @@ LABEL_OR_METADATA_PREFIX = "\0label or metadata:"
 #: In a table of cells, this field exists for the pushed lines.
 PUSHED_FIELD = "\0pushed"
 
-_SERVICE_LABELS = (
+#: The first of these labels that a pushed line has is its ``service_name``.
+SERVICE_LABELS = (
     SERVICE_NAME,
     "service",
     "app",
@@ -91,7 +92,7 @@ class PushedStream:
     def __init__(self, labels: Mapping[str, str]) -> None:
         self._labels = labels = {name: value for name, value in sorted(labels.items()) if value}
         added = {}
-        if "service" not in labels and (service := _first_of(_SERVICE_LABELS, labels)):
+        if "service" not in labels and (service := _first_of(SERVICE_LABELS, labels)):
             added["service"] = service
         level = labels.get(DETECTED_LEVEL, UNKNOWN_LEVEL)
         if level != UNKNOWN_LEVEL and LEVEL.header_names.isdisjoint(labels):
@@ -312,7 +313,7 @@ def _decoded_labels(label_headers: Headers) -> Labels:
         while name in labels:
             name = f"exported_{name}"
         labels[name] = labels.pop(TOPIC)
-    labels[SERVICE_NAME] = _first_of(_SERVICE_LABELS, labels) or UNKNOWN_SERVICE
+    labels[SERVICE_NAME] = _first_of(SERVICE_LABELS, labels) or UNKNOWN_SERVICE
     if host := _first_of(_HOST_LABELS, labels):
         labels[HOST] = host
     if level := pushed_level(label_headers):

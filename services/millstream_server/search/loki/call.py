@@ -9,7 +9,6 @@ from urllib.parse import unquote
 from msgspec.json import encode
 from msgspec.structs import asdict
 
-import millstream
 from millstream.v1.loki_query_service_pb2 import QueryLokiRequest, QueryLokiResponse
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.callers import Caller
@@ -19,23 +18,28 @@ from millstream_server.search.logql.calls.checks import check_queries
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.lines import query_lines
 from millstream_server.search.logql.errors import LogQLError
+from millstream_server.search.logql.syntax.printer import format_query
 from millstream_server.search.logql.syntax.tree import LogQuery
 from millstream_server.search.logql.vectors.evaluation import evaluate
-from millstream_server.search.loki import encoding
+from millstream_server.search.loki import drilldown, encoding
 from millstream_server.search.loki.encoding import Parts
 from millstream_server.search.loki.parameters import BYTES_MAX, HOUR_NS, Parameters
 from millstream_server.search.service import Searches
 
 _Handler = Callable[[QueryContext, Parameters], Awaitable[Parts]]
 
-_LABEL_VALUES = re.compile(r"label/([^/]{1,1024})/values")
+_VALUES = re.compile(r"(label|detected_field)/([^/]{1,1024})/values")
 _LIST_LENGTH_NS = 6 * HOUR_NS
 _NO_TENANT = ("", "fake")
 _ALTERNATIVES = {
     "delete": "delete lines with 'millstream erase'",
     "rules": "use Grafana-managed alert rules or 'millstream alert'",
 }
-_SERVED = "use push, query, query_range, labels, label/NAME/values, series, index/stats or tail"
+_SERVED = (
+    "use push, query, query_range, tail, labels, label/NAME/values, series, index/stats, "
+    "index/volume, index/volume_range, detected_labels, detected_fields, "
+    "detected_field/NAME/values, patterns or format_query"
+)
 
 
 async def query_loki(
@@ -82,9 +86,10 @@ def _tenants_of(header: str) -> tuple[str, ...]:
 
 
 def _handler_of(route: str) -> _Handler:
-    found = _LABEL_VALUES.fullmatch(route)
+    found = _VALUES.fullmatch(route)
     if found:
-        return partial(_label_values, unquote(found[1]))
+        handler = _label_values if found[1] == "label" else drilldown.detected_field_values
+        return partial(handler, unquote(found[2]))
     if route not in _HANDLERS:
         advice = _ALTERNATIVES.get(route.partition("/")[0], _SERVED)
         raise ServiceError(
@@ -169,9 +174,13 @@ async def _index_stats(context: QueryContext, parameters: Parameters) -> Parts:
     return iter([encode(asdict(stats) | ({"warnings": warnings} if warnings else {}))])
 
 
+async def _format_query(context: QueryContext, parameters: Parameters) -> Parts:
+    return encoding.wrapped(iter([encode(format_query(parameters.query()))]))
+
+
 async def _build_info(context: QueryContext, parameters: Parameters) -> Parts:
     unknown = dict.fromkeys(("revision", "branch", "buildDate", "buildUser", "goVersion"), "")
-    return iter([encode({"version": f"millstream-{millstream.__version__}", **unknown})])
+    return iter([encode({"version": encoding.VERSION, **unknown})])
 
 
 _HANDLERS: dict[str, _Handler] = {
@@ -181,5 +190,12 @@ _HANDLERS: dict[str, _Handler] = {
     "label": _labels,
     "series": _series,
     "index/stats": _index_stats,
+    "index/volume": drilldown.volume,
+    "index/volume_range": drilldown.volume_range,
+    "detected_labels": drilldown.detected_labels,
+    "detected_fields": drilldown.detected_fields,
+    "patterns": drilldown.patterns,
+    "drilldown-limits": drilldown.limits,
+    "format_query": _format_query,
     "status/buildinfo": _build_info,
 }

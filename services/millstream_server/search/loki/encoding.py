@@ -9,6 +9,7 @@ from decimal import Decimal
 
 from msgspec.json import encode
 
+import millstream
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
 from millstream_server.search.logql.series import Matrix
 from millstream_server.search.logql.syntax.units import SECOND_NS
@@ -16,6 +17,8 @@ from millstream_server.search.results.log_entries import LogEntry
 
 Parts = Iterator[bytes]
 
+#: The version in the responses that name one.
+VERSION = f"millstream-{millstream.__version__}"
 _CHUNK_BYTES = 64 * 1024
 _LEVEL = "detected_level"
 
@@ -37,7 +40,18 @@ def wrapped(data: Parts, warnings: Sequence[str] = ()) -> Parts:
     """Encode a successful response."""
     yield b'{"status":"success","data":'
     yield from data
-    yield b',"warnings":%s}' % encode(warnings) if warnings else b"}"
+    yield _ending(warnings)
+
+
+def unwrapped(
+    key: str, items: Iterable[bytes], warnings: Sequence[str], *, limit: int | None = None
+) -> Parts:
+    """Encode a successful response that has a list of encoded items in place of ``data``."""
+    yield b"{%s:" % encode(key)
+    yield from array(items)
+    if limit is not None:
+        yield b',"limit":%d' % limit
+    yield _ending(warnings)
 
 
 def result(kind: bytes, value: Iterable[bytes], *, categorized: bool = False) -> Parts:
@@ -94,6 +108,10 @@ def sample(time_ns: int, value: float) -> bytes:
     """Encode a time in seconds, to the millisecond, and a value."""
     seconds = b"%d.%03d" % (time_ns // SECOND_NS, time_ns % SECOND_NS // 10**6)
     return b'[%s,"%s"]' % (seconds.removesuffix(b".000"), _number(value).encode())
+
+
+def _ending(warnings: Sequence[str]) -> bytes:
+    return b',"warnings":%s}' % encode(warnings) if warnings else b"}"
 
 
 def _number(value: float) -> str:

@@ -15,7 +15,7 @@ _COUNT_MAX = 100
 _STEPS_MAX = 11_000
 _DEFAULT_STEPS = 250
 _DEFAULT_LIMIT = 100
-_LIMIT_MAX = 50_000
+LIMIT_MAX = 50_000
 _STEP_NS_MIN = 10**6
 _SECONDS = re.compile(r"([0-9]{1,10})(?:\.([0-9]*))?")
 _INTEGER = re.compile(r"[0-9]{1,19}")
@@ -52,6 +52,13 @@ class Parameters:
         """Return the required log query."""
         return parse_log_query(self._query_text())
 
+    def bare_selector(self) -> LogQuery:
+        """Return the required selector, for a route that takes no pipeline."""
+        selector = parse_log_query(self._query_text(), may_match_all=True)
+        if selector.stages:
+            raise LogQLError("query: this route takes only a stream selector; remove the pipeline")
+        return selector
+
     def _query_text(self) -> str:
         text = self.text("query")
         if not text:
@@ -63,21 +70,29 @@ class Parameters:
         texts = [text for name in names for text in self._values.get(name, ())]
         return [parse_log_query(text, may_match_all=True) for text in texts or ["{}"]]
 
-    def limit(self) -> int:
-        """Return the largest number of lines to return."""
-        text = self.text("limit")
+    def limit(self, name: str = "limit", default: int = _DEFAULT_LIMIT) -> int:
+        """Return the largest number of lines or other items."""
+        text = self.text(name)
         if not text:
-            return _DEFAULT_LIMIT
-        if not (_INTEGER.fullmatch(text) and 0 < int(text) <= _LIMIT_MAX):
-            raise self._invalid("limit", f"an integer from 1 to {_LIMIT_MAX:,}")
+            return default
+        if not (_INTEGER.fullmatch(text) and 0 < int(text) <= LIMIT_MAX):
+            raise self._invalid(name, f"an integer from 1 to {LIMIT_MAX:,}")
         return int(text)
+
+    def names(self, name: str) -> tuple[str, ...]:
+        """Return the distinct items of a comma-separated list, sorted."""
+        return tuple(sorted({item.strip() for item in self.text(name).split(",")} - {""}))
+
+    def choice(self, name: str, default: str, other: str) -> str:
+        """Return one of two words, which the client may spell in any case."""
+        word = self.text(name).lower() or default
+        if word not in (default, other):
+            raise self._invalid(name, f"{default} or {other}")
+        return word
 
     def is_backward(self) -> bool:
         """Return True if the newest lines come first."""
-        direction = self.text("direction").lower()
-        if direction not in ("", "backward", "forward"):
-            raise self._invalid("direction", "backward or forward")
-        return direction != "forward"
+        return self.choice("direction", "backward", "forward") == "backward"
 
     def time_ns(self, name: str, default: int) -> int:
         """Return a Unix time. A number with up to ten digits is in seconds."""

@@ -12,6 +12,7 @@ from millstream_server.search.logql.syntax.tree import LogQuery
 from millstream_server.search.results.log_entries import LogEntry, LogEntryRange, decode_entry
 
 _RESULT_MIB_MAX = 32
+SAMPLE_MIB_MAX = 8
 
 
 class LogLines(NamedTuple):
@@ -44,6 +45,27 @@ async def query_lines(
             "by time skips them. Raise the limit or narrow the query."
         )
     return LogLines(entries, warnings)
+
+
+async def sample_lines(
+    context: QueryContext, query: LogQuery, times_ns: range, *, limit: int
+) -> LogLines:
+    """Return the newest lines, but fewer than the limit if they are large. Raises ServiceError."""
+    entries: list[LogEntry] = []
+    if not times_ns:
+        return LogLines(entries, [])
+    options = search_pb.SearchRequest(limit=limit, newest_first=True)
+    times = LogEntryRange(times_ns.start, times_ns.stop, limit, backward=True)
+    progress = search_pb.SearchProgress()
+    size_bytes = 0
+    async with aclosing(search(context, query, times.ms, times, options)) as responses:
+        async for response in responses:
+            entries += _entries_in(response)
+            progress = response.progress
+            size_bytes += sum(len(hit.record.value) for hit in response.hits)
+            if size_bytes > SAMPLE_MIB_MAX << 20:
+                break
+    return LogLines(entries, failures_in(progress))
 
 
 async def follow_lines(

@@ -6,16 +6,17 @@ partitions that it could not search, and raises ServiceError.
 
 import asyncio
 import heapq
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from itertools import islice
 from typing import TypeVar
 
 import msgspec
 
+from millstream_metadata.metadata_version import check_drilldown_allowed
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.search.logql.calls.context import QueryContext
-from millstream_server.search.logql.calls.searching import run_aggregation
+from millstream_server.search.logql.calls.searching import covering_ms, run_aggregation
 from millstream_server.search.logql.syntax.tree import LogQuery
 from millstream_server.search.results.streams.merge import StreamTotals
 
@@ -37,7 +38,7 @@ async def label_names(
 ) -> tuple[list[str], list[str]]:
     """Return the sorted label names of the selected streams, or of all streams."""
     listing = pb.StreamListing(item=pb.STREAM_ITEM_LABEL_NAME)
-    totals, warnings = await _listed(context, listing, [selector], times_ns)
+    totals, warnings = await listed(context, listing, [selector], times_ns)
     return await _sorted(totals.items, str), warnings
 
 
@@ -46,7 +47,7 @@ async def label_values(
 ) -> tuple[list[str], list[str]]:
     """Return the sorted values of a label in the selected streams, or in all streams."""
     listing = pb.StreamListing(item=pb.STREAM_ITEM_LABEL_VALUE, label=name)
-    totals, warnings = await _listed(context, listing, [selector], times_ns)
+    totals, warnings = await listed(context, listing, [selector], times_ns)
     return await _sorted(totals.items, str), warnings
 
 
@@ -55,8 +56,18 @@ async def series(
 ) -> tuple[list[dict[str, str]], list[str]]:
     """Return the labels of each stream that any selector matches, or of all streams."""
     listing = pb.StreamListing(item=pb.STREAM_ITEM_SERIES)
-    totals, warnings = await _listed(context, listing, selectors or [None], times_ns)
+    totals, warnings = await listed(context, listing, selectors or [None], times_ns)
     return await _sorted(totals.items, msgspec.json.Decoder(dict[str, str]).decode), warnings
+
+
+async def label_cardinalities(
+    context: QueryContext, selector: LogQuery, times_ns: range
+) -> tuple[Counter[str], list[str]]:
+    """Return the number of values that each label has in the selected streams."""
+    listing = pb.StreamListing(item=pb.STREAM_ITEM_LABEL_PAIR)
+    check_drilldown_allowed(context.searches.metadata_version)
+    totals, warnings = await listed(context, listing, [selector], times_ns)
+    return Counter(await _sorted(totals.items, lambda pair: pair.partition("=")[0])), warnings
 
 
 async def index_stats(
@@ -64,19 +75,20 @@ async def index_stats(
 ) -> tuple[IndexStats, list[str]]:
     """Count the selected streams, their lines, and the bytes of those lines."""
     listing = pb.StreamListing(item=pb.STREAM_ITEM_HASH)
-    totals, warnings = await _listed(context, listing, [selector], times_ns)
+    totals, warnings = await listed(context, listing, [selector], times_ns)
     return IndexStats(len(totals.items), totals.chunks, totals.size_bytes, totals.lines), warnings
 
 
-async def _listed(
+async def listed(
     context: QueryContext,
     listing: pb.StreamListing,
     selectors: Iterable[LogQuery | None],
     times_ns: range,
 ) -> tuple[StreamTotals, list[str]]:
+    """Return the items of the streams that any selector matches."""
     totals = StreamTotals(listing)
     warnings = []
-    times_ms = range(times_ns.start // NANOS_PER_MS, -(-times_ns.stop // NANOS_PER_MS))
+    times_ms = covering_ms(times_ns)
     for selector in dict.fromkeys(selectors):
         warnings += await run_aggregation(context, selector or LogQuery(()), times_ms, totals)
     return totals, list(dict.fromkeys(warnings))

@@ -5,6 +5,7 @@ from contextlib import aclosing
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream_protocol.errors import Reason
+from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.streams import TOPIC
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 from millstream_server.search.logql.calls.context import QueryContext
@@ -31,6 +32,11 @@ def topic_selection(context: QueryContext, query: LogQuery) -> tuple[str, Callab
         tests.append(set(context.tenant_topics).__contains__)
     names_topics = context.tenants or any(matcher.operator in ("=", "=~") for matcher in matchers)
     return "*" if names_topics else LOG_TOPICS, lambda name: all(test(name) for test in tests)
+
+
+def covering_ms(times_ns: range) -> range:
+    """Widen a time range to whole milliseconds."""
+    return range(times_ns.start // NANOS_PER_MS, -(-times_ns.stop // NANOS_PER_MS))
 
 
 async def search(

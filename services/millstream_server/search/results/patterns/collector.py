@@ -15,6 +15,7 @@ from millstream_server.logs.columns.signatures.line_signatures import LineSignat
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.line.fields import LineField
 from millstream_server.logs.line.levels import LEVEL
+from millstream_server.logs.line.streams import DETECTED_LEVEL, SERVICE_NAME, stream_label
 from millstream_server.logs.patterns.masking import one_line
 from millstream_server.logs.patterns.signatures import (
     STATUS,
@@ -26,6 +27,7 @@ from millstream_server.logs.patterns.signatures import (
 )
 from millstream_server.logs.patterns.trends import interval_for
 from millstream_server.search.language.terms import Term
+from millstream_server.search.results.patterns.line_patterns import line_pattern
 from millstream_server.search.results.portions import COPIED_LINES_MAX, Portion, PortionCollector
 
 _PORTION_LINES = 32_768
@@ -37,6 +39,7 @@ _FEW_BYTES = 64 << 10
 _SIGNATURES_MAX = 2500
 _SERVICE = LineField("service")
 _SERVICE_LENGTH_MAX = 100
+_LEVEL_LENGTH_MAX = 100
 
 
 class _Example(NamedTuple):
@@ -47,6 +50,8 @@ class _Example(NamedTuple):
     offset: int
     text: str
     service: str
+    line_pattern: str = ""
+    detected_level: str = ""
 
 
 class SignatureCollector(PortionCollector):
@@ -68,7 +73,10 @@ class SignatureCollector(PortionCollector):
         self._line_numbers.append(numbers)
         self._times_ms.append(portion.sort_ms[indexes])
         latest = _latest(numbers, portion.sort_ms[indexes], portion.times_ms[indexes])
-        examples = _examples(portion, indexes[latest], found.messages)
+        if self._request.signatures.with_line_patterns:
+            examples = _examples_for_loki(portion, indexes[latest], found)
+        else:
+            examples = _examples(portion, indexes[latest], found.messages)
         for number, example in zip(numbers[latest].tolist(), examples, strict=True):
             self._examples[number] = max(example, self._examples.get(number, example))
         # A portion of copied lines must always fit completely.
@@ -96,6 +104,8 @@ class SignatureCollector(PortionCollector):
                 interval_ms=trend.interval_ms,
                 counts=trend.counts,
                 recent_count=recent_counts[number],
+                line_pattern=latest.line_pattern,
+                detected_level=latest.detected_level,
             ).example
             example.topic = request.topic
             example.partition = request.partition
@@ -162,6 +172,24 @@ def _examples(portion: Portion, indexes: Integers, messages: Objects) -> Iterato
             portion.offsets.item(row),
             text,
             one_line(service[:_SERVICE_LENGTH_MAX]),
+        )
+
+
+def _examples_for_loki(
+    portion: Portion, indexes: Integers, found: LineSignatures
+) -> Iterator[_Example]:
+    """Yield some rows as examples that have a pattern in place of their text."""
+    for row in indexes.tolist():
+        line = portion.lines.line(row)
+        signature = found.distinct[found.codes[row]]
+        yield _Example(
+            portion.sort_ms.item(row),
+            portion.times_ms.item(row),
+            portion.offsets.item(row),
+            text="",
+            service=stream_label(line, SERVICE_NAME)[:_SERVICE_LENGTH_MAX],
+            line_pattern=line_pattern(signature.text, line.value.decode("utf-8", "replace")),
+            detected_level=stream_label(line, DETECTED_LEVEL)[:_LEVEL_LENGTH_MAX],
         )
 
 

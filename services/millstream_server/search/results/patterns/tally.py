@@ -1,6 +1,7 @@
 """The figures for the lines of a signature or of a pattern. No I/O."""
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.patterns.trends import interval_for
@@ -16,6 +17,9 @@ class SignatureTally(Struct, frozen=True, gc=False):
     recent_count: int
     #: The fields of ``PatternExample``, in their order.
     example: tuple[str, int, int, str, str]
+    #: These describe the example too, and are empty unless the search has asked for them.
+    line_pattern: str
+    detected_level: str
 
     @classmethod
     def from_proto(cls, count: pb.SignatureCount) -> "SignatureTally":
@@ -23,7 +27,8 @@ class SignatureTally(Struct, frozen=True, gc=False):
         line = count.example
         example = line.topic, line.partition, line.offset, line.text, line.service
         times_ms = count.first_ms, count.last_ms, count.interval_ms
-        return cls(*times_ms, count.counts[:], count.recent_count, example)
+        for_loki = count.line_pattern, count.detected_level
+        return cls(*times_ms, count.counts[:], count.recent_count, example, *for_loki)
 
     @property
     def count(self) -> int:
@@ -38,7 +43,8 @@ class SignatureTally(Struct, frozen=True, gc=False):
 
     def __add__(self, other: "SignatureTally") -> "SignatureTally":
         first_ms = min(self.first_ms, other.first_ms)
-        last_ms, example = max((self.last_ms, self.example), (other.last_ms, other.example))
+        latest = self if (self.last_ms, self.example) >= (other.last_ms, other.example) else other
+        last_ms = latest.last_ms
         interval_ms = interval_for(first_ms, last_ms, max(self.interval_ms, other.interval_ms))
         counts = self.trend(first_ms, last_ms, interval_ms)
         # The other tally usually comes from one scan, and covers few buckets.
@@ -46,7 +52,13 @@ class SignatureTally(Struct, frozen=True, gc=False):
         for bucket, count in enumerate(other._counts_in(interval_ms), start):
             counts[bucket] += count
         recent_count = self.recent_count + other.recent_count
-        return SignatureTally(first_ms, last_ms, interval_ms, counts, recent_count, example)
+        return replace(
+            latest,
+            first_ms=first_ms,
+            interval_ms=interval_ms,
+            counts=counts,
+            recent_count=recent_count,
+        )
 
     def _counts_in(self, interval_ms: int) -> list[int]:
         """Return the counts in buckets of this length, which is a multiple of the tally's own."""

@@ -5,6 +5,7 @@ A label with very many values therefore does not prevent a list of the names, or
 values.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from functools import cache
 from hashlib import blake2b
@@ -37,6 +38,8 @@ class _NewStreams(NamedTuple):
     """The items that a scan has not seen before, and the number and size of all the lines."""
 
     items: set[str]
+    #: The size of the lines for each item, whether it is new or not.
+    item_bytes: Counter[str]
     lines: int
     size_bytes: int
 
@@ -54,9 +57,11 @@ class StreamCollector(LineCollector):
         assert isinstance(term, Pipeline)
         self._item = request.streams.item
         self._label = request.streams.label
+        self._kept_labels = frozenset(request.streams.kept_labels)
+        self._with_item_bytes = request.streams.with_item_bytes
         self._topic = {TOPIC: request.topic}
         self._selector = [(each.name, cache(acceptor_for(each))) for each in term.query.matchers]
-        self._items: set[str] = set()
+        self._item_bytes: Counter[str] = Counter()
         self._characters = 0
         self._lines = 0
         self._size_bytes = 0
@@ -86,7 +91,10 @@ class StreamCollector(LineCollector):
     def write(self, response: pb.SearchSpanResponse) -> None:
         """Put the items into a response."""
         if self._lines:
-            response.streams.items.extend(sorted(self._items))
+            items = sorted(self._item_bytes)
+            response.streams.items.extend(items)
+            if self._with_item_bytes:
+                response.streams.item_bytes.extend(map(self._item_bytes.__getitem__, items))
             response.streams.lines = self._lines
             response.streams.size_bytes = self._size_bytes
 
@@ -97,20 +105,26 @@ class StreamCollector(LineCollector):
         return new.fits
 
     def _new_in(self, streams: Iterable[StreamCount]) -> _NewStreams:
-        items: set[str] = set()
+        item_bytes: Counter[str] = Counter()
         lines = 0
         size_bytes = 0
         for stream in streams:
             labels = stream.labels | self._topic
             if all(accepts(labels.get(name, "")) for name, accepts in self._selector):
-                items.update(self._items_of(labels))
+                for item in self._items_of(labels):
+                    item_bytes[item] += stream.size_bytes
                 lines += stream.lines
                 size_bytes += stream.size_bytes
-        return _NewStreams(items - self._items, lines, size_bytes)
+        items = {item for item in item_bytes if item not in self._item_bytes}
+        return _NewStreams(items, item_bytes, lines, size_bytes)
 
     def _items_of(self, labels: Mapping[str, str]) -> Iterable[str]:
+        if self._kept_labels:
+            labels = {name: labels[name] for name in labels if name in self._kept_labels}
         if self._item == pb.STREAM_ITEM_LABEL_NAME:
             return labels
+        if self._item == pb.STREAM_ITEM_LABEL_PAIR:
+            return map("=".join, labels.items())
         if self._item == pb.STREAM_ITEM_LABEL_VALUE:
             return [labels[self._label]] if self._label in labels else []
         encoded = json.encode(labels, order="sorted")
@@ -119,7 +133,7 @@ class StreamCollector(LineCollector):
         return [blake2b(encoded, digest_size=8).hexdigest()]
 
     def _keep(self, new: _NewStreams) -> None:
-        self._items.update(new.items)
+        self._item_bytes.update(new.item_bytes)
         self._lines += new.lines
         self._size_bytes += new.size_bytes
         self._characters += sum(map(len, new.items))

@@ -1,18 +1,20 @@
 """Unites the items to which scans reduce their streams. No I/O."""
 
 from collections.abc import Iterator
+from itertools import zip_longest
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 
 ITEMS_MAX = 100_000
 CHARACTERS_MAX = 16_000_000
-_ITEMS_PER_STEP = 5000
+_ITEMS_PER_STEP = 2000
 _PLURALS = {
     pb.STREAM_ITEM_LABEL_NAME: "label names",
     pb.STREAM_ITEM_LABEL_VALUE: "label values",
     pb.STREAM_ITEM_SERIES: "series",
     pb.STREAM_ITEM_HASH: "streams",
+    pb.STREAM_ITEM_LABEL_PAIR: "label values",
 }
 
 
@@ -22,7 +24,8 @@ class StreamTotals:
     def __init__(self, listing: pb.StreamListing) -> None:
         self._listing = listing
         self._characters = 0
-        self.items: set[str] = set()
+        #: The size of the lines for each item, or 0 if the listing does not ask for it.
+        self.items: dict[str, int] = {}
         #: The number of scans that found lines.
         self.chunks = 0
         self.lines = 0
@@ -41,9 +44,11 @@ class StreamTotals:
         self.lines += listed.lines
         self.size_bytes += listed.size_bytes
         for start in range(0, len(listed.items), _ITEMS_PER_STEP):
-            new = set(listed.items[start : start + _ITEMS_PER_STEP]) - self.items
-            self.items |= new
-            self._characters += sum(map(len, new))
+            step = slice(start, start + _ITEMS_PER_STEP)
+            for item, size_bytes in zip_longest(listed.items[step], listed.item_bytes[step]):
+                if item not in self.items:
+                    self._characters += len(item)
+                self.items[item] = self.items.get(item, 0) + (size_bytes or 0)
             if len(self.items) > ITEMS_MAX or self._characters > CHARACTERS_MAX:
                 raise ServiceError(
                     Reason.INVALID_REQUEST,

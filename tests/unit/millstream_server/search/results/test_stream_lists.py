@@ -1,6 +1,7 @@
 """Lists of labels, values and series agree with the lines, however these are stored."""
 
 import json
+from collections import Counter
 from itertools import cycle
 from pathlib import Path
 from random import Random
@@ -8,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from millstream_metadata.metadata_version import DRILLDOWN_VERSION, LATEST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.line.streams import PushedStream
 from millstream_server.runtime.text.time_formats import format_timestamp
@@ -15,6 +17,8 @@ from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows import schema
 from millstream_server.search.logql.calls import lists
 from millstream_server.search.logql.calls.context import QueryContext
+from millstream_server.search.logql.calls.patterns import list_line_patterns
+from millstream_server.search.logql.calls.volumes import VolumeQuery, total_volumes
 from millstream_server.search.logql.syntax.parser import parse_log_query
 from millstream_server.search.results.streams import collector, merge
 from tests.fakes.kafka_batches import NOW_MS
@@ -58,12 +62,12 @@ def times_ns(start=0, end=COUNT):
     return range((NOW_MS + start) * 10**6, (NOW_MS + end) * 10**6)
 
 
-def context_of(log):
+def context_of(log, version=LATEST_VERSION):
     async def run_logql(logql, _request, _caller, aggregation, times_ms, _accepts_topic):
         since, until = map(format_timestamp, times_ms)
         yield await log.search("", aggregation, logql, count={}, since=since, until=until)
 
-    return QueryContext(SimpleNamespace(run_logql=run_logql), None)
+    return QueryContext(SimpleNamespace(run_logql=run_logql, metadata_version=version), None)
 
 
 @pytest.fixture(scope="module")
@@ -103,6 +107,26 @@ async def test_lists_have_exactly_the_selected_streams(
         stats, _ = await lists.index_stats(context, selector, times)
         assert (stats.streams, stats.entries) == (len(streams), len(selected))
         assert stats.bytes == sum(len(each[1]) for each in selected)
+        counts = Counter(name for name, _ in {pair for each in streams for pair in each.items()})
+        assert await lists.label_cardinalities(context, selector, times) == (counts, [])
+        sizes = Counter()
+        for labels, line_text, _ in selected:
+            sizes[(("service_name", labels["service_name"]),)] += len(line_text)
+        query = VolumeQuery(selector, ("service_name",), by_label_name=False, limit=100)
+        volumes, _ = await total_volumes(context, query, times)
+        assert volumes == {labels: {times.stop: size} for labels, size in sizes.items()}
+
+
+async def test_the_scans_for_drilldown_wait_for_the_end_of_an_upgrade(logs) -> None:
+    context = context_of(logs["unsealed"], DRILLDOWN_VERSION - 1)
+    selector = parse_log_query('{pod="p1"}')
+    for call in (
+        lists.label_cardinalities(context, selector, times_ns()),
+        total_volumes(context, VolumeQuery(selector, (), by_label_name=False, limit=1), times_ns()),
+        list_line_patterns(context, selector, times_ns(), 0),
+    ):
+        with pytest.raises(ServiceError, match="upgrade all nodes"):
+            await call
 
 
 async def test_overlapping_selectors_list_each_series_once(logs) -> None:

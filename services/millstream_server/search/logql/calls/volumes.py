@@ -1,0 +1,92 @@
+"""Measures the bytes of lines for each label, or for each combination of label values."""
+
+import asyncio
+import heapq
+from collections import Counter, defaultdict
+from typing import NamedTuple
+
+from msgspec import json
+
+from millstream_metadata.metadata_version import check_drilldown_allowed
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.search.logql.calls import lists
+from millstream_server.search.logql.calls.context import QueryContext
+from millstream_server.search.logql.series import Labels, Matrix
+from millstream_server.search.logql.syntax import tree
+from millstream_server.search.logql.vectors.evaluation import evaluate
+
+_decode_labels = json.Decoder(dict[str, str]).decode
+
+
+class VolumeQuery(NamedTuple):
+    """The parameters of ``index/volume`` and ``index/volume_range``."""
+
+    selector: tree.LogQuery
+    target_labels: tuple[str, ...]
+    #: If True, each label name is a series with an empty value. A line counts for all its labels.
+    by_label_name: bool
+    limit: int
+
+    @property
+    def kept_labels(self) -> tuple[str, ...]:
+        """The names that distinguish series. If there are none, all names do."""
+        if self.target_labels or self.by_label_name:
+            return self.target_labels
+        return tuple(sorted({matcher.name for matcher in self.selector.matchers}))
+
+
+async def total_volumes(
+    context: QueryContext, query: VolumeQuery, times_ns: range
+) -> tuple[Matrix, list[str]]:
+    """Return the largest series with one sample each, at the end of the time range, and warnings.
+    The summaries of streams suffice for this. Raises ServiceError."""
+    check_drilldown_allowed(context.searches.metadata_version)
+    listing = pb.StreamListing(
+        item=pb.STREAM_ITEM_LABEL_NAME if query.by_label_name else pb.STREAM_ITEM_SERIES,
+        kept_labels=query.kept_labels,
+        with_item_bytes=True,
+    )
+    totals, warnings = await lists.listed(context, listing, [query.selector], times_ns)
+    matrix: Matrix = {}
+    for item in heapq.nsmallest(query.limit, totals.items, lambda at: (-totals.items[at], at)):
+        labels = {item: ""} if query.by_label_name else _decode_labels(item)
+        matrix[tuple(labels.items())] = {times_ns.stop: totals.items[item]}
+        await asyncio.sleep(0)
+    return matrix, warnings + _omissions(query, len(totals.items))
+
+
+async def volumes_over_time(
+    context: QueryContext, query: VolumeQuery, steps_ns: range
+) -> tuple[Matrix, list[str]]:
+    """Return the largest series, and warnings. Each sample has the bytes of the step before it.
+    Raises LogQLError and ServiceError."""
+    times_ns = range(max(0, steps_ns[0] - steps_ns.step), steps_ns[-1] + 1)
+    # A grouping would also apply to structured metadata, which is not a part of any stream.
+    names, warnings = await lists.label_names(context, query.selector, times_ns)
+    kept = set(query.kept_labels or names).intersection(names)
+    sizes = tree.RangeAggregation("bytes_over_time", query.selector, steps_ns.step)
+    summed = tree.VectorAggregation("sum", sizes, tree.Grouping(tuple(sorted(kept))))
+    matrix = await evaluate(context, summed, steps_ns)
+    assert isinstance(matrix, dict)
+    if query.by_label_name:
+        matrix = await _by_label_name(matrix)
+    largest = heapq.nlargest(query.limit, matrix, lambda labels: sum(matrix[labels].values()))
+    return {labels: matrix[labels] for labels in largest}, warnings + _omissions(query, len(matrix))
+
+
+async def _by_label_name(matrix: Matrix) -> Matrix:
+    totals: dict[Labels, Counter[int]] = defaultdict(Counter)
+    for labels, samples in matrix.items():
+        for name, _ in labels:
+            totals[((name, ""),)].update(samples)
+        await asyncio.sleep(0)
+    return {labels: dict(sorted(totals[labels].items())) for labels in sorted(totals)}
+
+
+def _omissions(query: VolumeQuery, series_count: int) -> list[str]:
+    if series_count <= query.limit:
+        return []
+    return [
+        f"The result has only the largest {query.limit:,} of {series_count:,} series. Raise the "
+        "limit, or narrow the selector."
+    ]
