@@ -1,5 +1,7 @@
 """A broker's search workers. They have a low priority, so that searches do not delay producers."""
 
+from collections import Counter
+
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.system.worker_pool import WorkerPool
 
@@ -8,26 +10,49 @@ _MODULE = "millstream_server.search.worker"
 _NICENESS = 10
 _ALERT_NICENESS = 2
 _ALERT_WORKERS_MAX = 2
+# A scan of this many records takes about as long as starting a process.
+_LARGE_SCAN_RECORDS = 5000
+_SPARE_IDLE_S = 20
 
 
 class Workers:
-    """Scans chunks on at most ``count`` processes. Alerts have further processes of their own."""
+    """Scans chunks on at most ``count`` processes. Alerts have further processes of their own.
+
+    Rules cannot fire until they have loaded their windows, so a spare process takes large scans for
+    alerts while the others are busy with such scans. It exits soon afterwards.
+    """
 
     def __init__(self, count: int) -> None:
         self._searches = WorkerPool("search", _MODULE, count, _NICENESS)
-        self._alerts = WorkerPool("alert", _MODULE, min(count, _ALERT_WORKERS_MAX), _ALERT_NICENESS)
+        self._alert_count = min(count, _ALERT_WORKERS_MAX)
+        self._alerts = WorkerPool("alert", _MODULE, self._alert_count, _ALERT_NICENESS)
+        self._spare = WorkerPool("alert", _MODULE, 1, _ALERT_NICENESS, idle_s=_SPARE_IDLE_S)
+        self._large_scans: Counter[WorkerPool] = Counter()
 
     async def run(self, task: pb.ScanTask) -> pb.ScanResult:
         """Scan a chunk. Raises ServiceError."""
-        pool = self._alerts if task.request.is_urgent else self._searches
-        return pb.ScanResult.FromString(await pool.submit(task.SerializeToString()))
+        request = task.request
+        is_large = request.end_offset - request.start_offset >= _LARGE_SCAN_RECORDS
+        pool = self._alerts if request.is_urgent else self._searches
+        if request.is_urgent and is_large and self._is_spare_less_busy():
+            pool = self._spare
+        self._large_scans[pool] += is_large
+        try:
+            return pb.ScanResult.FromString(await pool.submit(task.SerializeToString()))
+        finally:
+            self._large_scans[pool] -= is_large
+
+    def _is_spare_less_busy(self) -> bool:
+        return self._large_scans[self._spare] < self._large_scans[self._alerts] // self._alert_count
 
     def restart(self) -> None:
         """Discard the records that the processes have in memory."""
         self._searches.restart()
         self._alerts.restart()
+        self._spare.restart()
 
     async def close(self) -> None:
         """End the processes."""
         await self._searches.close()
         await self._alerts.close()
+        await self._spare.close()

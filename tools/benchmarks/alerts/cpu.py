@@ -36,6 +36,9 @@ _TOPICS = [f"logs.app-{number}" for number in range(10)]
 _BATCH_LINES = 5
 _STORED_MS = WINDOW_MS + 60_000
 _PROCESSORS_MAX = 0.2
+_LOADING_S_MAX = 5
+# The worker that helps to load exits, and takes its CPU time out of the total.
+_SPARE_EXIT_S = 25
 _TIMEOUT_S = 300
 _SECONDS = integer("SECONDS", 20)
 # A larger backlog is left from the stored lines.
@@ -75,10 +78,13 @@ def _measure_rules(
     [name] = [rule.name for rule in rules if rule.query == FIRING_QUERY]
     wait_until(lambda: _statuses(channel)[name].firing, "an alert", 0.25, _TIMEOUT_S)
     report.add("until a rule that is due fires, s", time.monotonic() - begin_s, column=column)
-    _statuses_from_now(channel)
+    wait_until(lambda: _are_loaded(channel), "the rules' windows", 0.25, _TIMEOUT_S)
     took_s, cpu_s = time.monotonic() - begin_s, _cpu_s(node) - begin_cpu_s
-    report.add("until all rules are up to date, s", took_s, column=column)
+    report.at_most(
+        f"until all rules have loaded their windows, {column}, s", took_s, _LOADING_S_MAX
+    )
     report.add("CPU time of the rules until then, s", cpu_s - without * took_s, column=column)
+    time.sleep(_SPARE_EXIT_S)
     total, with_sealing = _processors(node)
     report.add("processors with 100 rules", total, column=column)
     report.add("processors for the rules", total - without, column=column)
@@ -149,6 +155,12 @@ def _megabytes(node: EmbeddedNode) -> float:
 def _statuses(channel: grpc.Channel) -> dict[str, pb.AlertStatus]:
     listed = AlertServiceStub(channel).ListAlerts(pb.ListAlertsRequest(), timeout=_TIMEOUT_S)
     return {alert.rule.name: alert.status for alert in listed.alerts}
+
+
+def _are_loaded(channel: grpc.Channel) -> bool:
+    """True once every rule has decided a complete window."""
+    statuses = _statuses(channel).values()
+    return all(status.state in _DECIDED and status.evaluated_ms for status in statuses)
 
 
 def _statuses_from_now(channel: grpc.Channel) -> dict[str, pb.AlertStatus]:

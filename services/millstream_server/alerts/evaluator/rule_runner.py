@@ -22,7 +22,7 @@ _log = structlog.get_logger()
 # After this time, a rule is judged on the lines that have been read.
 _READ_S = 3.0
 _READ_STEPS = 6
-_RELOOK_MS = 400
+_RELOOK_MS = 200
 
 
 class RuleRunner:

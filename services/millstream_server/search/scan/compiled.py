@@ -18,7 +18,8 @@ class CompiledFilter(NamedTuple):
     prefilter: Prefilter
 
 
-@lru_cache(maxsize=64)
+# A scan for alerts has the filters of all rules.
+@lru_cache(maxsize=1024)
 def compiled(source: ScanFilter) -> CompiledFilter:
     """Compile a filter. Raises QueryError."""
     term: Term | None

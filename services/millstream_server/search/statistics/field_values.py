@@ -94,10 +94,13 @@ class FieldValues(Struct, array_like=True, gc=False):
     def merge(self, other: "FieldValues") -> None:
         """Add the values of other lines."""
         self.used += other.used
-        self.low = min(self.low, other.low)
-        self.high = max(self.high, other.high)
-        self.skipped += other.skipped
-        self.example = max(self.example, other.example)
+        if other.low < self.low:
+            self.low = other.low
+        if other.high > self.high:
+            self.high = other.high
+        if other.skipped:
+            self.skipped += other.skipped
+            self.example = max(self.example, other.example)
         if self.total is not None and other.total is not None:
             self.total = EXACT.add(self.total, other.total)
         if self.distribution is not None and other.distribution is not None:

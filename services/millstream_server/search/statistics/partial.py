@@ -31,7 +31,10 @@ class PartialStatistics(Struct, array_like=True, gc=False):
     @property
     def size_bytes(self) -> int:
         """An estimate of the memory in use."""
-        return sum(values.size_bytes for values in self.inputs)
+        size_bytes = 0
+        for values in self.inputs:  # Twice as fast as ``sum`` for the usual single input.
+            size_bytes += values.size_bytes
+        return size_bytes
 
     def add(self, texts: Sequence[Sequence[str]]) -> None:
         """Add a line by its ``StatisticsPlan.texts``."""

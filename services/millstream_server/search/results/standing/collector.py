@@ -1,6 +1,7 @@
 """Counts a chunk for many standing queries, which share each block of columns."""
 
 import time
+from collections.abc import Collection, Iterable
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_protocol.v1.standing_scan_pb2 import StandingResults
@@ -18,8 +19,6 @@ from millstream_server.search.scan.source import UnreadableError
 # left to another scan.
 _STEP_S = 0.4
 _RESPONSE_BYTES = 1 << 20
-# With more queries, some query needs the lines anyway, and lookups in an index save nothing.
-_INDEXED_QUERIES_MAX = 16
 # Evaluating a query on a line this many times takes less time than starting the bulk parser.
 _SINGLE_EVALUATIONS_MAX = 200
 
@@ -39,20 +38,22 @@ class StandingCollector(LineCollector):
                 self._counts.append(QueryCount(asked, request.topic, parsers, result))
             except ValueError as error:  # The broker that accepted it may have another version.
                 result.loss = f"the leader cannot parse the query: {error}"
-        names = {name for count in self._counts for name in count.field_names}
-        # Each query derives its fields from its own hits.
-        self._field_names = sorted(name for name in names if not derived_field(name))
+        self._filtered_names = _stored(count.filtered_names for count in self._counts)
+        self._counted_names = _stored(count.counted_names for count in self._counts)
+        as_cells = _stored(set(count.counted_names) - count.number_names for count in self._counts)
+        self._number_names = set(self._counted_names).difference(as_cells)
 
     def add_rows(self, rows: SelectedRows) -> int:
         """Count the rows for each query, while there is time and space in the response."""
         block = rows.block
         # One read or one pass of the bulk parser serves the fields of all queries.
         if block.is_sealed:
-            block.stored_fields(self._field_names)
+            # A statistic needs numbers, whereas a filter tests the texts of the same column.
+            block.stored_fields(self._counted_names, self._number_names)
+            block.stored_fields(self._filtered_names)
         elif block.row_count * len(self._counts) > _SINGLE_EVALUATIONS_MAX:
-            block.extracted_fields(
-                block.all_rows(), extractable(self._field_names), rows.context.parsers
-            )
+            names = extractable([*self._filtered_names, *self._counted_names])
+            block.extracted_fields(block.all_rows(), names, rows.context.parsers)
         else:  # Compiling the formats must not make the first query seem slow.
             compiled_formats(only_wrappers=False)
         shared = SharedWork(block.row_count)
@@ -68,7 +69,7 @@ class StandingCollector(LineCollector):
                 continue
             size_bytes -= result.ByteSize()
             try:
-                if len(self._counts) > _INDEXED_QUERIES_MAX or block.may_match(count.filter):
+                if block.may_match(count.filter):
                     count.add(rows, shared)
             except (OSError, UnreadableError, NotCachedError):
                 raise
@@ -85,3 +86,8 @@ class StandingCollector(LineCollector):
     def write(self, response: pb.SearchSpanResponse) -> None:
         """Put the result of each query into a response."""
         response.standing.CopyFrom(self._results)
+
+
+def _stored(names_of_queries: Iterable[Collection[str]]) -> list[str]:
+    """Return the fields that queries can share. Each query derives the others from its own hits."""
+    return sorted({name for names in names_of_queries for name in names if not derived_field(name)})

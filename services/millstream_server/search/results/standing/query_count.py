@@ -11,7 +11,7 @@ import time
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import lru_cache
-from itertools import pairwise
+from itertools import groupby
 
 import numpy as np
 
@@ -35,10 +35,12 @@ from millstream_server.search.scan.counting.counter import Group, GroupCounter, 
 from millstream_server.search.scan.counting.internal_names import with_internal_names
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.record_block import fields_named_by
+from millstream_server.search.scan.row_counts import counted_fields
 from millstream_server.search.scan.row_filter import RowFilter
 from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.search.standing.windows.grid import Tier, bucket_of
 from millstream_server.search.standing.windows.model import SAMPLES_MAX
+from millstream_server.search.statistics.columns import partials_of
 from millstream_server.search.statistics.partial import plan_for
 
 # The CPU time after which a query counts as slow.
@@ -49,12 +51,10 @@ _LABELS_MAX = 4000
 # The columns for the level and the text of a signature. The values of labels are not abbreviated.
 _SIGNATURE_NAMES = [label_field(name, or_metadata=True) for name in ("@level", "@text")]
 
-# Every scan has all queries, so the small cache of searches would never have a hit.
-_compiled = lru_cache(maxsize=2048)(compiled)
 _field = lru_cache(maxsize=2048)(field_named)
 
 
-#: For each group, the timestamps and offsets of some lines, including the first and the newest.
+#: For each group, the timestamps and offsets of its lines.
 _Places = defaultdict[Group, list[tuple[int, int]]]
 
 
@@ -82,7 +82,7 @@ class QueryCount:
         self.result = result
         self.filter = ScanFilter(asked.query, parsers=parsers)
         self._topic = topic
-        term, prefilter = _compiled(self.filter)
+        term, prefilter = compiled(self.filter)
         self._row_filter = RowFilter(term, prefilter)
         statistics = [asked.statistic] if asked.statistic else []
         counting = SearchCounting(fields=asked.fields, statistics=statistics)
@@ -91,12 +91,13 @@ class QueryCount:
         self._by_signature = asked.by_signature
         self._statistics = list(counting.statistics)
         self._plan = plan_for(*self._statistics)
-        self._tiers = [Tier(tier.start_ms, tier.width_ms) for tier in asked.tiers]
+        # Each tier is counted separately, so those with equal buckets are joined.
+        alike = groupby(asked.tiers, lambda tier: tier.width_ms)
+        self._tiers = [Tier(next(tiers).start_ms, width_ms) for width_ms, tiers in alike]
         self._tallies_max = _LABELS_MAX // max(1, len(self._fields) + 3 * asked.by_signature)
-        self._counted_names = [*counting.fields, *self._plan.fields]
+        self.counted_names, self.number_names = counted_fields(counting)
         self._grouped_names = [*counting.fields, *(_SIGNATURE_NAMES if asked.by_signature else ())]
-        #: The fields whose columns save the parsing of lines.
-        self.field_names = [*self._counted_names, *fields_named_by(term)]
+        self.filtered_names = fields_named_by(term)
         self._budget_s = _BUDGET_S
         # The limits of the wall clock and of the CPU time, once a line has been parsed.
         self._deadlines_s: tuple[float, float] | None = None
@@ -131,21 +132,19 @@ class QueryCount:
 
     def _count(self, hits: SelectedRows, shared: SharedWork) -> None:
         """Count the hits of a block, and add their tallies to the result."""
-        table = hits.table(self._counted_names)
+        table = hits.table(self.counted_names, self.number_names)
         has_signatures = self._by_signature and len(hits) > selected_rows.HANDFUL
         if has_signatures:
             table = _with_signatures(table, hits)
         is_irregular = np.full(len(hits), self._by_signature and not has_signatures)
-        for name in self._counted_names:
+        for name in self.counted_names:
             is_irregular |= table.cells(name).irregular()
         regular = np.flatnonzero(~is_irregular)
         limit = self._tallies_max
         # The index of the first hit that is counted.
         first = 0
-        if (
-            len(regular) > limit
-            and sum(each.group_count for each in self._grouped(hits, table, regular)) > limit
-        ):
+        tiers = list(self._grouped(hits, table, regular))
+        if sum(grouped.group_count for grouped in tiers) > limit:
             first = regular.item(-limit)
             is_irregular[:first] = False
         counter = GroupCounter(self._fields, self._plan, LineLimits(limit))
@@ -153,10 +152,10 @@ class QueryCount:
         first = max(first, self._count_lines(hits, is_irregular, shared, counter, places))
         if first:
             self._stop_at(hits.offsets.item(first))
-        for grouped in self._grouped(hits, table, regular[regular >= first]):
-            counter.add_groups(grouped.counted())
-            _add_places(hits, grouped, places)
-        self._write(counter, places)
+            tiers = list(self._grouped(hits, table, regular[regular >= first]))
+        self._write_lines(counter, places)
+        for grouped in tiers:
+            self._write_groups(hits, table, grouped)
 
     def _count_lines(
         self,
@@ -200,7 +199,35 @@ class QueryCount:
                 yield GroupedRows(table, regular[is_in_tier], hits.sort_ms, counting)
                 regular = regular[~is_in_tier]
 
-    def _write(self, counter: GroupCounter, places: _Places) -> None:
+    def _write_groups(self, hits: SelectedRows, table: FieldTable, grouped: GroupedRows) -> None:
+        """Add a tally for each group of some hits that were counted by their cells."""
+        indexes = grouped.group_indexes
+        encoded = [b""] * grouped.group_count
+        if self._statistics:
+            partials = partials_of(self._plan, table, grouped.rows, indexes, grouped.group_count)
+            encoded = [partial.encode() for partial in partials]
+        ordered = grouped.rows[np.lexsort((hits.sort_ms[grouped.rows], indexes))]
+        counts = np.bincount(indexes)
+        ends = counts.cumsum()
+        first_ms = hits.sort_ms[ordered[ends - counts]].tolist()
+        # A group with fewer lines than samples has the lines of other groups before its own.
+        newest = ordered.take(ends[:, None] + np.arange(-SAMPLES_MAX, 0), mode="clip")
+        newest_ms = hits.sort_ms[newest].tolist()
+        newest_offsets = hits.offsets[newest].tolist()
+        add_tally = self.result.tallies.add
+        for index, count in enumerate(counts.tolist()):
+            _, labels = grouped.groups[index]
+            add_tally(
+                labels=labels,
+                count=count,
+                first_ms=first_ms[index],
+                newest_ms=newest_ms[index][-count:],
+                newest_offsets=newest_offsets[index][-count:],
+                partial=encoded[index],
+            )
+
+    def _write_lines(self, counter: GroupCounter, places: _Places) -> None:
+        """Add a tally for each group of the lines that were counted one by one."""
         if counter.rejection:
             self.result.loss = counter.rejection
         for group, count in counter.counts.items():
@@ -243,14 +270,3 @@ def _with_signatures(table: FieldTable, hits: SelectedRows) -> FieldTable:
     for name, cells in zip(_SIGNATURE_NAMES, (levels, texts), strict=True):
         columns[name] = Cells(cells.codes.take(found.codes), cells.distinct)
     return table._replace(columns=columns)
-
-
-def _add_places(rows: SelectedRows, grouped: GroupedRows, places: _Places) -> None:
-    """Add the first line and the newest lines of each group."""
-    ordered = grouped.rows[np.lexsort((rows.sort_ms[grouped.rows], grouped.group_indexes))]
-    times_ms = rows.sort_ms[ordered].tolist()
-    offsets = rows.offsets[ordered].tolist()
-    bounds = pairwise([0, *np.bincount(grouped.group_indexes).cumsum().tolist()])
-    for group, (start, end) in zip(grouped.groups, bounds, strict=True):
-        newest = range(max(start + 1, end - SAMPLES_MAX), end)
-        places[group] += [(times_ms[at], offsets[at]) for at in (start, *newest)]

@@ -355,7 +355,8 @@ def _with_irregular(table: FieldTable, rows: Numbers) -> FieldTable:
     return FieldTable(table.row_count, columns, numbers)
 
 
-@lru_cache(maxsize=64)
+# A scan for alerts has the filters of all rules.
+@lru_cache(maxsize=1024)
 def _lookup(wanted: ScanFilter) -> TextLookup:
     term = compiled(wanted).term
     return lookup_for(term.required() if term else (), wanted.parsers)

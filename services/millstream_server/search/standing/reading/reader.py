@@ -69,12 +69,11 @@ class QueryReader:
         """Add the lines that a scan has counted."""
         index = self.coverage.cursors[partition].index
         plan = self._plan
+        by_signature = self._query.by_signature
         for tally in tallies:
-            labels, key = _identified(tuple(tally.labels), self._query.by_signature)
-            newest = [
-                packed(time_ms, index, offset)
-                for time_ms, offset in zip(tally.newest_ms, tally.newest_offsets, strict=True)
-            ]
+            # A slice copies a repeated field several times as fast as an iteration.
+            labels, key = _identified(tuple(tally.labels[:]), by_signature)
+            newest = packed(tally.newest_ms[:], index, tally.newest_offsets[:])
             partial = None if plan is None else plan.decode(tally.partial)
             self.buckets.add(key, GroupTally(labels, tally.count, tally.first_ms, newest, partial))
 

@@ -16,7 +16,7 @@ from itertools import count
 from millstream_server.search.standing.reading.reader import QueryReader
 from millstream_server.search.standing.reading.scans import Kind, SharedScan
 
-_CALLS_MAX: dict[Kind, int] = {"new": 32, "stored": 2, "slow": 1, "archived": 4}
+_CALLS_MAX: dict[Kind, int] = {"new": 32, "stored": 3, "slow": 1, "archived": 4}
 _Heap = list[tuple[bool, int, int, SharedScan]]
 
 

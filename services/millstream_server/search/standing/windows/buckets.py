@@ -50,7 +50,7 @@ class TimeBuckets:
         """Add lines that belong into one bucket."""
         start_ms = bucket_of(tally.first_ms, self.tiers)
         if start_ms is not None:
-            self._add(self._bucket(start_ms), key, tally)
+            self._tallies_bytes += self._bucket(start_ms).add(key, tally)
             self._changed.add(start_ms)
 
     def age(self, tiers: Sequence[Tier]) -> None:
@@ -145,11 +145,6 @@ class TimeBuckets:
             insort(self._starts_ms, start_ms)
         return bucket
 
-    def _add(self, bucket: PeriodTallies, key: Key, tally: GroupTally) -> None:
-        self._tallies_bytes -= bucket.size_bytes
-        bucket.add(key, tally)
-        self._tallies_bytes += bucket.size_bytes
-
     def _move(self, start_ms: int, target_ms: int | None) -> None:
         source = self._buckets.pop(start_ms)
         self._starts_ms.remove(start_ms)
@@ -159,7 +154,7 @@ class TimeBuckets:
             target = self._bucket(target_ms)
             target.is_cut |= source.is_cut
             for key, tally in source.groups.items():
-                self._add(target, key, tally)
+                self._tallies_bytes += target.add(key, tally)
             self._drop_sums(target_ms)
 
     def _invalidate(self) -> None:

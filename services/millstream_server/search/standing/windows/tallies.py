@@ -24,13 +24,17 @@ class SampledLine(NamedTuple):
     offset: int
 
 
-def packed(time_ms: int, partition_index: int, offset: int) -> int:
-    """Return a number that sorts like a sample, and needs a third of its memory."""
-    return (time_ms << _PARTITION_BITS | partition_index) << _OFFSET_BITS | offset
+def packed(times_ms: Sequence[int], partition_index: int, offsets: Sequence[int]) -> list[int]:
+    """Return a number for each sample, which sorts like it and needs a third of its memory."""
+    partition = partition_index << _OFFSET_BITS
+    return [
+        time_ms << _PARTITION_BITS + _OFFSET_BITS | partition | offsets[index]
+        for index, time_ms in enumerate(times_ms)
+    ]
 
 
 def unpacked(sample: int) -> SampledLine:
-    """Reverse ``packed``."""
+    """Return the sample for a number from ``packed``."""
     rest, offset = divmod(sample, 1 << _OFFSET_BITS)
     return SampledLine(*divmod(rest, 1 << _PARTITION_BITS), offset)
 
@@ -55,10 +59,15 @@ class GroupTally(Struct, gc=False):
 
     def merge(self, other: "GroupTally") -> None:
         """Add the lines of another tally, which stays unchanged."""
-        self.labels = min(self.labels, other.labels)
         self.count += other.count
-        self.first_ms = min(self.first_ms, other.first_ms)
-        self.newest = sorted(self.newest + other.newest)[-SAMPLES_MAX:]
+        # Loading a rule merges a tally for each partition, bucket and group, so this avoids calls.
+        if other.labels is not self.labels and other.labels < self.labels:
+            self.labels = other.labels
+        if other.first_ms < self.first_ms:
+            self.first_ms = other.first_ms
+        newest = self.newest
+        if len(newest) < SAMPLES_MAX or newest[0] < other.newest[-1]:
+            self.newest = sorted(newest + other.newest)[-SAMPLES_MAX:]
         if self.partial is not None and other.partial is not None:
             self.partial.merge(other.partial)
 
@@ -75,15 +84,21 @@ class PeriodTallies:
         #: The memory of the tallies that were passed to ``add``.
         self.size_bytes = 0
 
-    def add(self, key: Key, tally: GroupTally) -> None:
-        """Take ownership of a tally."""
+    def add(self, key: Key, tally: GroupTally) -> int:
+        """Take ownership of a tally. Returns the change of ``size_bytes``."""
+        before = self.size_bytes
         own = self.groups.setdefault(key, tally)
-        if own is not tally:
-            self.size_bytes -= own.size_bytes
+        if own is tally:
+            self.size_bytes += own.size_bytes
+            if len(self.groups) > GROUPS_MAX:
+                self.halve()
+        elif own.partial is None:
             own.merge(tally)
-        self.size_bytes += own.size_bytes
-        if len(self.groups) > GROUPS_MAX:
-            self.halve()
+        else:
+            self.size_bytes -= own.partial.size_bytes
+            own.merge(tally)
+            self.size_bytes += own.partial.size_bytes
+        return self.size_bytes - before
 
     def halve(self) -> None:
         """Drop the half of the groups that has the fewest lines."""

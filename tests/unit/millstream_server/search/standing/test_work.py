@@ -56,19 +56,19 @@ async def test_short_windows_are_complete_while_long_ones_are_loading(leaders, m
 
 
 async def test_a_preferred_query_loads_before_the_others(leaders):
-    for _ in range(6):
+    for _ in range(7):
         leaders.add_partition().append(START_MS, "a b")
     rules = [leaders.put(word, query=word) for word in "ab"]
     leaders.holds = lambda request: True
     await leaders.tick(waits_for=[])
-    await until(lambda: len(leaders.requests) == 2)
+    await until(lambda: len(leaders.requests) == 3)
     leaders.queries.prefer("b")
     await until(lambda: rules[0].reader.coverage.pending != rules[1].reader.coverage.pending)
     leaders.holds = lambda request: False
     now_ms = await leaders.tick()
     scanned = ["".join(count.query for count in each.standing.queries) for each in leaders.requests]
-    assert scanned == ["ab", "ab", *"bbbbaaaa"]
-    assert [outcome(series.window(now_ms)) for series in rules] == [(6,), (6,)]
+    assert scanned == ["ab", "ab", "ab", *"bbbbaaaa"]
+    assert [outcome(series.window(now_ms)) for series in rules] == [(7,), (7,)]
 
 
 async def test_a_slow_query_falls_behind_alone_and_catches_up(leaders, monkeypatch):
