@@ -191,6 +191,13 @@ class Searches:
                 progress.removing_policies.extend(removals.policies(self._routing.image, progress))
                 yield response
 
+    def has_topics(
+        self, caller: Caller, pattern: str, accepts_topic: Callable[[str], bool]
+    ) -> bool:
+        """Return True if a selection includes a topic that the caller may read."""
+        selected = Scope([pattern], self._context.log_topics, caller.access, accepts_topic)
+        return bool(selected.topics(self._routing.image))
+
     async def access_hints(
         self, caller: Caller, pattern: str, accepts_topic: Callable[[str], bool]
     ) -> list[str]:

@@ -26,6 +26,7 @@ from millstream_server.logs.ingestion.json_cursor import PARSED_BYTES_MAX
 from millstream_server.logs.ingestion.loki.decoding import DECOMPRESSED_BYTES_MAX
 from millstream_server.logs.ingestion.loki.push import PAIRS_MAX, PARTS_MAX
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX, EXPORT_RECORDS_MAX
+from millstream_server.logs.ingestion.stored_requests import REMEMBERED_MS, REQUESTS_MAX
 from millstream_server.logs.ingestion.syslog import framing, intake, messages, tcp, traces
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.masking import rule as mask
@@ -82,7 +83,8 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | An OTLP export | {_size(EXPORT_BYTES_MAX)} and {EXPORT_RECORDS_MAX:,} records |
 | One record of an OTLP export in JSON | {_size(PARSED_BYTES_MAX)} |
 | A request to `/v1/lines` | {_size(line_service.BODY_BYTES_MAX)}, or {_size(upload.TEXT_BYTES_MAX)} after decompression, and {upload.LINES_MAX:,} lines |
-| A request to `/loki/api/v1/push` | {_size(line_service.BODY_BYTES_MAX)}, or {_size(DECOMPRESSED_BYTES_MAX)} after decompression, and {PARTS_MAX:,} streams, lines, labels and metadata pairs |
+| Requests whose retries a broker recognizes | those of the last {REMEMBERED_MS // 60_000} minutes, up to about {REQUESTS_MAX:,} pushes and as many OTLP exports |
+| A request to `/loki/api/v1/push`, `/api/prom/push` or `/otlp/v1/logs` | {_size(line_service.BODY_BYTES_MAX)}, or {_size(DECOMPRESSED_BYTES_MAX)} after decompression, and {PARTS_MAX:,} streams, lines, labels and metadata pairs |
 | The labels of a pushed line, and its metadata pairs | {PAIRS_MAX} each. Further pairs are stored together as `_overflow`. |
 | Any other gRPC message, including a list of transactions | {_size(MESSAGE_BYTES_MAX)} |
 | Any other request in JSON | {_size(JSON_BYTES_MAX)} |

@@ -43,6 +43,8 @@ EXTRACTED = "_extracted"
 #: The labels that come from a field of the line. The text of a pushed line must not split its
 #: stream, so it can give only the level, which Grafana receives as metadata.
 DERIVED_FROM = {SERVICE_NAME: LineField("service"), HOST: LineField("host"), DETECTED_LEVEL: LEVEL}
+#: The labels that a line gets although its sender has not set them.
+ADDED_LABELS = (TOPIC, *DERIVED_FROM)
 
 #: Tables of cells have fields with these prefixes, which no stored column can have.
 LABEL_PREFIX = "\0label:"
@@ -190,6 +192,13 @@ def structured_metadata(headers: Headers, labels: Mapping[str, str]) -> Labels:
                 free_name += EXTRACTED
             metadata[free_name] = value
     return metadata
+
+
+def is_copied_label(name: str, labels: Mapping[str, str]) -> bool:
+    """Return True if ``host`` or ``service_name`` is the default or repeats a label such as
+    ``hostname``, so that the sender has probably not set it."""
+    sources = _HOST_LABELS if name == HOST else _SERVICE_LABELS
+    return labels[name] == (_first_of(sources[1:], labels) or UNKNOWN_SERVICE)
 
 
 def label_field(name: str, *, or_metadata: bool = False) -> str:

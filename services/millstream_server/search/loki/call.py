@@ -17,6 +17,7 @@ from millstream_server.search.logql.calls import lists
 from millstream_server.search.logql.calls.checks import check_queries
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.lines import query_lines
+from millstream_server.search.logql.calls.probing import probed_warnings
 from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.syntax.printer import format_query
 from millstream_server.search.logql.syntax.tree import LogQuery
@@ -106,6 +107,7 @@ async def _query_range(context: QueryContext, parameters: Parameters) -> Parts:
     steps_ns = parameters.steps_ns()
     warnings = await check_queries(context, query)
     series = await evaluate(context, query, steps_ns)
+    warnings += await probed_warnings(context, query, steps_ns, is_empty=series == {})
     warnings += context.policy_notes
     if not isinstance(series, dict):
         series = {(): dict.fromkeys(steps_ns, series)}
@@ -122,6 +124,7 @@ async def _lines(context: QueryContext, query: LogQuery, parameters: Parameters)
     lines = await query_lines(
         context, query, times.start, times.stop, limit=limit, backward=parameters.is_backward()
     )
+    warnings += await probed_warnings(context, query, times, is_empty=not lines.entries)
     streams = encoding.streams(lines.entries, categorized=categorized)
     data = encoding.result(b"streams", streams, categorized=categorized)
     return encoding.wrapped(data, warnings + lines.warnings + context.policy_notes)
@@ -133,7 +136,9 @@ async def _query(context: QueryContext, parameters: Parameters) -> Parts:
     if isinstance(query, LogQuery):
         raise LogQLError("a log query cannot be an instant query: use a range query (query_range)")
     warnings = await check_queries(context, query)
-    series = await evaluate(context, query, range(time_ns, time_ns + 1))
+    steps_ns = range(time_ns, time_ns + 1)
+    series = await evaluate(context, query, steps_ns)
+    warnings += await probed_warnings(context, query, steps_ns, is_empty=series == {})
     warnings += context.policy_notes
     if not isinstance(series, dict):
         return encoding.wrapped(encoding.result(b"scalar", [encoding.sample(time_ns, series)]))

@@ -1,6 +1,6 @@
 """Finds the reasons why a query would miss lines, before any of its searches runs."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from itertools import chain
 
 from millstream_server.logs.line.streams import EXTRACTED, TOPIC
@@ -9,6 +9,7 @@ from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.searching import topic_selection
 from millstream_server.search.logql.pipeline.stages import may_change
 from millstream_server.search.logql.syntax import tree
+from millstream_server.search.logql.syntax.selections import selections_in
 
 _HIDDEN_FIELD = (
     f"The label {TOPIC} is the Millstream topic that stores a line. To filter or group by a parsed "
@@ -22,7 +23,8 @@ async def check_queries(context: QueryContext, *queries: tree.Query) -> list[str
     caller = context.caller
     warnings = []
     await caller.access.check(topics(context.tenant_topics))
-    for query, is_grouped in chain.from_iterable(map(_log_queries, queries)):
+    for selection in chain.from_iterable(map(selections_in, queries)):
+        query = selection.query
         named = [
             matcher.value
             for matcher in query.matchers
@@ -33,29 +35,9 @@ async def check_queries(context: QueryContext, *queries: tree.Query) -> list[str
             warnings += await context.searches.access_hints(
                 caller, *topic_selection(context, query)
             )
-        if _uses_hidden_field(query.stages, is_grouped):
+        if _uses_hidden_field(query.stages, TOPIC in selection.grouped):
             warnings.append(_HIDDEN_FIELD)
     return list(dict.fromkeys(warnings))
-
-
-def _log_queries(
-    node: tree.Query, *groupings: tree.Grouping | None
-) -> Iterator[tuple[tree.LogQuery, bool]]:
-    """Yield each log query with all its filters, and whether a grouping of it lists ``topic``."""
-    match node:
-        case tree.LogQuery():
-            yield node, any(grouping and TOPIC in grouping.names for grouping in groupings)
-        case tree.RangeAggregation():
-            stages = node.query.stages + (node.unwrap.filters if node.unwrap else ())
-            query = tree.LogQuery(node.query.matchers, stages)
-            yield from _log_queries(query, node.grouping, *groupings)
-        case tree.VectorAggregation():
-            yield from _log_queries(node.operand, node.grouping, *groupings)
-        case tree.LabelReplace():
-            yield from _log_queries(node.operand, tree.Grouping((node.source,)), *groupings)
-        case tree.BinaryOperation():
-            for operand in (node.left, node.right):
-                yield from _log_queries(operand, node.matching, *groupings)
 
 
 def _uses_hidden_field(stages: Iterable[tree.Stage], is_grouped: bool) -> bool:

@@ -1,0 +1,18 @@
+"""A request for a sample of lines."""
+
+from collections.abc import Callable
+
+from msgspec import Struct
+
+from millstream_server.search.logql.syntax.tree import LogQuery
+from millstream_server.search.results.log_entries import LogEntry
+
+
+class Probe(Struct, frozen=True):
+    """A log query whose newest lines may call for a warning."""
+
+    query: LogQuery
+    #: Returns the warning for one line, or an empty text.
+    warning_for: Callable[[LogEntry], str]
+    #: If True, the query covers all readable log topics, even if the request names tenants.
+    ignores_tenants: bool = False

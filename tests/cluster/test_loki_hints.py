@@ -1,0 +1,134 @@
+"""A query is warned if its result differs from Loki's because of how Millstream stores lines."""
+
+import json
+import time
+
+import pytest
+
+from millstream import Producer, search
+from millstream.testing import Cluster
+from tests.cluster.loki_pushes import as_json, as_otlp, push
+from tests.cluster.loki_queries import get
+
+NOW = time.time_ns()
+SHOP = '{service_name="shop"}'
+OWN = {"host": "site", "service_name": "a", "detected_level": "b", "service": "c", "level": "error"}
+
+
+@pytest.fixture(scope="module")
+def address():
+    with Cluster() as cluster:
+        address = cluster.bootstrap_servers
+        record = {
+            "timeUnixNano": str(NOW),
+            "severityText": "ERROR",
+            "traceId": "ab" * 16,
+            "body": '{"state":"failed"}',
+            "attributes": {"tool.name": "Read", "took": 15},
+        }
+        export = as_otlp({"service.name": "shop", "k8s.namespace.name": "prod"}, record)
+        assert push(address, export, path="/v1/logs")[0] == 200
+        own = json.dumps(OWN)
+        streams = as_json(
+            ({"job": "fields", "hostname": "vm1", "detected_level": "info"}, [(NOW, own)]),
+            ({"job": "metadata", "hostname": "vm1"}, [(NOW, "text", OWN | {"topic": "sales"})]),
+            ({"job": "labels", "topic": "orders"}, [(NOW, "text")]),
+            ({"job": "equal", "hostname": "site"}, [(NOW, own)]),
+            ({"job": "own", "host": "vm1"}, [(NOW, own)]),
+        )
+        assert push(address, streams)[0] == 204
+        with Producer(bootstrap_servers=address) as producer:
+            headers = [("service", b"shipped"), ("host", b"vm1")]
+            line = b'{"service_name": "a", "host": "site"}'
+            producer.send("logs", line, headers=headers, timestamp_ms=NOW // 10**6)
+        yield address
+
+
+def warnings_of(address, query, headers=None):
+    if query.startswith("{"):
+        reply = get(address, "query_range", headers, query=query, start=NOW - 10**9)
+    else:
+        reply = get(address, "query", headers, query=query, time=NOW + 10**9)
+    return reply.json.get("warnings", [])
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        '{k8s_namespace_name="prod"}',
+        f'{SHOP} | tool_name="Write"',
+        f'{SHOP} | trace_id="{"cd" * 16}"',
+        f'{SHOP} | severity_text="ERROR"',
+        f'{SHOP} | json | state="failed"',
+        f'{SHOP} |= `"state":"failed"`',
+        f"sum(sum_over_time({SHOP} | unwrap took [5m]))",
+    ],
+)
+def test_a_query_for_lokis_form_of_otlp_logs_names_lokis_path(address, query):
+    [warning] = warnings_of(address, query)
+    assert "/otlp/v1/logs" in warning
+
+
+def test_a_tenant_whose_otlp_logs_are_in_another_topic_is_warned(address):
+    [warning] = warnings_of(address, SHOP, {"X-Scope-OrgID": "team"})
+    assert "ignore X-Scope-OrgID" in warning
+
+
+@pytest.mark.parametrize(
+    ("query", "name"),
+    [
+        ('{job="fields"} | json | host="site"', "host_extracted"),
+        ('sum by (host) (rate({job="fields"} | json | keep host [5m]))', "host_extracted"),
+        ('{job="fields"} | json | label_format site=host', "host_extracted"),
+        ('{job="fields"} | json | service_name="a"', "service_name_extracted"),
+        ('{job="fields"} | json | detected_level="b"', "detected_level_extracted"),
+        ('{job="metadata"} | host="site"', "host_extracted"),
+        ('{job="metadata"} | service_name="a"', "service_name_extracted"),
+        ('{job="metadata"} | topic="sales"', "topic_extracted"),
+        ('{topic="orders"}', "exported_topic"),
+        ('sum by (topic) (rate({job="labels"}[5m]))', "exported_topic"),
+        ('{service_name="shipped"} | json | service_name="a"', "service_name_extracted"),
+    ],
+)
+def test_a_query_by_an_added_label_names_the_lines_own_label(address, query, name):
+    [warning] = warnings_of(address, query)
+    assert warning.endswith(f"use {name}.")
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        '{k8s_namespace_name="test"}',
+        '{app="none"} | tool_name="Read"',
+        '{topic="none"}',
+        f'{SHOP} |= "absent"',
+        f'{SHOP} | unknown="x"',
+        f'{SHOP} | k8s_namespace_name="test"',
+        f'{SHOP} | json | attributes_tool_name="Write"',
+        f'{SHOP} | json | trace_id="{"cd" * 16}"',
+        '{job="fields"} | json',
+        '{job="fields"} | host="vm1" | json',
+        '{job="fields"} | json | host="vm1" | host_extracted="site"',
+        '{job="fields"} | drop host | json | host="site"',
+        '{job="equal"} | json | host="site"',
+        '{job="own"} | json | host="vm1"',
+        '{service_name="shipped"} | json | host="site"',
+        'sum by (level, detected_level) (rate({job="fields"} | json [5m]))',
+    ],
+)
+def test_other_queries_get_no_warning(address, query):
+    assert warnings_of(address, query) == []
+
+
+@pytest.mark.parametrize("job", ["fields", "metadata"])
+@pytest.mark.parametrize("name", OWN)
+def test_the_native_search_finds_a_lines_own_value(address, job, name):
+    hits = search("logs", f"job={job} {name}={OWN[name]}", bootstrap_servers=address)
+    assert len(list(hits)) == 1
+
+
+@pytest.mark.parametrize("job", ["fields", "metadata"])
+@pytest.mark.parametrize("name", ["service", "level"])
+def test_logql_finds_a_lines_own_value_beside_an_added_header(address, job, name):
+    query = f'{{job="{job}"}} | json | {name}="{OWN[name]}"'
+    assert len(get(address, "query_range", query=query, start=NOW).lines) == 1
