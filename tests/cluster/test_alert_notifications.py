@@ -1,12 +1,17 @@
 """Alerts reach a webhook and a real Alertmanager, also when the evaluating node fails."""
 
+import asyncio
 from urllib.parse import unquote
 
 import pytest
 
-from millstream import AlertRule
+from millstream import AlertDestination, AlertRule
+from millstream_server.alerts.delivery import sender
+from millstream_server.alerts.delivery.group_timers import GroupTimers
+from millstream_server.alerts.delivery.payloads.notification import Destination
 from tests.cluster.alerting import TOPIC, alerting_cluster
-from tests.waiting import wait_until
+from tests.fakes.mail_server import mail_server
+from tests.waiting import LIMIT_S, until, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -36,6 +41,28 @@ def test_an_alert_fires_with_its_lines_and_resolves(alerting):
     resolution, forwarded = alerting.wait_for("shop", "resolved")
     assert resolution.body["alert_id"] == direct.body["alert_id"]
     assert forwarded.body["alerts"][0]["fingerprint"] == alert["fingerprint"]
+
+
+async def test_the_timers_of_a_real_alertmanager_are_read(alerting, monkeypatch):
+    monkeypatch.setattr(sender, "_STATUS_TIMEOUT_S", LIMIT_S)
+    destination = Destination(name="pager", kind="alertmanager", url=alerting.alertmanager.url)
+    assert await sender.NotificationSender("").read_timers(destination) == GroupTimers(0, 100)
+
+
+async def test_an_e_mail_reports_a_firing_and_another_its_resolution(alerting):
+    rule = AlertRule("mailed", [TOPIC], "mailed", above=0, destinations=["mail"])
+    addresses = {"recipients": ["ann@example.com"], "sender": "alerts@example.com"}
+    async with mail_server() as mailbox:
+        mail = AlertDestination("mail", "email", f"smtp://127.0.0.1:{mailbox.port}", **addresses)
+        await asyncio.to_thread(alerting.admin.apply_alerts, [rule], [mail])
+        await asyncio.to_thread(alerting.producer.send, TOPIC, "mailed from 203.0.113.7")
+        await until(lambda: mailbox.mails)
+        await asyncio.to_thread(alerting.admin.delete_alert, rule.name)
+        await until(lambda: len(mailbox.mails) > 1)
+    firing, resolution = (received.message for received in mailbox.mails)
+    assert "Sample: mailed from 203.0.113.7" in firing.get_content()
+    assert resolution["Subject"] == "Resolved: mailed"
+    assert resolution["In-Reply-To"] == firing["Message-ID"]
 
 
 @pytest.mark.full

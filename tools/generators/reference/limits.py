@@ -10,6 +10,7 @@ from millstream_metadata.security import principals
 from millstream_metadata.topics import topic_config, topic_name
 from millstream_raft.membership.changes import MEMBERS_MAX
 from millstream_server.alerts.decisions import announcer, condition
+from millstream_server.alerts.delivery.payloads import mail, template
 from millstream_server.alerts.serving import validation
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.catalog import limits as catalog
@@ -124,6 +125,8 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | A rule's `--remind` | 1 minute to {validation._REMIND_DAYS_MAX} days |
 | A rule's groups | {condition.GROUPS_MAX:,}; {announcer.ANNOUNCED_MAX} notify separately in {announcer.ANNOUNCING_MS // 60_000} minutes, and the others in summaries |
 | A rule's destinations and labels | {validation._DESTINATIONS_MAX} and {validation._LABELS_MAX} |
+| The recipients of an e-mail | {mail.RECIPIENTS_MAX} |
+| A template | {_size(template.TEMPLATE_BYTES_MAX)}, and {template.HEADERS_MAX} headers |
 
 ## Parsers
 

@@ -32,7 +32,7 @@ _Result = TypeVar("_Result")
 
 
 class NotificationSender:
-    """Posts to destinations. It trusts the system's CAs, and those in ``ca_file``."""
+    """Sends to destinations. It trusts the system's CAs, and those in ``ca_file``."""
 
     def __init__(self, ca_file: str, may_send: Callable[[], bool] = lambda: True) -> None:
         """``may_send`` is called on the event loop, after connecting."""

@@ -2,7 +2,7 @@
 
 Source: "Execute Webhook" in https://discord.com/developers/docs/resources/webhook. The content can
 have 2,000 characters, an embed's description 4,096, and a whole embed 6,000. A response with status
-429 has a Retry-After header.
+429 has a Retry-After header. Discord publishes no rate; users report five requests in two seconds.
 """
 
 import re

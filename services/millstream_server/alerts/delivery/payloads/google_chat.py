@@ -2,10 +2,11 @@
 
 Log text is in a card, whose HTML can be escaped and has no mentions. The text of a message has no
 escape for ``<users/all>``. A message can have 32,000 bytes, and unknown fields are rejected.
-Sources:
+A space accepts one request per second. Sources:
 
 - https://developers.google.com/workspace/chat/api/reference/rest/v1/spaces.messages/create
 - https://developers.google.com/workspace/chat/format-messages
+- https://developers.google.com/workspace/chat/quickstart/webhooks
 """
 
 import html

@@ -68,8 +68,7 @@ def request(destination: Destination, notification: Notification) -> Mail:
 
     domain = destination.sender.rpartition("@")[2]
     firing_id = _message_id(notification.incident_id, destination.name, domain)
-    # Folding would turn a long message id into encoded words, so only the body has short lines.
-    message = EmailMessage(SMTP.clone(max_line_length=998))
+    message = EmailMessage(SMTP)
     message["From"] = f"Millstream <{destination.sender}>"
     message["To"] = ", ".join(destination.recipients)
     message["Subject"] = _subject(notification)
@@ -81,16 +80,13 @@ def request(destination: Destination, notification: Notification) -> Mail:
         message["In-Reply-To"] = firing_id
         message["References"] = firing_id
     message["Auto-Submitted"] = "auto-generated"  # RFC 3834: no out-of-office replies
-    body = EmailMessage(SMTP)
-    body.set_content(_body(notification), cte="quoted-printable")
-    for name, value in body.items():
-        message[name] = value
-    message.set_payload(body.get_payload())
+    message.set_content(_body(notification), cte="quoted-printable")
     return Mail(
         server=server_of(destination.url),
         sender=destination.sender,
         recipients=destination.recipients,
-        content=message.as_bytes(),
+        # Folding at 78 characters would turn a long message id into encoded words.
+        content=message.as_bytes(policy=SMTP.clone(max_line_length=998)),
     )
 
 

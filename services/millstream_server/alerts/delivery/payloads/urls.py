@@ -3,13 +3,13 @@
 import re
 from urllib.parse import parse_qs, urlsplit
 
-URL_LENGTH_MAX = 2000
+_URL_LENGTH_MAX = 2000
 
 
 def check_url(url: str, scheme: str = "http") -> None:
     """Raise ValueError unless this is a valid URL with the scheme, or with its variant for TLS."""
-    if len(url) > URL_LENGTH_MAX:
-        raise ValueError(f"the URL can have at most {URL_LENGTH_MAX} characters")
+    if len(url) > _URL_LENGTH_MAX:
+        raise ValueError(f"the URL can have at most {_URL_LENGTH_MAX} characters")
     if not re.fullmatch("[!-~]+", url):
         raise ValueError("the URL must have only visible ASCII characters, and no spaces")
     if not url.lower().startswith((f"{scheme}://", f"{scheme}s://")):
