@@ -1,6 +1,7 @@
 """Runs a rule's state machine over the past."""
 
 import asyncio
+from collections.abc import Callable
 
 from msgspec.structs import replace
 
@@ -8,6 +9,8 @@ from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1.search_service_pb2 import SearchRequest
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
+from millstream_server.alerts.decisions.condition import RuleValues
+from millstream_server.alerts.decisions.flapping import FlapDetector
 from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
 from millstream_server.alerts.decisions.rule import EvaluatedRule, rule_of
 from millstream_server.alerts.decisions.status import firing_of
@@ -49,15 +52,18 @@ async def backtest(
         since_ms=period.start, until_ms=period.stop, step_ms=step_ms
     )
     report = _BacktestReport(machine, response)
-    loop = asyncio.get_running_loop()
-    pause_s = loop.time() + _SLICE_S
-    for _ in machine.advance(series, last_ms):
-        report.update()
-        if loop.time() >= pause_s:
-            await asyncio.sleep(0)
-            pause_s = loop.time() + _SLICE_S
+    first_run = await _run(machine, series, last_ms, report.update)
     response.warnings.extend(series.warnings)
     response.warnings.extend(f"The test is incomplete: {gap}." for gap in report.gaps.values())
+    if first_run.firings.is_flapping:
+        response.warnings.append(first_run.warning())
+        if calmer := first_run.calmer_rule():
+            machine = RuleMachine(initial_state(calmer), period.step, past_step_ms=step_ms)
+            second_run = await _run(machine, series, last_ms)
+            if second_run.improves_on(first_run):
+                response.suggestion.for_ms = calmer.for_ms
+                response.suggestion.keep_firing_ms = calmer.keep_firing_ms
+                response.suggestion.firings_total = second_run.firings.total
     return response
 
 
@@ -73,6 +79,26 @@ async def likely_mistakes(
         series.reader.diagnosis.conclude(is_complete=False)
     about_query = (text for text in series.warnings if text not in series.topic_warnings)
     return list(filter(series.shows_mistake, about_query))
+
+
+async def _run(
+    machine: RuleMachine,
+    values: RuleValues,
+    last_ms: int,
+    after_window: Callable[[], None] = lambda: None,
+) -> FlapDetector:
+    """Decide all windows, without blocking the event loop."""
+    detector = FlapDetector(machine.state.rule, machine.step_ms)
+    loop = asyncio.get_running_loop()
+    pause_s = loop.time() + _SLICE_S
+    for _ in machine.advance(values, last_ms):
+        machine.events.clear()
+        detector.observe(machine.state)
+        after_window()
+        if loop.time() >= pause_s:
+            await asyncio.sleep(0)
+            pause_s = loop.time() + _SLICE_S
+    return detector
 
 
 async def _start_of_lines(
@@ -125,7 +151,6 @@ class _BacktestReport:
     def update(self) -> None:
         machine = self._machine
         response = self._response
-        machine.events.clear()
         self.gaps.update(machine.window_gaps)
         alerts = machine.state.alerts
         now_ms = min(machine.state.evaluated_ms, response.until_ms)
