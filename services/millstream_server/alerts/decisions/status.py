@@ -12,6 +12,7 @@ from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.search.language.templates import condition_for_id
 
 DOUBTFUL = "no line has given the rule a value yet, and it may have a mistake"
+AWAITS_FIELD = "the rule is evaluated, but no line has had all of its fields yet"
 Signatures = Mapping[tuple[str, ...], Signature]
 
 

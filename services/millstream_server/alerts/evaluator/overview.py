@@ -40,20 +40,29 @@ class AlertOverview(NamedTuple):
             yield Finding(FindingCode.NO_ALERT_EVALUATOR, Severity.CRITICAL, text)
         statuses = sorted(self.statuses().items())
         failing = [name for name, status in statuses if status.state == pb.ALERT_STATE_FAILING]
-        doubtful_ids = {key for key, rule in self.report.rules.items() if rule.is_doubtful}
-        doubtful = [name for name, _ in statuses if self.rules[name].rule_id in doubtful_ids]
-        for code, names, predicate in (
-            (FindingCode.ALERT_RULES_FAILING, failing, "cannot be evaluated"),
+        reports = [(name, self.report.rules.get(self.rules[name].rule_id)) for name, _ in statuses]
+        doubtful = [name for name, report in reports if report and report.is_doubtful]
+        awaiting = [name for name, report in reports if report and report.awaits_field]
+        for code, severity, names, predicate in (
+            (FindingCode.ALERT_RULES_FAILING, Severity.WARNING, failing, "cannot be evaluated"),
             (
                 FindingCode.ALERT_RULES_DOUBTFUL,
+                Severity.WARNING,
                 doubtful,
                 "may have a mistake, such as a misspelt field",
+            ),
+            (
+                FindingCode.ALERT_RULES_AWAIT_FIELDS,
+                Severity.OK,
+                awaiting,
+                "can fire only on a field that no recent line has",
             ),
         ):
             if names:
                 subject = counted(len(names), "alert rule")
                 examples = f" ({_examples(names)})" if may_name_rules else ""
-                yield _advice(code, f"{subject}{examples} {predicate}: see `millstream alert list`")
+                text = f"{subject}{examples} {predicate}: see `millstream alert list`"
+                yield Finding(code, severity, text, advisory=True)
         for name, error in sorted(self.report.delivery_errors.items()):
             text = f"the delivery of alerts to the destination {name} has failed: {error}"
             yield _advice(FindingCode.ALERT_DELIVERY_FAILING, text)

@@ -1,7 +1,7 @@
 """Feeds the values of one rule to its state machine."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 import structlog
 
@@ -52,6 +52,14 @@ class RuleRunner:
         warnings = [] if series is None else series.warnings
         is_doubtful = series is not None and any(map(series.shows_mistake, warnings))
         return status_of(self.machine, warnings, listed_max, is_doubtful=is_doubtful)
+
+    def may_await_rare_lines(self, warnings: Iterable[str]) -> bool:
+        """Return True if rare lines could explain all the warnings that show a mistake."""
+        series = self._series
+        if series is None or series.reader is None:
+            return False
+        mistakes = filter(series.shows_mistake, warnings)
+        return all(map(series.reader.diagnosis.may_await_rare_lines, mistakes))
 
     def tick(
         self, tasks: asyncio.TaskGroup, now_ms: int, up_since_ms: int, *, is_held: bool

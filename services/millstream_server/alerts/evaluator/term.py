@@ -18,7 +18,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import alert_evaluator_service_pb2 as pb
 from millstream_server.alerts.decisions.erased_groups import ErasedGroups
 from millstream_server.alerts.decisions.rule import EvaluatedRule, rule_of
-from millstream_server.alerts.decisions.status import DOUBTFUL
+from millstream_server.alerts.decisions.status import AWAITS_FIELD, DOUBTFUL
 from millstream_server.alerts.delivery.outbox import DROP_REPORT_MS
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.evaluator.publisher import EventPublisher
@@ -123,6 +123,9 @@ class EvaluatorTerm:
             status.delivery_error = "; ".join(failed)
             evaluated = response.rules[rule_id]
             evaluated.updated_ms = rule.updated_ms
+            if status.error == DOUBTFUL and runner.may_await_rare_lines(status.warnings):
+                evaluated.awaits_field = True
+                status.error = AWAITS_FIELD
             evaluated.is_doubtful = status.error == DOUBTFUL or runner.machine.lacks_field
             evaluated.status.CopyFrom(status)
         return response

@@ -6,7 +6,7 @@ level is needed in every topic, because a topic without levels hides all of its 
 are often specific to one topic.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Sequence
 from difflib import get_close_matches
 from itertools import islice
@@ -42,6 +42,8 @@ _COMPARED_MAX = 10
 _SIMILAR_MAX = 3
 _SIMILARITY_MIN = 0.7
 _LISTED_MAX = 8
+# Shorter names, such as ms and msg, differ in one letter by chance.
+_MISSPELT_LENGTH_MIN = 4
 # The parts of the query language that a missing field of each name probably stands for.
 _INTENDED = {"route": ROUTE, "pattern": PATTERN, "word": "word=<…>, with the angle brackets"}
 
@@ -164,6 +166,16 @@ class FieldDiagnosis:
         unmet = [need for need, _ in self._unmet if need.kind != "match"]
         return {need.shown_name for need in (*unmet, *filter(self._lacks_matches, self._probes))}
 
+    def may_await_rare_lines(self, warning: str) -> bool:
+        """True if a warning may only mean that the wanted lines are rare, such as slow queries:
+        no line has had a field yet, and the field's name does not look misspelt."""
+        for (need, _), text in self._unmet.items():
+            if text == warning:
+                name = need.shown_name
+                is_mistaken = name in _INTENDED or _is_misspelt(name, self._names)
+                return need.kind == "match" or (need.kind == "field" and not is_mistaken)
+        return False
+
     @property
     def warnings(self) -> list[str]:
         """The sentences for ``SearchProgress.warnings``."""
@@ -217,6 +229,19 @@ def _suggestion(wanted: str, known: set[str], subject: str) -> str:
     if chosen:
         return f" Did you mean {' or '.join(chosen)}?"
     return f" {subject} include {_listed(list(names.values()))}." if names else ""
+
+
+def _is_misspelt(wanted: str, known: set[str]) -> bool:
+    """Return True if a name differs from a known one in its case, or by about one keystroke. That
+    is stricter than a suggestion, which offers ``time`` for the correct name ``query_time``."""
+    wanted = wanted.lower()
+    names = {name.lower() for name in known if abs(len(name) - len(wanted)) <= 1}
+    if len(wanted) < _MISSPELT_LENGTH_MIN:
+        return wanted in names
+    letters = Counter(wanted)
+    near = [name for name in names if (letters - Counter(name)).total() <= 1]
+    near = [name for name in near if (Counter(name) - letters).total() <= 1]
+    return bool(get_close_matches(wanted, sorted(near)[:_COMPARED_MAX], 1, _SIMILARITY_MIN))
 
 
 def _is_part(part: str, name: str) -> bool:

@@ -176,6 +176,40 @@ def test_a_misspelt_field_is_not_ok(site):
 @pytest.mark.parametrize(
     "fields",
     [
+        {"query": "query_time>2", "above": 0},
+        {"statistic": "max(query_time)", "above": 2},
+        {"query": 'extract=<"took <seconds> s"> seconds>2', "above": 0},
+    ],
+)
+def test_a_rule_for_rare_lines_is_only_a_note_of_the_health_check(site, fields):
+    for _ in range(20):
+        site.log(time="now", query="SELECT 1", query_type="read")
+    site.create("slow", **fields)
+    wait_until(lambda: "(slow)" in site.finding("ALERT_RULES_AWAIT_FIELDS"))
+    findings = site.admin.describe_health().findings
+    assert {found.status for found in findings if found.code.startswith("ALERT")} == {"OK"}
+    assert site.admin.describe_alert("slow").warnings
+    site.log(message="The query took 3 s", query_time=3)
+    site.received(rule="slow")
+    assert not site.finding("ALERT_RULES_AWAIT_FIELDS")
+
+
+def test_a_rule_is_pending_fires_and_is_kept_firing(site):
+    site.create("slow", above=0, window_ms=HOUR_MS, for_ms=HOUR_MS // 2)
+    site.log()
+    assert wait_until(lambda: site.admin.describe_alert("slow").pending)
+    assert not site.webhook.requests
+    site.create("slow", above=0, window_ms=HOUR_MS, for_ms=1)
+    site.received(rule="slow", status="firing")
+    site.create("slow", above=5, window_ms=HOUR_MS, keep_firing_ms=HOUR_MS)
+    assert site.evaluated("slow", 500).state == "firing"
+    site.create("slow", above=5, window_ms=HOUR_MS)
+    site.received(rule="slow", status="resolved")
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
         {"above": 1, "query": "servce=shop"},
         {"above": 1, "statistic": "p95(servce)"},
         {"kind": "silence", "group_by": "servce"},
@@ -219,6 +253,18 @@ def test_a_backtest_finds_the_firings_of_every_kind(site):
     assert hours_ago(kind="new_pattern") == [1]
     with pytest.raises(InvalidRequestError, match="can be tested for at most"):
         site.admin.test_alert(site.rule("past", above=0, window_ms=1000), since="300d")
+
+
+def test_a_backtest_suggests_delays_with_which_a_second_test_agrees(site):
+    until_ms = now_ms()
+    for minutes in range(20, 100, 6):
+        site.log(until_ms - minutes * 60_000)
+    result = site.admin.test_alert(site.rule("past", above=0), since="2h")
+    assert result.warnings[0].startswith("13 of the 14 firings began within 5m of a resolution")
+    delays = {"keep_firing_ms": result.suggestion.keep_firing_ms}
+    calmer = site.admin.test_alert(site.rule("past", above=0, **delays), since="2h")
+    assert calmer.firings_total == result.suggestion.firings_total == 1
+    assert (calmer.suggestion, list(calmer.warnings)) == (None, [])
 
 
 def test_a_silence_backtest_begins_with_the_first_line_of_the_topics(site):

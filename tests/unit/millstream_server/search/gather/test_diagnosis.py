@@ -2,6 +2,9 @@
 
 import pytest
 
+from millstream.v1.search_service_pb2 import SearchCounting
+from millstream_protocol.v1.partition_search_service_pb2 import ProbeRequest, SearchSpanResponse
+from millstream_server.search.gather.diagnosis import FieldDiagnosis
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster
 
@@ -115,3 +118,27 @@ async def test_a_missing_field_that_resembles_a_term_of_the_language_gets_a_hint
     result = await MemoryCluster(logs=[[{"path": "/cart"}]]).search(query)
     [warning] = result.progress.warnings
     assert f"Did you mean {hint}" in warning
+
+
+@pytest.mark.parametrize(
+    ("query", "may_be_rare"),
+    [
+        ("query_time>2", True),
+        ("ms>2", True),
+        ("exception=*", True),
+        ("servce=shop", False),
+        ("serivce=shop", False),
+        ("Msg=x", False),
+        ("route=/orders", False),
+        ("level>=error", False),
+    ],
+)
+def test_a_missing_field_may_be_rare_unless_it_looks_like_a_mistake(query, may_be_rare):
+    diagnosis = FieldDiagnosis(query, SearchCounting())
+    probes = ProbeRequest()
+    diagnosis.ask("logs", probes)
+    sample = {"sampled_lines": 100, "fields": ["time", "query", "query_type", "msg", "service"]}
+    diagnosis.take("logs", probes, SearchSpanResponse(scan_version=1, probes=sample))
+    diagnosis.conclude(is_complete=False)
+    [warning] = diagnosis.warnings
+    assert diagnosis.may_await_rare_lines(warning) == may_be_rare
