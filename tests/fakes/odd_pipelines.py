@@ -24,6 +24,7 @@ _VALUES = (
         "[7]",
     ),
     *('{"b":7}', '{"b":"shop","b":1}', r'"s\u0068op"', r'"\d"', '"x n=1"', '"é"', '"3kb"', "0.5"),
+    *('"10.0.0.1"', '"::1"', '"sh\x1b[0mop"'),
 )
 _BROKEN = (None, b"", b"[7]", b"{}", b' {"n":7}', b'{"n":7', b'{"n":"\xff"}', b'n="7', b"n=7=7 n=8")
 _FILTERS = ('="shop"', '!=""', '=""', '=~"s.*|7"', '!~".+"', ">1", "<=1.5", "!=7", ">1s", ">1kb")
@@ -40,6 +41,12 @@ _STAGES = (
     ),
     *("| drop __error__", '| drop app, n="7"', '| keep n, app="shop"', "| label_format n=app"),
     *('| app_extracted="shop"', '| __error_details__=~".*array"'),
+    *('| pattern "<_>=<n> <a_b>"', '| pattern `{"<app>":<n>,`', '| pattern "<level>é<n>"'),
+    *(r"| regexp `(:|=)(?P<n>[\d.]+)(?P<app>s)?`", r"| regexp `\Q=\E(?P<n>.)`", "| decolorize"),
+    *('|> "<_>7<_>" or "{}"', '!> "n=<_>"', '|= ip("10.0.0.0/8")', '| n != ip("::1")'),
+    *('| line_format "{{.n}}"', '| line_format "n={{.app}} é{{.n}}" |= "n=shop"'),
+    *('| line_format "{{div 7 .n}}" |= "1"', '| label_format n="{{.app}}", app="{{.n}}7"'),
+    *('| label_format level=app, n="{{.level}}"', '| label_format n="{{len .}}"'),
 )
 _SELECTORS = ('topic="logs"', 'topic="logs"', 'app="shop"', 'service_name=~"shop|unk.*", host=""')
 

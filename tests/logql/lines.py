@@ -27,6 +27,7 @@ _FIELDS = {
     "status": [200, 200, 500, "500", 404.5, "none", ""],
     "took": ["250ms", "1.5s", "2m", "3s", "soon", ""],
     "size": ["1KB", "1KiB", "12B", 2000, ""],
+    "client": ["10.0.0.1", "10.0.0.12", "110.0.0.1", "2001:db8::1", "", ""],
     "user.name": ["Zoë", "a/b", 'say "hi"', ""],
 }
 
@@ -91,7 +92,9 @@ def _random_line(random, formats, first_fields):
                 for name, value in fields.items()
             )
         case _:
-            text, fields = " ".join([*first_fields.values(), fields["msg"], "after 503 ms"]), {}
+            message = fields["msg"].replace("out", random.choice(["out", "\x1b[31mout\x1b[0m"]))
+            end = f"after 503 ms from {fields.get('client', 'nowhere')}"
+            text, fields = " ".join([*first_fields.values(), message, end]), {}
     labels = {
         "service_name": fields.get("service", "unknown_service"),
         "detected_level": _LEVELS[fields.get("level", "")],

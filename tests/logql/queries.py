@@ -5,6 +5,8 @@ import re
 from collections.abc import Callable
 from random import Random
 
+from tests.logql.reference_templates import FALLIBLE, INFALLIBLE
+
 STREAM_LABELS = {
     "topic": ["logs.a", "logs.b"],
     "service_name": ["api", "API", "billing", "unknown_service"],
@@ -48,7 +50,14 @@ _PARSERS = [
     "logfmt",
     "logfmt --keep-empty",
     'logfmt took, size, status, renamed="status"',
+    "pattern `<_> after <status> <_> from <client>`",
+    "pattern `<_>status=<status> <renamed>=`",
+    'pattern `{"<renamed>":<_>"host":"<host>"`',
+    r"regexp `(status|after)\W+(?P<status>\d+)(.*took\W+(?P<took>[\d.]+m?s))?`",
+    r"regexp `(?i)(?P<renamed>timeout|paid)|(?P<host>web-\d+)`",
 ]
+_LINE_PATTERNS = ["<_>timeout<_>", "{<_>}", "<_> after <_> ms <_>", "<_>status=200<_>", "timeout"]
+_ADDRESSES = ["10.0.0.1", "10.0.0.7/24", "10.0.0.2-110.0.0.1", "2001:db8::/32"]
 _DURATIONS = ["1ms", "500ms", "1s", "1s", "2s", "3s", "1s500ms", "1m", "1h", "1500us"]
 _OF_LINES = ["count_over_time"] * 4 + ["rate", "bytes_over_time", "bytes_rate"]
 _OF_VALUES = ["avg", "min", "max", "first", "last", "stddev", "stdvar", "quantile"]
@@ -74,6 +83,8 @@ class QueryGenerator:
 
     def metric_query(self) -> str:
         """Return a query whose result is series."""
+        if self._chance(0.1):
+            return self._error_count()
         return self._choice([self._range, self._aggregation, self._operation])()
 
     def histogram(self, step_ms: int) -> str:
@@ -81,6 +92,18 @@ class QueryGenerator:
         names = self._choice(["level, detected_level", self._name()])
         lines = self.selector() + self._pipeline(False)
         return f"sum by ({names}) (count_over_time({lines} | drop __error__[{step_ms}ms]))"
+
+    def _error_count(self) -> str:
+        name, errors = self._choice(
+            [
+                ("__error__", ""),
+                (self._name(), ' | __error__!=""'),
+                (self._name(), ' | __error__="JSONParserErr"'),
+            ]
+        )
+        return (
+            f"sum by ({name}) (count_over_time({self._with_range(self._pipeline(True) + errors)}))"
+        )
 
     def _operation(self) -> str:
         # Counts are exact, so that rounding cannot change the result of a comparison.
@@ -152,6 +175,13 @@ class QueryGenerator:
         return text
 
     def _stage(self) -> str:
+        if self._chance(0.3):
+            return self._format()
+        if self._chance(0.1):
+            return f"{self._choice(['|>', '!>'])} {self._quoted(self._choice(_LINE_PATTERNS))}"
+        if self._chance(0.1):
+            start = self._choice(["|=", "!=", "| client =", "| client !="])
+            return f"{start} ip({self._quoted(self._choice(_ADDRESSES))})"
         kind = self._random.randrange(10)
         if kind < 4:
             operator = self._choice(["|=", "!=", "|~", "!~"])
@@ -167,6 +197,21 @@ class QueryGenerator:
             return f"| {self._choice(['drop', 'keep'])} {', '.join(items)}"
         source = self._choice(["status", "service_name", "trace_id"])
         return f"| label_format {self._choice(['renamed', 'host'])}={source}"
+
+    def _format(self) -> str:
+        template = self._quoted(self._choice(list(INFALLIBLE)))
+        fallible = self._quoted(self._choice(list(FALLIBLE)))
+        text = self._quoted(self._choice(_TEXTS))
+        return self._choice(
+            [
+                f"| line_format {template}",
+                f"| line_format {template} |= {text}",
+                f'| line_format {fallible} | __error__=""',
+                f"| label_format {self._choice(['renamed', 'host', 'status'])}={template}",
+                f"| label_format level={template}, renamed={fallible}",
+                '| decolorize |= "imeout"',
+            ]
+        )
 
     def _label_filter(self) -> str:
         if self._chance(0.25):

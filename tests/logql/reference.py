@@ -1,5 +1,7 @@
 """A plain implementation of LogQL's semantics. It shares only the syntax tree with the server."""
 
+import ipaddress
+import itertools
 import json
 import math
 import operator
@@ -9,6 +11,7 @@ from collections import defaultdict
 from typing import NamedTuple
 
 from millstream_server.search.logql.syntax import tree
+from tests.logql.reference_templates import TemplateError, rendered
 
 ERROR = "__error__"
 _COMPARISONS = {
@@ -65,9 +68,13 @@ def select(lines, query):
     for line in sorted(lines, key=lambda line: line.time_ns):
         labels = line.stream | line.metadata
         stored = set(labels)
-        if all(_holds(matcher, line.stream) for matcher in query.matchers) and all(
-            _passes(stage, line, labels, stored) for stage in query.stages
-        ):
+        is_kept = all(_holds(matcher, line.stream) for matcher in query.matchers)
+        for stage in query.stages:
+            if is_kept and isinstance(stage, tree.LineFormat | tree.Decolorize):
+                line = line._replace(text=_new_text(stage, line, labels))
+            elif is_kept:
+                is_kept = _passes(stage, line, labels, stored)
+        if is_kept:
             found.append((line.time_ns, line.text, labels))
     return found
 
@@ -81,6 +88,9 @@ def evaluate(lines, query, time_ns):
             return {(): value}
         case tree.RangeAggregation():
             return _over_range(lines, query, time_ns - query.offset_ns)
+        case tree.VectorAggregation(_, operand, tree.Grouping(names, False)) if ERROR in names:
+            series = _over_range(lines, operand, time_ns - operand.offset_ns, groups_errors=True)
+            return _across_series(query, series)
         case tree.VectorAggregation():
             return _across_series(query, evaluate(lines, query.operand, time_ns))
     return _combine(query, *(evaluate(lines, side, time_ns) for side in (query.left, query.right)))
@@ -90,17 +100,33 @@ def _passes(stage, line, labels, stored):
     """Run a stage. ``stored`` names the labels that no stage has removed or replaced."""
     stored.intersection_update(labels)
     match stage:
-        case tree.LineFilter(kind, values):
+        case tree.LineFilter(kind, values, addresses):
             patterns = values if "~" in kind else map(re.escape, values)
-            return any(re.search(pattern, line.text) for pattern in patterns) != ("!" in kind)
+            if ">" in kind:
+                patterns = [f"^{pattern.replace('<_>', '.+')}$" for pattern in patterns]
+            found = [re.search(pattern, line.text) for pattern in patterns]
+            found += [_has_address(line.text, each) for each in addresses]
+            return any(found) != ("!" in kind)
+        case tree.Regexp() | tree.Pattern():
+            for name, value in _captures(stage, line.text).items():
+                if value:
+                    labels.setdefault(name + "_extracted" * (name in stored), value)
         case tree.Json() | tree.Logfmt():
             extract = _json_labels if isinstance(stage, tree.Json) else _logfmt_labels
             for name, value in extract(line.text, stage.extractions).items():
                 labels.setdefault(name + "_extracted" * (name in stored), value)
-        case tree.LabelFormat(renames):
-            renamed = {new: labels.pop(old) for new, old in renames if old in labels}
-            labels.update(renamed)
-            stored.difference_update(renamed)
+        case tree.LabelFormat(assignments):
+            before = dict(labels)
+            for name, source in assignments:
+                if isinstance(source, str):
+                    value = labels.pop(source, None)
+                else:
+                    value = _output(source, line, before, labels)
+                if value is not None:
+                    stored.discard(name)
+                    labels[name] = value
+                    if not value:
+                        del labels[name]
         case tree.Drop(items) | tree.Keep(items):
             listed = {item for item in items if isinstance(item, str)}
             listed |= {item.name for item in set(items) - listed if _holds(item, labels)}
@@ -109,6 +135,46 @@ def _passes(stage, line, labels, stored):
         case _:
             return _holds(stage, labels)
     return True
+
+
+def _new_text(stage, line, labels):
+    if isinstance(stage, tree.Decolorize):
+        return re.sub(r"\x1b\[[\d;]*m", "", line.text)
+    text = _output(stage.template, line, labels, labels)
+    return line.text if text is None else text
+
+
+def _output(template, line, inputs, labels):
+    try:
+        return rendered(template.text, inputs, line)
+    except TemplateError:
+        labels.setdefault(ERROR, "TemplateFormatErr")
+        return None
+
+
+def _captures(stage, text):
+    if isinstance(stage, tree.Regexp):
+        found = re.search(stage.expression, text, re.ASCII)
+        return found.groupdict() if found else {}
+    prefix, *parts = re.split(r"<(\w+)>", stage.expression)
+    if not text.startswith(prefix):
+        return {}
+    rest = text.removeprefix(prefix)
+    captures = {}
+    for name, literal in zip(parts[::2], parts[1::2], strict=True):
+        captures[name], _, rest = rest.partition(literal) if literal else (rest, "", "")
+    return captures | {"_": ""}
+
+
+def _has_address(text, addresses):
+    if "-" in addresses:
+        networks = ipaddress.summarize_address_range(
+            *map(ipaddress.ip_address, addresses.split("-"))
+        )
+    else:
+        networks = [ipaddress.ip_network(addresses, strict=False)]
+    found = map(ipaddress.ip_address, re.findall(r"\d+\.\d+\.\d+\.\d+|\w*::\w+|\w+:\w+::\w+", text))
+    return any(address in network for address, network in itertools.product(found, networks))
 
 
 def _holds(condition, labels):
@@ -121,6 +187,8 @@ def _holds(condition, labels):
         return bool(re.fullmatch(pattern, text)) != ("!" in condition.operator)
     if not text:
         return False
+    if isinstance(condition, tree.AddressMatcher):
+        return _has_address(text, condition.addresses) == (condition.operator == "=")
     if (number := _number(text, condition.unit)) is None:
         labels.setdefault(ERROR, "LabelFilterErr")
         return True
@@ -136,9 +204,12 @@ def _number(text, unit):
 
 def _json_labels(text, extractions):
     try:
-        leaves = dict(_leaves(json.loads(text), ()))
+        document = json.loads(text)
     except ValueError:
+        document = None
+    if not isinstance(document, dict):
         return {ERROR: "JSONParserErr"}
+    leaves = dict(_leaves(document, ()))
     if extractions:
         return {name: leaves[path] for name, path in extractions if path in leaves}
     return {"_".join(path): value for path, value in leaves.items() if int not in map(type, path)}
@@ -148,7 +219,7 @@ def _leaves(value, path):
     if isinstance(value, dict | list):
         for key, member in value.items() if isinstance(value, dict) else enumerate(value):
             yield from _leaves(member, (*path, key))
-    elif value is not None:
+    elif value not in (None, ""):
         yield path, value if isinstance(value, str) else json.dumps(value)
 
 
@@ -162,9 +233,12 @@ def _logfmt_labels(text, extractions):
     return {key.replace(".", "_"): value for key, value in pairs.items()}
 
 
-def _over_range(lines, query, end_ns):
+def _over_range(lines, query, end_ns, groups_errors=False):
     window = [line for line in lines if end_ns - query.range_ns < line.time_ns <= end_ns]
     series = defaultdict(list)
+    filters = query.query.stages + (query.unwrap.filters if query.unwrap else ())
+    # Generated queries select errors only with their last filter.
+    asks_for_errors = groups_errors or (filters and getattr(filters[-1], "name", "") == ERROR)
     for _, text, labels in select(window, query.query):
         value = len(text.encode()) if query.function.startswith("bytes") else 1
         if unwrap := query.unwrap:
@@ -176,7 +250,7 @@ def _over_range(lines, query, end_ns):
                 continue
             if not query.grouping or query.grouping.without:
                 del labels[unwrap.name]
-        if ERROR in labels:
+        if value is None or (ERROR in labels and not asks_for_errors):
             raise PipelineError
         series[_group(labels.items(), query.grouping)].append(value)
     return {labels: _over_values(query, values) for labels, values in series.items()}

@@ -98,6 +98,7 @@ class ParsedLine:
         "key",
         "parsers",
         "text",
+        "time_ns",
         "topic",
         "value",
     )
@@ -115,6 +116,8 @@ class ParsedLine:
         self.key = key
         self.value = value or b""
         self.headers = headers
+        #: The time in Loki's API. A scan sets it only if its filter needs it.
+        self.time_ns: int | None = None
         self.text = visible_text(value.decode("utf-8", "replace")) if value else ""
         #: The value is nested too deeply to be parsed, so it counts as plain text.
         self.is_too_deep = False

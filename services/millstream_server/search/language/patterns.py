@@ -6,7 +6,7 @@ into tokens, after RE2 has accepted it. Anything but a plain character stands fo
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from functools import cached_property
 from typing import Any
 
@@ -66,6 +66,17 @@ class Regex:
     def may_match_character(self, character: str) -> bool:
         """False if no match contains this character."""
         return self._any_character.search(character.encode("utf-8", "replace")) is not None
+
+    def capturing_only(self, names: Collection[str]) -> str | None:
+        """Return the pattern with only these named groups capturing, or None if it is unusual."""
+
+        def rewritten(token: re.Match[str]) -> str:
+            if not token["open"] or token[0].endswith(":"):
+                return token[0]
+            name = token[0].partition("<")[2].removesuffix(">")
+            return f"(?P<{name}>" if name in names else "(?:"
+
+        return _TOKEN.sub(rewritten, self._text) or None
 
     def literals(self) -> _Literals:
         """Return the texts that every match contains in some letter case, the longest first."""

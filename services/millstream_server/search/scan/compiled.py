@@ -17,6 +17,11 @@ class CompiledFilter(NamedTuple):
     term: Term | None
     prefilter: Prefilter
 
+    @property
+    def needs_times(self) -> bool:
+        """True if the term reads the ``time_ns`` of lines, which only a LogQL pipeline can."""
+        return bool(getattr(self.term, "reads_time", False))
+
 
 # A scan for alerts has the filters of all rules.
 @lru_cache(maxsize=1024)

@@ -100,9 +100,9 @@ class _ChunkScan:
         self._times_ms = unreturned_times(request)
         self._kind = kind_of(request)
         self._backwards = request.newest_first or self._kind.is_standing
-        term, prefilter = compiled(filter_of(request))
-        self._collector: LineCollector = self._kind.new_collector(request, term)
-        self._filter = RowFilter(self._collector.term, prefilter)
+        wanted = compiled(filter_of(request))
+        self._collector: LineCollector = self._kind.new_collector(request, wanted.term)
+        self._filter = RowFilter(self._collector.term, wanted.prefilter)
         self._deadline = _BlockDeadline(is_late)
         self._context = ScanContext(
             request.topic,
@@ -110,6 +110,7 @@ class _ChunkScan:
             backwards=self._backwards,
             is_late=self._deadline.has_passed,
             parsers=ParserSet.decode(request.parsers),
+            needs_times=wanted.needs_times,
         )
         self._probes = Probes(request, searched_times(request), self._deadline.has_passed)
         self._response = pb.SearchSpanResponse(scan_version=SCAN_VERSION)

@@ -19,6 +19,7 @@ from millstream_server.logs.columns.origins import RowOrigins, label_fields
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines, has_cells
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.line.streams import PUSHED_FIELD, derived_nanos, record_nanos
 from millstream_server.sealing.columns.nanos import line_nanos
@@ -46,7 +47,10 @@ class ScanContext:
         backwards: bool,
         is_late: Callable[[], bool],
         parsers: ParserSet = NO_PARSERS,
+        needs_times: bool = False,
     ) -> None:
+        #: True if each parsed line must have its ``time_ns``.
+        self.needs_times = needs_times
         self.parsers = parsers
         self.topic = topic
         self.partition = partition
@@ -65,6 +69,7 @@ class ScanContext:
             backwards=self.backwards,
             is_late=is_late,
             parsers=self.parsers,
+            needs_times=self.needs_times,
         )
         context.lines = self.lines
         return context
@@ -231,6 +236,8 @@ class SelectedRows:
                 lines.clear()
             if len(value or b"") <= _SHARED_LINE_BYTES_MAX:
                 lines[offset] = line
+        if self.context.needs_times:
+            line.time_ns = self.sort_ms.item(index) * NANOS_PER_MS + self.loki_nanos.item(index)
         if line.is_too_deep:
             self.context.too_deep_offset = offset
         return line

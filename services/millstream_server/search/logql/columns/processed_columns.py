@@ -6,23 +6,34 @@ stage removes lines from ``is_kept``. No other label is extracted.
 """
 
 from collections.abc import Callable, Iterable
-from functools import cached_property, partial
-from itertools import compress
+from functools import partial
+from itertools import compress, repeat
 
 import msgspec
 import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, Mask, as_readings
-from millstream_server.logs.columns.lists import Objects, identical_to, mask_of, objects_of
+from millstream_server.logs.columns.lists import (
+    Objects,
+    identical_to,
+    lengths_of,
+    mask_of,
+    objects_of,
+)
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.table import Cells, Floats
 from millstream_server.logs.columns.text_column import TextColumn, accepted_texts
 from millstream_server.logs.columns.text_tests import TextPattern, TextTest
 from millstream_server.logs.line import streams
+from millstream_server.logs.line.formats.text import COLOUR
+from millstream_server.search.logql.columns.captured_labels import pattern_labels, regexp_labels
 from millstream_server.search.logql.columns.json_labels import JsonLabels
 from millstream_server.search.logql.columns.label_values import LabelValues
+from millstream_server.search.logql.columns.line_filters import passing_texts
 from millstream_server.search.logql.columns.logfmt_labels import logfmt_values
 from millstream_server.search.logql.columns.parser_labels import parser_values
+from millstream_server.search.logql.pipeline.addresses import address_test
+from millstream_server.search.logql.pipeline.formats import assignments_of
 from millstream_server.search.logql.pipeline.label_filters import (
     COMPARISONS,
     acceptor_for,
@@ -32,8 +43,19 @@ from millstream_server.search.logql.pipeline.parsers import json_error
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.logql.pipeline.processed import ERROR, ERROR_DETAILS
 from millstream_server.search.logql.pipeline.stages import names_read
+from millstream_server.search.logql.pipeline.text_parsers import captured_names
 from millstream_server.search.logql.syntax import tree
+from millstream_server.search.logql.syntax.line_patterns import parse_pattern
 from millstream_server.search.logql.syntax.units import convert
+from millstream_server.search.logql.templates.limits import STEP_COST, WORK_MAX
+from millstream_server.search.logql.templates.nodes import Label, ParsedTemplate
+from millstream_server.search.logql.templates.parser import parse_template
+
+# A line whose templates write more is left to `Pipeline.process`, which applies their limits.
+_WRITTEN_PER_LINE_MAX = 1 << 16
+_WRITTEN_MAX = 1 << 25
+# Each text and label takes up to two steps, so this many cannot exceed the limit on work.
+_TEMPLATE_NODES_MAX = WORK_MAX // STEP_COST // 2
 
 
 class LineColumns(msgspec.Struct, frozen=True):
@@ -63,9 +85,8 @@ def processed_columns(
     """Run the stages after the selector and the line filters, for the labels that the stages and
     the caller read. Returns None if the pipeline can only run line by line."""
     names = {*reads, ERROR, ERROR_DETAILS}.union(*map(names_read, pipeline.stages))
-    is_strict = any(isinstance(stage, tree.Logfmt) and stage.strict for stage in pipeline.stages)
     has_renamed = any(name.endswith(streams.EXTRACTED) for name in names)
-    if pipeline.changes_text or is_strict or has_renamed:
+    if has_renamed or not _runs_on_columns(pipeline):
         return None
     columns = ProcessedColumns(pipeline, lines, sorted(names))
     if among is not None:
@@ -73,6 +94,15 @@ def processed_columns(
     for stage in pipeline.stages:
         columns.run(stage)
     return columns
+
+
+def _runs_on_columns(pipeline: Pipeline) -> bool:
+    for stage in pipeline.stages:
+        if isinstance(stage, tree.Unpack) or (isinstance(stage, tree.Logfmt) and stage.strict):
+            return False
+    if sum(len(template.nodes) for template in pipeline.templates) > _TEMPLATE_NODES_MAX:
+        return False
+    return all(template.only_inserts_labels for template in pipeline.templates)
 
 
 class ProcessedColumns:
@@ -85,10 +115,20 @@ class ProcessedColumns:
         self._labels: dict[str, Objects] = {}
         # The lines in which only a user's parser supplies a label, so that a stage may replace it.
         self._is_field: dict[str, Mask] = {}
+        self._texts: TextColumn | None = None
+        # The characters that templates have written for each line.
+        self._written = np.zeros(lines.count, np.intp)
         #: The lines that have passed all filters so far.
         self.is_kept = np.ones(lines.count, bool)
         #: The lines about which this object says nothing.
         self.is_unsure = np.zeros(lines.count, bool)
+
+    @property
+    def texts(self) -> TextColumn:
+        """The text of each line. It is valid only for the lines that are kept."""
+        if self._texts is None:
+            self._texts = self._lines.read_texts()
+        return self._texts
 
     def get(self, name: str) -> Objects:
         """Return the values of a label, which are empty where the label is missing."""
@@ -128,20 +168,25 @@ class ProcessedColumns:
                 self._parse_json(stage)
             case tree.Logfmt():
                 self._parse_logfmt(stage)
+            case tree.Regexp() | tree.Pattern():
+                self._capture(stage)
+            case tree.Decolorize():
+                self._texts = self.texts.without(COLOUR.pattern)
+            case tree.LineFormat():
+                texts = self._rendered(parse_template(stage.template.text))
+                self._texts = TextColumn.of(texts.tolist())
             case tree.LabelFormat():
-                self._rename(stage)
+                self._format_labels(stage)
+            case tree.LineFilter():
+                self.is_kept = passing_texts(stage, self.texts, self.is_kept)
             case tree.Drop():
                 self._drop(stage)
             case tree.Keep():
                 self._keep(stage)
-            case tree.Matcher() | tree.Comparison() | tree.Junction():
+            case tree.Matcher() | tree.Comparison() | tree.AddressMatcher() | tree.Junction():
                 self.is_kept = self._passing(stage, self.is_kept)
             case _:
                 raise AssertionError(f"{stage} cannot run on columns")
-
-    @cached_property
-    def _texts(self) -> TextColumn:
-        return self._lines.read_texts()
 
     def _fill_from_parsers(self, name: str, fields: list[str]) -> None:
         found = parser_values(self._lines.read_lines(), fields)
@@ -152,20 +197,35 @@ class ProcessedColumns:
 
     def _parse_json(self, stage: tree.Json) -> None:
         rows = np.flatnonzero(self.is_kept)
-        labels = JsonLabels(stage, self._texts.only(self.is_kept))
+        labels = JsonLabels(stage, self.texts.only(self.is_kept))
         self.is_unsure[rows[labels.is_unsure]] = True
-        self._extract(labels.values)
+        self._extract(self._names, labels.values)
         has_failed = self.is_kept.copy()
         has_failed[rows] = labels.has_failed
         self.fail(has_failed, *json_error(stage))
 
     def _parse_logfmt(self, stage: tree.Logfmt) -> None:
-        self._extract(partial(logfmt_values, stage, self._texts.only(self.is_kept)))
+        self._extract(self._names, partial(logfmt_values, stage, self.texts.only(self.is_kept)))
 
-    def _extract(self, values_of: Callable[[str], LabelValues]) -> None:
+    def _capture(self, stage: tree.Regexp | tree.Pattern) -> None:
+        names = [name for name in captured_names(stage) if name in self._names]
+        if not names or not self.is_kept.any():
+            return
+        lines = self.texts.only(self.is_kept)
+        labels: dict[str, Objects] | None
+        if isinstance(stage, tree.Pattern):
+            labels = pattern_labels(parse_pattern(stage.expression), lines, names)
+        else:
+            labels = regexp_labels(stage.expression, lines, names)
+        if labels is None:
+            self.is_unsure |= self.is_kept
+        else:
+            self._extract(names, lambda name: LabelValues(labels[name], np.zeros(len(lines), bool)))
+
+    def _extract(self, names: list[str], values_of: Callable[[str], LabelValues]) -> None:
         """Fill the labels that the kept lines lack."""
         rows = np.flatnonzero(self.is_kept)
-        for name in self._names:
+        for name in names:
             texts = self.get(name)
             is_missing = ~mask_of(texts[rows])
             is_field = self._is_field.get(name)
@@ -179,15 +239,47 @@ class ProcessedColumns:
                     is_field[rows[is_missing]] = False
                 texts[rows[is_missing]] = found.texts[is_missing]
 
-    def _rename(self, stage: tree.LabelFormat) -> None:
-        for new, old in stage.assignments:
-            assert isinstance(old, str)
-            has_value = mask_of(self.get(old))
-            texts = self.get(old)[has_value]
-            self.get(old)[has_value] = ""
-            self.get(new)[has_value] = texts
-            if new in self._is_field:
-                self._is_field[new][has_value] = False
+    def _format_labels(self, stage: tree.LabelFormat) -> None:
+        assignments = assignments_of(stage)
+        rendered: dict[str, Objects] = {}
+        for name, source in assignments:
+            if isinstance(source, str):
+                rows = mask_of(self.get(source))
+                texts = self.get(source)[rows]
+                self.get(source)[rows] = ""
+            else:
+                rendered = rendered or {
+                    label: self._rendered(template)
+                    for label, template in assignments
+                    if not isinstance(template, str)
+                }
+                rows = self.is_kept
+                texts = rendered[name][rows]
+            self.get(name)[rows] = texts
+            if name in self._is_field:
+                self._is_field[name][rows] = False
+
+    def _rendered(self, template: ParsedTemplate) -> Objects:
+        """Return the output of a template that only inserts labels, for the kept lines."""
+        lengths = {name: lengths_of(self.get(name).tolist()) for name in template.labels}
+        parts: list[str | Label] = [
+            node for node in template.nodes if isinstance(node, str | Label)
+        ]
+        for part in parts:
+            self._written += len(part) if isinstance(part, str) else lengths[part.name]
+        is_small = self.is_kept & (self._written <= _WRITTEN_PER_LINE_MAX)
+        if self._written[is_small].sum() > _WRITTEN_MAX:
+            is_small[:] = False
+        self.is_unsure |= self.is_kept & ~is_small
+        count = int(is_small.sum())
+        values = {name: self.get(name)[is_small].tolist() for name in template.labels}
+        pieces = [
+            repeat(part, count) if isinstance(part, str) else values[part.name] for part in parts
+        ]
+        texts = np.full(self._lines.count, "", object)
+        if pieces:
+            texts[is_small] = objects_of(map("".join, zip(*pieces, strict=True)), count)
+        return texts
 
     def _drop(self, stage: tree.Drop) -> None:
         selected = {name: self._selected(stage, name) for name in self._names}
@@ -215,7 +307,12 @@ class ProcessedColumns:
             passes = among.copy()
             passes[among] = accepted_values(condition, self.get(condition.name)[among])
             return passes
-        assert isinstance(condition, tree.Junction)
+        if isinstance(condition, tree.AddressMatcher):
+            values = self.get(condition.name)
+            passes = among & mask_of(values)
+            found = accepted_texts(address_test(condition.addresses), values[passes].tolist())
+            passes[passes] = found if condition.operator == "=" else ~found
+            return passes
         if condition.operator == "and":
             for part in condition.filters:
                 among = self._passing(part, among)

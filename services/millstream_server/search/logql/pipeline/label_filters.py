@@ -5,9 +5,15 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from millstream_server.search.language.patterns import Regex
+from millstream_server.search.logql.pipeline.addresses import address_test
 from millstream_server.search.logql.pipeline.processed import Filter, ProcessedLine
-from millstream_server.search.logql.syntax.tree import Comparison, Junction, LabelFilter, Matcher
+from millstream_server.search.logql.regexes import regex_for
+from millstream_server.search.logql.syntax.tree import (
+    AddressMatcher,
+    Comparison,
+    LabelFilter,
+    Matcher,
+)
 from millstream_server.search.logql.syntax.units import convert
 
 COMPARISONS: dict[str, Callable[[Any, Any], Any]] = {
@@ -27,8 +33,8 @@ def acceptor_for(matcher: Matcher) -> Callable[[str], bool]:
     is_positive = matcher.operator == "=~"
     if matcher.value == ".+":  # Most dashboards use it, and a call of RE2 takes microseconds.
         return lambda value: bool(value) == is_positive
-    pattern = Regex(f"(?s){matcher.value}")
-    return lambda value: pattern.matches_whole(value) == is_positive
+    pattern = f"(?s){matcher.value}"
+    return lambda value: regex_for(pattern).matches_whole(value) == is_positive
 
 
 def filter_for(condition: LabelFilter) -> Filter:
@@ -39,7 +45,8 @@ def filter_for(condition: LabelFilter) -> Filter:
         return lambda line: accepts(line.get(name))
     if isinstance(condition, Comparison):
         return partial(_compares, condition)
-    assert isinstance(condition, Junction)
+    if isinstance(condition, AddressMatcher):
+        return partial(_has_address, condition, address_test(condition.addresses).accepts)
     filters = list(map(filter_for, condition.filters))
     combine = all if condition.operator == "and" else any
     return lambda line: combine(passes(line) for passes in filters)
@@ -48,6 +55,14 @@ def filter_for(condition: LabelFilter) -> Filter:
 def conversion_error(comparison: Comparison) -> tuple[str, str]:
     """Return the kind and the details of the error for a value that cannot be converted."""
     return "LabelFilterErr", f"cannot convert {comparison.name} to {comparison.unit}"
+
+
+def _has_address(
+    matcher: AddressMatcher, contains: Callable[[str], object], line: ProcessedLine
+) -> bool:
+    """As in a comparison, a line without the label passes neither ``=`` nor ``!=``."""
+    text = line.get(matcher.name)
+    return bool(text) and bool(contains(text)) == (matcher.operator == "=")
 
 
 def _compares(comparison: Comparison, line: ProcessedLine) -> bool:

@@ -64,8 +64,7 @@ def unpack(line: ProcessedLine) -> None:
     """Run ``| unpack``, which restores a line and the labels that its sender packed around it."""
     texts = {key: value for key, value in _members(line).items() if type(value) is str}
     if _PACKED_LINE in texts:
-        line.text = without_surrogates(texts.pop(_PACKED_LINE))
-        line.members = None
+        line.replace_text(without_surrogates(texts.pop(_PACKED_LINE)))
         _flatten(texts, line)
 
 

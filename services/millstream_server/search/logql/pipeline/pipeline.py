@@ -11,7 +11,9 @@ from millstream_server.search.language.parser import QueryError
 from millstream_server.search.language.requirements import Requirements
 from millstream_server.search.language.terms import FieldCondition
 from millstream_server.search.logql.errors import LogQLError
+from millstream_server.search.logql.pipeline.formats import templates_of
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for, filter_for
+from millstream_server.search.logql.pipeline.line_filters import text_filter_for
 from millstream_server.search.logql.pipeline.parser_labels import labels_by_field, parser_labels_of
 from millstream_server.search.logql.pipeline.processed import (
     ERROR,
@@ -20,16 +22,15 @@ from millstream_server.search.logql.pipeline.processed import (
     Needed,
     ProcessedLine,
 )
-from millstream_server.search.logql.pipeline.required_literals import literals_for
+from millstream_server.search.logql.pipeline.required_literals import required_by
 from millstream_server.search.logql.pipeline.stages import (
     function_for,
     may_change,
-    may_fail,
     names_read,
-    text_filter_for,
 )
 from millstream_server.search.logql.syntax import tree
 from millstream_server.search.logql.syntax.parser import parse_log_query
+from millstream_server.search.logql.templates.functions.table import TIMESTAMP
 
 _ALWAYS_PRESENT = (streams.TOPIC, streams.SERVICE_NAME, streams.DETECTED_LEVEL)
 
@@ -62,8 +63,6 @@ class Pipeline:
         }
         #: True if a line's text may differ from its stored text.
         self.changes_text = False
-        #: True if a stage may leave a line with an error.
-        self.may_fail = False
         #: The filters of the stored text. They run first, because they need no labels.
         self.line_filters: list[tree.LineFilter] = []
         #: The other stages that have an effect.
@@ -73,6 +72,10 @@ class Pipeline:
                 self._add(stage)
         #: True if one of ``stages`` can exclude a line.
         self.has_later_filters = any(map(_is_filter, self.stages))
+        #: The templates of all stages.
+        self.templates = [template for stage in self.stages for template in templates_of(stage)]
+        #: True if the lines must come with their ``time_ns``.
+        self.reads_time = any(TIMESTAMP in template.functions for template in self.templates)
         self._text_filters = list(map(text_filter_for, self.line_filters))
         self._needed = None if reads is None else self._needed_for(reads)
         #: The label for each field of a parser that may be read.
@@ -122,13 +125,7 @@ class Pipeline:
         return iter(())
 
     def required(self) -> Requirements:
-        usable: list[tree.Stage] = []
-        has_renamed = False
-        for stage in self.query.stages:
-            has_renamed |= isinstance(stage, tree.LabelFormat)
-            if isinstance(stage, tree.LineFilter) or not has_renamed:
-                usable.append(stage)
-        return [literals for stage in (*usable, *self.matchers) for literals in literals_for(stage)]
+        return required_by(self.query)
 
     def conditions(self) -> Iterator[FieldCondition]:
         return (FieldCondition(LineField(field), "text") for field, _ in self._cell_tests)
@@ -138,13 +135,11 @@ class Pipeline:
             self.line_filters.append(stage)
             return
         self.stages.append(stage)
-        self.changes_text |= isinstance(stage, tree.Unpack)
-        clears_errors = stage == tree.Matcher(ERROR, "=", "") or (
-            isinstance(stage, tree.Drop) and ERROR in stage.labels
-        )
-        self.may_fail = may_fail(stage) or (self.may_fail and not clears_errors)
+        self.changes_text |= isinstance(stage, tree.Unpack | tree.Decolorize | tree.LineFormat)
 
     def _needed_for(self, reads: Iterable[str]) -> Needed:
+        if any(template.reads_all_labels for template in self.templates):
+            return None
         names = {*reads, ERROR, ERROR_DETAILS}
         names.update(*map(names_read, (*self.matchers, *self.stages)))
         # Such a label depends on the labels whose names it had to avoid.
@@ -197,6 +192,9 @@ class Pipeline:
         processed = ProcessedLine(text, labels, metadata)
         if self.parser_labels:
             processed.fields = parser_labels_of(line, self.parser_labels)
+        if self.reads_time:
+            assert line.time_ns is not None
+            processed.time_ns = line.time_ns
         if text == line.text:
             processed.members = _written_members(line)
         for function in self._functions:

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import Any
 
 from millstream_server.logs.line.streams import EXTRACTED
+from millstream_server.search.logql.templates.limits import Budget
 
 ERROR = "__error__"
 ERROR_DETAILS = "__error_details__"
@@ -12,7 +13,7 @@ ERROR_DETAILS = "__error_details__"
 class ProcessedLine:
     """A line's text and labels. No name occurs in more than one kind of label."""
 
-    __slots__ = ("fields", "members", "metadata", "parsed", "stream", "text")
+    __slots__ = ("budget", "fields", "members", "metadata", "parsed", "stream", "text", "time_ns")
 
     def __init__(self, text: str, stream: dict[str, str], metadata: dict[str, str]) -> None:
         self.text = text
@@ -23,6 +24,10 @@ class ProcessedLine:
         self.fields: dict[str, str] = {}
         #: The members of the text, if it has already been parsed as a JSON object.
         self.members: dict[str, Any] | None = None
+        #: Valid only if a template reads ``__timestamp__``.
+        self.time_ns = 0
+        #: The first template creates it.
+        self.budget: Budget | None = None
 
     def get(self, name: str) -> str:
         """Return the value of a label, which is empty if the label is missing."""
@@ -45,6 +50,17 @@ class ProcessedLine:
             name += EXTRACTED
         if name and not self.parsed.get(name):
             self.parsed[name] = value
+
+    def assign(self, name: str, value: str) -> None:
+        """Replace a label of any kind. An empty value removes it."""
+        self.remove(name)
+        if value:
+            self.parsed[name] = value
+
+    def replace_text(self, text: str) -> None:
+        """Change the text that later stages see, and that a log query returns."""
+        self.text = text
+        self.members = None
 
     def remove(self, name: str) -> None:
         """Remove a label, if the line has it."""

@@ -6,33 +6,61 @@ spell, such as ``topic``.
 """
 
 import operator
+from collections.abc import Iterator
 
 from millstream_server.logs.line.levels import LEVEL, rank_of
 from millstream_server.logs.line.streams import DETECTED_LEVEL, SERVICE_NAME, TOPIC, UNKNOWN_SERVICE
-from millstream_server.search.language.patterns import Regex
 from millstream_server.search.language.requirements import Requirements
 from millstream_server.search.language.terms import ComparesLevel
+from millstream_server.search.logql.pipeline.addresses import common_prefix
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for
 from millstream_server.search.logql.pipeline.processed import ERROR, ERROR_DETAILS
+from millstream_server.search.logql.regexes import regex_for
 from millstream_server.search.logql.syntax import tree
+from millstream_server.search.logql.syntax.line_patterns import parse_pattern
 
 # Each of these values of `detected_level` stands for a single rank.
 _PLAIN_LEVELS = ("trace", "debug", "warn", "error")
 
 
-def literals_for(stage: tree.Stage) -> Requirements:
-    """Return the requirements of a stage, provided that no label has been renamed."""
+def required_by(query: tree.LogQuery) -> Requirements:
+    """Return the requirements of a selector and its stages."""
+    stages = (*_on_stored_data(query.stages), *query.matchers)
+    return [literals for stage in stages for literals in _literals_for(stage)]
+
+
+def _on_stored_data(stages: tuple[tree.Stage, ...]) -> Iterator[tree.Stage]:
+    """Yield the filters whose text or labels the record spells. After ``decolorize``, for example,
+    a text can span a colour code that the record has in the middle of it."""
+    is_text_stored = True
+    are_labels_stored = True
+    for stage in stages:
+        if isinstance(stage, tree.LineFormat | tree.Decolorize):
+            is_text_stored = False
+        elif isinstance(stage, tree.LabelFormat):
+            are_labels_stored = False
+        elif isinstance(stage, tree.Parser):
+            are_labels_stored &= is_text_stored
+        elif is_text_stored if isinstance(stage, tree.LineFilter) else are_labels_stored:
+            yield stage
+
+
+def _literals_for(stage: tree.Stage) -> Requirements:
     match stage:
         case tree.LineFilter(operator="|="):
-            return _any_of([_literal(value) for value in stage.values])
+            texts = (*stage.values, *map(common_prefix, stage.addresses))
+            return _any_of(list(map(_literal, texts)))
+        case tree.LineFilter(operator="|>"):
+            longest = (max(parse_pattern(value).literals, key=len) for value in stage.values)
+            return _any_of(list(map(_literal, longest)))
         case tree.LineFilter(operator="|~"):
-            return _any_of([Regex(value).literals() for value in stage.values])
+            return _any_of([regex_for(value).literals() for value in stage.values])
         case tree.Matcher(operator="=" | "=~"):
             return _in_label(stage)
         case tree.Junction(operator="or"):
-            return _any_of(list(map(literals_for, stage.filters)))
+            return _any_of(list(map(_literals_for, stage.filters)))
         case tree.Junction():
-            return [literals for part in stage.filters for literals in literals_for(part)]
+            return [literals for part in stage.filters for literals in _literals_for(part)]
     return ()
 
 
@@ -45,7 +73,7 @@ def _in_label(matcher: tree.Matcher) -> Requirements:
         return ()
     if name == SERVICE_NAME and acceptor_for(matcher)(UNKNOWN_SERVICE):
         return ()
-    return _literal(value) if matcher.operator == "=" else Regex(value).literals()
+    return _literal(value) if matcher.operator == "=" else regex_for(value).literals()
 
 
 def _literal(text: str) -> Requirements:

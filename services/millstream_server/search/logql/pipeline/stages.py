@@ -4,8 +4,15 @@ from collections.abc import Callable
 from functools import partial
 
 from millstream_server.logs.line.streams import EXTRACTED
-from millstream_server.search.language.patterns import Regex
+from millstream_server.search.logql.pipeline.formats import (
+    assignments_of,
+    decolorize,
+    format_labels,
+    format_line,
+    templates_of,
+)
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for, filter_for
+from millstream_server.search.logql.pipeline.line_filters import text_filter_for
 from millstream_server.search.logql.pipeline.parsers import (
     extract_json,
     extract_logfmt,
@@ -19,7 +26,15 @@ from millstream_server.search.logql.pipeline.processed import (
     Needed,
     ProcessedLine,
 )
+from millstream_server.search.logql.pipeline.text_parsers import (
+    captured_names,
+    extract_pattern,
+    extract_regexp,
+)
 from millstream_server.search.logql.syntax import tree
+from millstream_server.search.logql.syntax.line_patterns import parse_pattern
+from millstream_server.search.logql.templates.functions.table import LINE
+from millstream_server.search.logql.templates.parser import parse_template
 
 
 def function_for(stage: tree.Stage, needed: Needed) -> Filter | Change:
@@ -34,38 +49,43 @@ def function_for(stage: tree.Stage, needed: Needed) -> Filter | Change:
             return partial(extract_logfmt, stage)
         case tree.Unpack():
             return unpack
+        case tree.Regexp():
+            return partial(extract_regexp, stage)
+        case tree.Pattern():
+            return partial(extract_pattern, parse_pattern(stage.expression))
+        case tree.Decolorize():
+            return decolorize
+        case tree.LineFormat():
+            return partial(format_line, parse_template(stage.template.text))
         case tree.LabelFormat():
-            return partial(_rename, stage)
+            return partial(format_labels, assignments_of(stage))
         case tree.Drop() | tree.Keep():
             listed: _Listed = [
                 (label, None) if isinstance(label, str) else (label.name, acceptor_for(label))
                 for label in stage.labels
             ]
             return partial(_drop if isinstance(stage, tree.Drop) else _keep, listed)
-    assert isinstance(stage, tree.LabelFilter)
     return filter_for(stage)
 
 
-def text_filter_for(stage: tree.LineFilter) -> Callable[[str], bool]:
-    """Return the test of a line's text."""
-    values = stage.values
-    is_positive = stage.operator in ("|=", "|~")
-    if stage.operator in ("|=", "!="):
-        return lambda text: any(value in text for value in values) == is_positive
-    patterns = list(map(Regex, values))
-    return lambda text: any(each.first_match(text) is not None for each in patterns) == is_positive
-
-
 def names_read(stage: tree.Stage) -> set[str]:
-    """Return the labels by which a stage filters lines, or that it renames."""
+    """Return the labels by which a stage filters lines, or that it renames or inserts."""
     match stage:
         case tree.Junction():
             return {name for part in stage.filters for name in names_read(part)}
-        case tree.Matcher() | tree.Comparison():
+        case tree.Matcher() | tree.Comparison() | tree.AddressMatcher():
             return {stage.name}
-        case tree.LabelFormat():
-            return {old for _, old in stage.assignments if isinstance(old, str)}
-    return set()
+    names = {name for template in templates_of(stage) for name in template.labels}
+    if isinstance(stage, tree.LabelFormat):
+        names.update(old for _, old in stage.assignments if isinstance(old, str))
+    return names
+
+
+def reads_text(stage: tree.Stage) -> bool:
+    """True if the result of a stage can depend on the text of a line."""
+    if isinstance(stage, tree.LabelFormat):
+        return any(LINE in template.functions for template in templates_of(stage))
+    return isinstance(stage, tree.LineFilter | tree.Parser | tree.Decolorize | tree.LineFormat)
 
 
 def may_change(stage: tree.Stage, name: str, *, is_present: bool) -> bool:
@@ -79,8 +99,10 @@ def may_change(stage: tree.Stage, name: str, *, is_present: bool) -> bool:
             return not is_present and (is_named or name.endswith(EXTRACTED))
         case tree.Json() | tree.Logfmt() | tree.Unpack():
             return not is_present
+        case tree.Regexp() | tree.Pattern():
+            return not is_present and (name in captured_names(stage) or name.endswith(EXTRACTED))
         case tree.LabelFormat():
-            return any(name in rename for rename in stage.assignments)
+            return any(name in assignment for assignment in stage.assignments)
         case tree.Drop():
             names = [label if isinstance(label, str) else label.name for label in stage.labels]
             return name in names or (name == ERROR_DETAILS and ERROR in names)
@@ -95,7 +117,8 @@ def may_fail(stage: tree.Stage) -> bool:
         return any(map(may_fail, stage.filters))
     if isinstance(stage, tree.Logfmt):
         return stage.strict
-    return isinstance(stage, tree.Json | tree.Unpack | tree.Comparison)
+    # Even a template that only inserts labels can exceed the limit on its output.
+    return isinstance(stage, tree.Json | tree.Unpack | tree.Comparison) or bool(templates_of(stage))
 
 
 _Listed = list[tuple[str, Callable[[str], bool] | None]]
@@ -116,11 +139,3 @@ def _keep(listed: _Listed, line: ProcessedLine) -> None:
     kept = _selected(listed, line) | {ERROR, ERROR_DETAILS}
     for name in {*line.stream, *line.metadata, *line.parsed, *line.fields} - kept:
         line.remove(name)
-
-
-def _rename(stage: tree.LabelFormat, line: ProcessedLine) -> None:
-    for new, old in stage.assignments:
-        if isinstance(old, str) and (value := line.get(old)):
-            line.remove(old)
-            line.remove(new)
-            line.parsed[new] = value

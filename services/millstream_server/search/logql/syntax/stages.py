@@ -9,6 +9,7 @@ from millstream_server.search.logql.syntax.addresses import parse_address_range
 from millstream_server.search.logql.syntax.line_patterns import LinePattern, parse_pattern
 from millstream_server.search.logql.syntax.tokens import Tokens, unquote
 from millstream_server.search.logql.syntax.units import convert
+from millstream_server.search.logql.templates.parser import parse_template
 
 _MATCH_OPERATORS = get_args(tree.MatchOperator)
 _LINE_OPERATORS = get_args(tree.LineOperator)
@@ -182,7 +183,14 @@ def _regexp(tokens: Tokens) -> tree.Regexp:
 
 
 def _template(tokens: Tokens) -> tree.Template:
-    return tree.Template(tokens.string())
+    text = tokens.string()
+    try:
+        template = parse_template(text)
+    except ValueError as error:
+        raise tokens.error(f"invalid template: {error}") from None
+    for regex in template.regexes:
+        check_capturing_regex(tokens, regex)
+    return tree.Template(text)
 
 
 def _stage(tokens: Tokens) -> tree.Stage:

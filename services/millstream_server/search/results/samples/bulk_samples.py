@@ -25,8 +25,8 @@ from millstream_server.search.logql.columns.processed_columns import (
     processed_columns,
 )
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
-from millstream_server.search.logql.pipeline.processed import ERROR
-from millstream_server.search.logql.pipeline.stages import names_read
+from millstream_server.search.logql.pipeline.processed import ERROR, ERROR_DETAILS
+from millstream_server.search.logql.pipeline.stages import may_fail, names_read
 from millstream_server.search.logql.series import Labels
 from millstream_server.search.logql.syntax import tree
 from millstream_server.search.results.samples.functions import Reducer, measures_bytes
@@ -57,8 +57,11 @@ class BulkSamples:
         pipeline: Pipeline,
         windows: SampleWindows,
         series_fields: Set[str],
+        *,
+        fails_on_error: bool,
     ) -> None:
         """``series_fields`` are the parsers' labels that a grouping with ``without`` keeps."""
+        self._fails_on_error = fails_on_error
         self._series_fields = series_fields
         self._rows = rows
         self._grouping = grouping
@@ -125,7 +128,7 @@ class BulkSamples:
         windows = self._windows
         if windows.range_ns + windows.steps * windows.step_ns >= _EXTENT_NS_MAX:
             return None
-        has_parser = any(isinstance(stage, tree.Json | tree.Logfmt) for stage in pipeline.stages)
+        has_parser = any(isinstance(stage, tree.Parser) for stage in pipeline.stages)
         if self._grouping.without and has_parser:  # Every member of a line is then a label.
             return None
         reads = set() if self._grouping.without else set(self._grouping.names)
@@ -137,7 +140,9 @@ class BulkSamples:
         self, node: tree.RangeAggregation, pipeline: Pipeline, columns: ProcessedColumns
     ) -> None:
         needs_line = np.zeros(len(self._rows), bool)
-        if measures_bytes(node):
+        if measures_bytes(node) and pipeline.changes_text:
+            self._values = np.diff(columns.texts.bounds).astype(np.float64)
+        elif measures_bytes(node):
             self._values = self._rows.lines.raw.sizes.astype(np.float64)
         elif node.unwrap:
             columns.is_kept &= mask_of(columns.get(node.unwrap.name))
@@ -148,15 +153,17 @@ class BulkSamples:
             needs_line |= columns.is_kept & ~is_number
             for stage in node.unwrap.filters:
                 columns.run(stage)
-        if pipeline.may_fail or node.unwrap:
+        if self._fails_on_error:
             needs_line |= columns.is_kept & mask_of(columns.get(ERROR))
         if self._grouping.without:
             # These labels and the headers determine all others.
             for name in DERIVED_FROM:
                 self._label_columns[name], is_unsure = self._lines.label(name, or_metadata=False)
                 needs_line |= is_unsure
-            renames = (stage for stage in pipeline.stages if isinstance(stage, tree.LabelFormat))
-            for name in set(self._series_fields).union(*map(names_read, renames)):
+            if any(map(may_fail, pipeline.stages)):
+                self._field_columns += map(columns.get, (ERROR, ERROR_DETAILS))
+            formats = (stage for stage in pipeline.stages if isinstance(stage, tree.LabelFormat))
+            for name in set(self._series_fields).union(*map(names_read, formats)):
                 if fields := pipeline.fields_for(name):
                     texts, is_unsure = parser_values(self._rows.lines, fields)
                     self._field_columns.append(texts)

@@ -16,7 +16,7 @@ from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.logql.pipeline.processed import ERROR, ERROR_DETAILS, ProcessedLine
 from millstream_server.search.logql.pipeline.stages import names_read
 from millstream_server.search.logql.series import Labels
-from millstream_server.search.logql.syntax.tree import Grouping, Keep
+from millstream_server.search.logql.syntax.tree import Grouping, Keep, LogQuery
 from millstream_server.search.logql.syntax.units import convert
 from millstream_server.search.results.samples.bulk_samples import BulkSamples, SampleGroup
 from millstream_server.search.results.samples.functions import (
@@ -26,6 +26,7 @@ from millstream_server.search.results.samples.functions import (
     reducer_for,
 )
 from millstream_server.search.results.samples.states import SampleStates, series_bytes, write_series
+from millstream_server.search.results.samples.used_stages import fails_on_error, used_stages
 from millstream_server.search.results.samples.windows import SampleWindows
 from millstream_server.search.scan.collectors import LineCollector, PerLineCollector
 from millstream_server.search.scan.counting.counter import FineBorders, GroupCounts
@@ -38,13 +39,16 @@ _STATE_BYTES_MAX = 1 << 20
 _QUOTED_LENGTH_MAX = 200
 # This limits the work that is lost when the states are full.
 _BULK_ROWS_MAX = 16_384
+# A line without a valid value fails even a query that asks for errors.
+_UNCONVERTED = float("nan")
 
 
 def sample_collector(request: pb.SearchSpanRequest, term: Term | None) -> LineCollector:
     """Return a collector that also takes counts, if a count can stand for the pipeline."""
     assert isinstance(term, Pipeline)
     asked = request.samples
-    narrowed = _narrowed(term, asked.expression, Grouping(tuple(asked.grouping), asked.without))
+    grouping = Grouping(tuple(asked.grouping), asked.without)
+    narrowed = _narrowed(term, asked.expression, grouping, tuple(asked.outer_grouping))
     if asked.counting.interval_ms and all(map(narrowed.keeps, asked.grouping)):
         return _CountedSampleCollector(request, narrowed)
     return _BulkSampleCollector(request, narrowed)
@@ -70,7 +74,7 @@ class _SampleCollector(PerLineCollector):
         self._partition = request.partition
         self._unwrap = node.unwrap
         self._filters = [filter_for(each) for each in node.unwrap.filters] if node.unwrap else []
-        self._may_fail = self._pipeline.may_fail or node.unwrap is not None
+        self._fails_on_error = fails_on_error(node, self._grouping, asked.outer_grouping)
         self._measures_bytes = measures_bytes(node)
         self._reducer = reducer_for(node)
         self._states = SampleStates(self._reducer)
@@ -99,7 +103,7 @@ class _SampleCollector(PerLineCollector):
         value = None if processed is None else self._value_of(processed, raw or b"")
         if processed is None or value is None:
             return
-        if self._may_fail and processed.get(ERROR):
+        if value is _UNCONVERTED or (self._fails_on_error and processed.get(ERROR)):
             self._fail(processed, offset)
             return
         state = reducer.of((sort_ms, nanos, offset, value) if reducer.needs_time else value)
@@ -125,7 +129,9 @@ class _SampleCollector(PerLineCollector):
         if value is None:
             details = f"cannot convert {unwrap.name}={text[:_QUOTED_LENGTH_MAX]!r} to {unwrap.unit}"
             processed.fail("SampleExtractionErr", details)
-        return (value or 0.0) if all(accepts(processed) for accepts in self._filters) else None
+        if not all(accepts(processed) for accepts in self._filters):
+            return None
+        return _UNCONVERTED if value is None else value or 0.0
 
     def _labels_of(self, processed: ProcessedLine) -> Labels:
         names = self._grouping.names
@@ -153,7 +159,13 @@ class _BulkSampleCollector(_SampleCollector):
             return self._add_lines(rows, np.ones(len(rows), bool))
         rows = rows.nearest(_BULK_ROWS_MAX)
         samples = BulkSamples(
-            rows, self._node, self._grouping, self._pipeline, self._windows, self._series_fields
+            rows,
+            self._node,
+            self._grouping,
+            self._pipeline,
+            self._windows,
+            self._series_fields,
+            fails_on_error=self._fails_on_error,
         )
         groups, fitting_count = self._fitting_groups(rows, samples)
         count = self._add_lines(rows, samples.needs_line & rows.is_nearest(fitting_count))
@@ -229,12 +241,16 @@ class _CountedSampleCollector(_SampleCollector, GroupCollector):
 
 
 @lru_cache(maxsize=64)
-def _narrowed(pipeline: Pipeline, expression: str, grouping: Grouping) -> Pipeline:
-    """Return a pipeline that computes only the labels which a range aggregation reads."""
+def _narrowed(
+    pipeline: Pipeline, expression: str, grouping: Grouping, outer_names: tuple[str, ...]
+) -> Pipeline:
+    """Return a pipeline that computes only the text and the labels which an aggregation reads."""
+    node = range_aggregation_in(expression)
+    query = LogQuery(pipeline.query.matchers, used_stages(node, grouping, outer_names))
     if grouping.without:
-        return pipeline
-    unwrap = range_aggregation_in(expression).unwrap
-    reads: set[str] = set().union(*map(names_read, pipeline.stages))
+        return Pipeline(query, parser_fields=pipeline.parser_labels)
+    unwrap = node.unwrap
+    reads: set[str] = set().union(*map(names_read, query.stages))
     if unwrap:
         reads.update([unwrap.name], *map(names_read, unwrap.filters))
     fields = set(pipeline.parser_labels)
@@ -242,7 +258,7 @@ def _narrowed(pipeline: Pipeline, expression: str, grouping: Grouping) -> Pipeli
         # Grafana's log volume groups by both names. A parser's level is in `detected_level`, which
         # summaries can count.
         fields.discard(LEVEL.name)
-    return Pipeline(pipeline.query, reads.union(grouping.names), fields)
+    return Pipeline(query, reads.union(grouping.names), fields)
 
 
 def _kept_names(pipeline: Pipeline) -> list[str]:

@@ -15,6 +15,7 @@ from millstream_server.search.logql.syntax.printer import format_query
 from millstream_server.search.logql.syntax.tree import Grouping, LogQuery, RangeAggregation
 from millstream_server.search.results.samples.functions import is_additive, reducer_for
 from millstream_server.search.results.samples.states import SampleStates, series_in
+from millstream_server.search.results.samples.used_stages import fails_on_error, used_stages
 from millstream_server.search.results.samples.windows import SampleWindows, Span
 
 _STATE_BYTES_MAX = 64 << 20
@@ -160,9 +161,11 @@ def _count_for(
     """Return the count by which summaries and columns can stand for lines, or an empty one."""
     if node.function not in _COUNTING_FUNCTIONS or node.unwrap or grouping.without:
         return SearchCounting()
-    pipeline = Pipeline(node.query)
+    pipeline = Pipeline(LogQuery(node.query.matchers, used_stages(node, grouping, ())))
     bucket_ms = windows.bucket_ms
-    if bucket_ms is None or pipeline.may_fail or not all(map(pipeline.keeps, grouping.names)):
+    if bucket_ms is None or fails_on_error(node, grouping, ()):
+        return SearchCounting()
+    if not all(map(pipeline.keeps, grouping.names)):
         return SearchCounting()
     return SearchCounting(
         fields=[label_field(name, or_metadata=True) for name in grouping.names if name != TOPIC],

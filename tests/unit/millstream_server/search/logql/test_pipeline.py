@@ -64,6 +64,33 @@ def processed(stages, text):
         ('| logfmt | keep a="1", b="1"', "a=1 b=2", {"a": "1"}),
         ('| label_format x=app | app=""', "", {"x": "shop"}),
         ('|= "pod" | unpack != "pod"', '{"pod":"p","_entry":"hi"}', {"pod": "p"}),
+        ('| pattern "[<a>] <_> <b>"', "[x y] z ü v", {"a": "x y", "b": "ü v"}),
+        ('| pattern "[<a>] <b>"', " [x] y", {}),
+        ('| pattern "<a>: <b>, <c>"', "x: y z", {"a": "x", "b": "y z"}),
+        ('| pattern "<app> <b>."', "x y.z", {"app_extracted": "x", "b": "y"}),
+        (r"| regexp `(x|y)(?P<a>\d+)(?P<b>s)?`", "- y12 x3s", {"a": "12"}),
+        (r"| regexp `(?P<a>\d+)`", "none", {}),
+        ('|> "<_> took <_>s"', "it took 3s", {}),
+        ('|> "<_> took <_>s"', "it took s", None),
+        ('|> "took <_>"', "it took 3s", None),
+        ('!> "<_>s" or "a"', "it took 3s", None),
+        ('|= ip("10.0.0.0/8")', "from 10.1.2.3:443.", {}),
+        ('|= ip("10.0.0.0/8")', "110.1.2.3 10.1.2.3.4 10.1.2.300", None),
+        ('!= ip("10.0.0.1-10.0.0.9") or "x"', "10.0.0.10", {}),
+        ('|= ip("2001:db8::/32")', "source:2001:0DB8::1: refused", {}),
+        ('|= ip("::1")', "[::1]:80", {}),
+        ('|= ip("::/0")', "std::vector at 12:30:05 from 10.0.0.1", None),
+        ('| logfmt | a = ip("10.0.0.1")', "a=10.0.0.1:80", {"a": "10.0.0.1:80"}),
+        ('| logfmt | a != ip("10.0.0.1")', "a=::1", {"a": "::1"}),
+        ('| logfmt | a != ip("10.0.0.1")', "b=::1", None),
+        ('| decolorize |= "a=1" | logfmt', "\x1b[36ma\x1b[0m=1", {"a": "1"}),
+        ('| line_format "{{.app}}" |= "shop" != "old"', "old", {}),
+        ('| json | line_format "{{.m}}" | json', r'{"m":"{\"a\":1}"}', {"m": '{"a":1}', "a": "1"}),
+        ('| line_format "{{div 1 0}}" |= "old"', "old", {"__error__": "TemplateFormatErr"}),
+        ('| label_format app="{{.app}}!", b="{{.app}}"', "", {"app": "shop!", "b": "shop"}),
+        ('| label_format a=app, b="{{.a}}{{.app}}"', "", {"a": "shop", "b": "shop"}),
+        ('| label_format app="{{.missing}}" | app=""', "", {}),
+        ('| label_format a=`{{index . "trace"}}{{len __line__}}`', "é", {"a": "t12"}),
     ],
 )
 def test_stages_filter_a_line_and_extract_its_labels(stages, text, parsed):
@@ -83,7 +110,6 @@ def test_the_default_filters_of_grafana_need_no_line():
     assert pipeline.decide(FieldTable(3, {})).certain.all()
     assert pipeline.keeps("detected_level")
     assert not pipeline.keeps("level")
-    assert not pipeline.may_fail
 
 
 @pytest.mark.slow

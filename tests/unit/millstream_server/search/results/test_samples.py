@@ -175,16 +175,38 @@ async def test_unwrapped_values_are_reduced_in_overlapping_windows(call, referen
         (["n=Inf", "n=4"], "quantile_over_time(1, %s | logfmt | unwrap n [1h])", math.inf),
         (["n=1", "n=4"], "sum by (n) (sum_over_time(%s | logfmt | unwrap n [1h]))", 5),
         (["{}", "text"], "sum by (app) (count_over_time(%s | json | drop __error__ [1h]))", 2),
+        (["{}", "a", "b"], 'count_over_time(%s | json | __error__="JSONParserErr" [1h])', 2),
+        (["a", "b"], "sum by (__error__) (count_over_time(%s | json [1h]))", 2),
+        (["n=x", "n=1"], 'count_over_time(%s | logfmt | n > 5 | __error__!="" [1h])', 1),
+        (["a"] * 60, 'bytes_over_time(%s | line_format "é{{.app}}" [1h])', 180),
+        (["a", "b"], 'count_over_time(%s | line_format "{{div 1 0}}" [1h])', 2),
+        (["a"], 'count_over_time(%s | line_format "{{div 1 0}}" | __error__!="" [1h])', 1),
+        (["a"] * 60, 'count_over_time(%s | line_format "{{__timestamp__}}" |= ":07 +" [1h])', 1),
     ],
 )
 async def test_the_value_of_a_line(texts, query, expected):
     assert await value(log_of(texts), query % ALL) == expected
 
 
+@pytest.mark.parametrize(
+    "query",
+    [
+        'count_over_time(%s | logfmt | __error__="" | n > 5 [1h])',
+        'count_over_time(%s | logfmt | __error__="" and n > 5 [1h])',
+        'sum_over_time(%s | logfmt | unwrap n | __error__!="JSONParserErr" [1h])',
+        "sum by (__error__) (sum_over_time(%s | logfmt | unwrap n [1h]))",
+        'bytes_over_time(%s | line_format "{{div 1 .n}}" [1h])',
+    ],
+)
+async def test_an_error_that_a_query_has_not_asked_for_still_fails_it(query):
+    with pytest.raises(LogQLError, match="pipeline error"):
+        await sample(log_of(["n=x"] * 60), query % ALL)
+
+
 def odd_aggregation(random):
     query = odd_pipeline(random)
-    by = f"by ({', '.join(random.sample(LABELS, 2))})"
-    ending = random.choice(('| __error__=""', '| __error__=""', "| drop __error__", ""))
+    by = f"by ({', '.join(random.sample((*LABELS, '__error__'), 2))})"
+    ending = random.choice(('| __error__=""', '| __error__!=""', "| drop __error__", ""))
     if random.random() < 0.5:
         call = f"{random.choice(('rate', 'bytes_over_time'))}({query} {ending} [20s])"
         return random.choice((call, f"sum {by} ({call})", f"sum {by} ({call})"))
