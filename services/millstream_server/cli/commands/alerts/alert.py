@@ -8,9 +8,8 @@ import typer
 from millstream_server.cli.commands.alerts import options, reports
 from millstream_server.cli.commands.alerts.destination_options import (
     ANY_URL_OPTION,
-    UrlsByKind,
-    destinations_of,
-    with_url_options,
+    DestinationOptions,
+    with_destination_options,
 )
 from millstream_server.cli.commands.logs.arguments import (
     Extract,
@@ -36,7 +35,7 @@ from millstream_server.runtime.text.topic_patterns import LOG_TOPICS, is_pattern
 _TEST_TIMEOUT_S = 600
 
 
-@with_url_options
+@with_destination_options
 def create(
     invocation: Invocation,
     name: options.Name,
@@ -64,7 +63,7 @@ def create(
         ),
     ] = None,
     *,
-    urls: UrlsByKind,
+    given: DestinationOptions,
     labels: Annotated[
         list[str] | None,
         typer.Option("--label", metavar="KEY=VALUE", help="Add a label, such as `severity=page`."),
@@ -81,8 +80,8 @@ def create(
     The rule searches with your permissions. Only an administrator may pass a URL, which creates or
     reuses a destination. Other users name a destination with `--to`. For example:
 
-        millstream alert create errors @logs level=error --above 10 --slack URL
-        millstream alert create errors @logs level=error --above 10 --for 2m --keep-firing 10m
+        millstream alert create errors @logs level=error --above 10 \\
+            --for 2m --keep-firing 10m --slack URL
         millstream alert create slow @logs --stats 'p95(ms)' --above 500
         millstream alert create quiet @logs --silence --by service --to oncall
         millstream alert create new-errors @logs --new-pattern --to oncall
@@ -105,7 +104,7 @@ def create(
         description=description,
         **condition,
     )
-    destinations = destinations_of("", urls)
+    destinations = given.destinations("")
     with invocation.admin() as admin:
         try:
             changes = admin.apply_alerts(

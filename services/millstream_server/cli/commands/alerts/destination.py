@@ -7,9 +7,8 @@ import typer
 from millstream_server.cli.commands.alerts import reports
 from millstream_server.cli.commands.alerts.destination_options import (
     ANY_URL_OPTION,
-    UrlsByKind,
-    destinations_of,
-    with_url_options,
+    DestinationOptions,
+    with_destination_options,
 )
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
@@ -22,17 +21,24 @@ _Name = Annotated[
         metavar="NAME", help="The name of the destination.", autocompletion=complete_destination
     ),
 ]
-_COLUMNS = (Column("name", "name"), Column("kind", "kind"), Column("rules", "rules"))
+_COLUMNS = (
+    *(Column(key, key) for key in ("name", "kind", "rules")),
+    *(Column(key, key, wide=True) for key in ("recipients", "sender")),
+)
 
 
 def list_destinations(invocation: Invocation) -> None:
-    """List the destinations, without their URLs."""
+    """List the destinations, without their URLs and headers."""
     with invocation.admin() as admin:
         rules = [alert.rule for alert in admin.list_alerts()]
         rows = [
             {
                 "name": destination.name,
                 "kind": destination.kind,
+                "recipients": list(destination.recipients),
+                "sender": destination.sender,
+                "body": destination.body_template,
+                "contentType": destination.content_type,
                 "rules": [rule.name for rule in rules if destination.name in rule.destinations],
             }
             for destination in admin.list_alert_destinations()
@@ -43,12 +49,12 @@ def list_destinations(invocation: Invocation) -> None:
     invocation.output.show(rows, Table(_COLUMNS, spaced, empty=empty))
 
 
-@with_url_options
+@with_destination_options
 def create(
     invocation: Invocation,
     name: _Name,
     *,
-    urls: UrlsByKind,
+    given: DestinationOptions,
     replaces: Annotated[
         bool, typer.Option("--replace", help="Replace the destination if it exists.")
     ] = False,
@@ -59,8 +65,13 @@ def create(
     again. For example:
 
         millstream alert destination create oncall --slack @slack.url
+        millstream alert destination create pager --pagerduty @pagerduty.key
+        millstream alert destination create mail --email @smtp.url \\
+            --recipient ops@example.com --sender alerts@example.com
+        millstream alert destination create own --template URL \\
+            --body '{"text": "{{summary}}"}' --header Authorization=@token
     """
-    destinations = destinations_of(name, urls)
+    destinations = given.destinations(name)
     if len(destinations) != 1:
         raise UsageError(f"pass exactly one URL, with {ANY_URL_OPTION}")
     with invocation.admin() as admin:

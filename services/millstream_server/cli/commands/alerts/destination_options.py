@@ -1,7 +1,9 @@
-"""The options that pass the URL of a destination, such as ``--slack URL``: one for each kind."""
+"""The options that define destinations: one for each kind, such as ``--slack URL``, and those for
+the settings of some kinds, such as ``--recipient``."""
 
 import inspect
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from functools import wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -9,46 +11,150 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from millstream_server.alerts.delivery.payloads.kinds import DESTINATION_KINDS, alternatives
+from millstream_server.cli.commands.alerts.options import split
 from millstream_server.cli.invocation.failures import UsageError
 
 if TYPE_CHECKING:
     from millstream import AlertDestination
 
-#: The values of the options, by the name of their kind.
-UrlsByKind = Mapping[str, Sequence[str]]
-
 _OPTION_BY_KIND = {kind: "--" + kind.replace("_", "-") for kind in DESTINATION_KINDS}
 ANY_URL_OPTION = alternatives(_OPTION_BY_KIND.values())
 
 
-def with_url_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Show typer an option for each kind in place of the command's keyword-only parameter ``urls``,
-    and pass their values to that parameter as ``UrlsByKind``."""
+@dataclass(frozen=True)
+class _Setting:
+    """The option for a field of ``AlertDestination`` that only some kinds have."""
+
+    option: str
+    metavar: str
+    help: str
+    #: Converts the option's value to that of the field.
+    parse: Callable[[Any], object] = str
+    is_repeated: bool = False
+
+
+def _body_of(given: str) -> str:
+    return read_body(Path(given[1:])) if given.startswith("@") else given
+
+
+def _headers_of(assignments: Sequence[str]) -> dict[str, str]:
+    headers = []
+    for assignment in assignments:
+        name, _, value = assignment.partition("=")
+        if not name or not value or ":" in name:
+            # The text may hold a token, so the error does not quote it.
+            raise UsageError("write a header as --header NAME=VALUE or --header NAME=@FILE")
+        headers.append((name.strip(), _secret_of(value)))
+    return distinct_headers(headers)
+
+
+def _secret_of(given: str) -> str:
+    return read_secret(Path(given[1:])) if given.startswith("@") else given.strip()
+
+
+_SETTINGS = {
+    "recipients": _Setting(
+        "--recipient",
+        "ADDRESSES",
+        "The recipients of `--email`, separated by commas.",
+        split,
+        is_repeated=True,
+    ),
+    "sender": _Setting("--sender", "ADDRESS", "The sender of `--email`."),
+    "body_template": _Setting(
+        "--body",
+        "TEXT",
+        "The body of `--template`, with placeholders such as `{{summary}}`. `@FILE` reads it from "
+        "a file.",
+        _body_of,
+    ),
+    "content_type": _Setting(
+        "--content-type",
+        "TYPE",
+        "The media type of `--body`, which decides how values are escaped. The default is "
+        "`application/json`.",
+    ),
+    "headers": _Setting(
+        "--header",
+        "NAME=VALUE",
+        "Add an HTTP header to `--template`. `NAME=@FILE` reads the value from a file.",
+        _headers_of,
+        is_repeated=True,
+    ),
+}
+
+
+@dataclass(frozen=True)
+class DestinationOptions:
+    """The values of the options that were given."""
+
+    urls_by_kind: Mapping[str, Sequence[str]]
+    #: By the name of the field in ``AlertDestination``.
+    settings: Mapping[str, Any]
+
+    def destinations(self, name: str) -> list["AlertDestination"]:
+        """Return a destination with this name for each URL. Raises UsageError or OSError."""
+        from millstream import AlertDestination
+
+        self._check_settings_are_used()
+        fields: dict[str, Any] = {
+            field: _SETTINGS[field].parse(given) for field, given in self.settings.items()
+        }
+        destinations = []
+        for kind, urls in self.urls_by_kind.items():
+            row = DESTINATION_KINDS[kind]
+            own_fields = {field: fields[field] for field in row.settings if field in fields}
+            for url in map(_secret_of, urls):
+                if not url:
+                    raise UsageError(
+                        f"the {row.option_metavar} of {_OPTION_BY_KIND[kind]} is empty"
+                    )
+                destinations.append(AlertDestination(name, kind, url, **own_fields))
+        return destinations
+
+    def _check_settings_are_used(self) -> None:
+        for field in self.settings:
+            kinds = [kind for kind, row in DESTINATION_KINDS.items() if field in row.settings]
+            if not any(kind in self.urls_by_kind for kind in kinds):
+                needed = " or ".join(_OPTION_BY_KIND[kind] for kind in kinds)
+                raise UsageError(f"{_SETTINGS[field].option} needs {needed}")
+
+
+def with_destination_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Show typer the options in place of the command's keyword-only parameter ``given``, and pass
+    their values to that parameter as ``DestinationOptions``."""
 
     @wraps(command)
     def run(*arguments: Any, **values: Any) -> None:
-        urls = {kind: values.pop(kind) or () for kind in DESTINATION_KINDS}
-        command(*arguments, urls=urls, **values)
+        urls_by_kind = {kind: urls for kind in DESTINATION_KINDS if (urls := values.pop(kind))}
+        settings = {field: given for field in _SETTINGS if (given := values.pop(field))}
+        command(*arguments, given=DestinationOptions(urls_by_kind, settings), **values)
 
     signature = inspect.signature(command)
     parameters: list[inspect.Parameter] = []
     for parameter in signature.parameters.values():
-        if parameter.name == "urls":
-            parameters.extend(map(_url_parameter, DESTINATION_KINDS))
-        else:
-            parameters.append(parameter)
+        parameters.extend(_parameters() if parameter.name == "given" else [parameter])
     run.__signature__ = signature.replace(parameters=parameters)  # type: ignore[attr-defined]
     return run
 
 
-def _url_parameter(kind: str) -> inspect.Parameter:
-    help_text = DESTINATION_KINDS[kind].option_help
-    option = typer.Option(_OPTION_BY_KIND[kind], metavar="URL", help=help_text)
+def _parameters() -> Iterator[inspect.Parameter]:
+    for kind, row in DESTINATION_KINDS.items():
+        option = typer.Option(
+            _OPTION_BY_KIND[kind], metavar=row.option_metavar, help=row.option_help
+        )
+        yield _parameter(kind, Annotated[list[str] | None, option])
+    for field, setting in _SETTINGS.items():
+        option = typer.Option(setting.option, metavar=setting.metavar, help=setting.help)
+        if setting.is_repeated:
+            yield _parameter(field, Annotated[list[str] | None, option])
+        else:
+            yield _parameter(field, Annotated[str | None, option])
+
+
+def _parameter(name: str, annotation: object) -> inspect.Parameter:
     return inspect.Parameter(
-        kind,
-        inspect.Parameter.KEYWORD_ONLY,
-        default=None,
-        annotation=Annotated[list[str] | None, option],
+        name, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=annotation
     )
 
 
@@ -57,20 +163,6 @@ def with_kinds_in_help(command: Callable[..., None]) -> Callable[..., None]:
     kinds = alternatives(f"`{kind}`" for kind in DESTINATION_KINDS)
     command.__doc__ = (command.__doc__ or "").replace("{kinds}", kinds)
     return command
-
-
-def destinations_of(name: str, urls: UrlsByKind) -> list["AlertDestination"]:
-    """Return a destination with this name for each URL. Raises UsageError."""
-    from millstream import AlertDestination
-
-    destinations = []
-    for kind, values in urls.items():
-        for given in values:
-            url = read_secret(Path(given[1:])) if given.startswith("@") else given.strip()
-            if not url:
-                raise UsageError(f"the URL of {_OPTION_BY_KIND[kind]} is empty")
-            destinations.append(AlertDestination(name, kind, url))
-    return destinations
 
 
 def distinct_headers(headers: Sequence[tuple[str, str]]) -> dict[str, str]:
