@@ -173,6 +173,16 @@ def test_omitted_fields_and_values_give_a_warning(drilldown, name):
         assert (len(found[key]), found["limit"], len(found["warnings"])) == (2, 2, 1)
 
 
+def test_the_sample_for_fields_has_fewer_lines_if_they_are_large(address, drilldown):
+    for part in range(4):
+        lines = [f"n={part}{number:02} {'x' * 100_000}" for number in range(40)]
+        push(address, {"app": "large"}, lines, start=T + 1000 + part * 400)
+    reply = drilldown("detected_field/n/values", query='{app="large"}', end=T + 3000)
+    values = reply.json["values"]
+    assert values[-1] == "339"
+    assert 80 <= len(values) < 160
+
+
 def test_patterns_have_their_level_and_exact_counts(drilldown):
     assert drilldown("patterns", query=SHOP, step="60s").data == [
         {"pattern": "<_>user <_> paid <_>", "level": "info", "samples": [[T, 9], [T + 60, 1]]},

@@ -43,7 +43,8 @@ from millstream_server.runtime.web.json_messages import JSON_BYTES_MAX
 from millstream_server.search import list_fields as call
 from millstream_server.search.gather import request, scope
 from millstream_server.search.language import parser
-from millstream_server.search.logql.calls.lines import _RESULT_MIB_MAX
+from millstream_server.search.logql.calls.detected_fields import LINE_LENGTH_MAX
+from millstream_server.search.logql.calls.lines import _RESULT_MIB_MAX, SAMPLE_MIB_MAX
 from millstream_server.search.logql.syntax.tokens import TOKENS_MAX
 from millstream_server.search.loki import parameters
 from millstream_server.search.results import hits
@@ -51,6 +52,7 @@ from millstream_server.search.results.counts import merge as totals
 from millstream_server.search.results.fields.merge import _LISTED_BYTES_MAX
 from millstream_server.search.results.fields.tallying import pruning
 from millstream_server.search.results.patterns import merge as listing
+from millstream_server.search.results.patterns.loki_listing import PATTERNS_MAX
 from millstream_server.search.results.samples.merge import _POINTS_MAX
 from millstream_server.search.results.streams.merge import ITEMS_MAX
 from millstream_server.security.authentication.jwt import verification
@@ -114,6 +116,8 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | Lines in a result | {parameters.LIMIT_MAX:,}, and {_RESULT_MIB_MAX} MiB |
 | Points of a range aggregation | {parameters._STEPS_MAX:,} in each series, and {_POINTS_MAX:,} in total |
 | Labels, values or series in a list | {ITEMS_MAX:,} |
+| The sample for detected fields | {parameters.LIMIT_MAX:,} lines of up to {LINE_LENGTH_MAX:,} characters, and about {SAMPLE_MIB_MAX} MiB |
+| Patterns in a result | {PATTERNS_MAX} |
 
 ## Alerts and saved searches
 
