@@ -15,7 +15,7 @@ from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.detected_fields import DetectedField, FieldDetector
 from millstream_server.search.logql.calls.lines import sample_lines
 from millstream_server.search.logql.calls.patterns import list_line_patterns
-from millstream_server.search.logql.calls.volumes import (
+from millstream_server.search.logql.vectors.volumes import (
     VolumeQuery,
     total_volumes,
     volumes_over_time,

@@ -18,8 +18,8 @@ from millstream_server.sealing.rows import schema
 from millstream_server.search.logql.calls import lists
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.patterns import list_line_patterns
-from millstream_server.search.logql.calls.volumes import VolumeQuery, total_volumes
 from millstream_server.search.logql.syntax.parser import parse_log_query
+from millstream_server.search.logql.vectors.volumes import VolumeQuery, total_volumes
 from millstream_server.search.results.streams import collector, merge
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
