@@ -197,7 +197,7 @@ def structured_metadata(headers: Headers, labels: Mapping[str, str]) -> Labels:
 def is_copied_label(name: str, labels: Mapping[str, str]) -> bool:
     """Return True if ``host`` or ``service_name`` is the default or repeats a label such as
     ``hostname``, so that the sender has probably not set it."""
-    sources = _HOST_LABELS if name == HOST else _SERVICE_LABELS
+    sources = _HOST_LABELS if name == HOST else SERVICE_LABELS
     return labels[name] == (_first_of(sources[1:], labels) or UNKNOWN_SERVICE)
 
 
