@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from millstream import OffsetSpec
+from millstream import OffsetSpec, Policy
 from tests.kafka.clients.client import Record
 from tests.kafka.native import new_name
 from tests.waiting import wait_until
@@ -121,6 +121,57 @@ def test_sealing(client, sealed_topic):
     """Read a sealed topic"""
     topic, records = sealed_topic
     assert client.consume(topic, len(records), "read_committed") == records
+
+
+def topic_that_drops_noise(native):
+    topic = native.topic()
+    native.admin.create_policy(Policy(topic, topic, where="noise", drop=True))
+    return topic
+
+
+def until_no_lag(native, topic, group):
+    end = native.end(topic)
+    wait_until(
+        lambda: native.committed(group) == {0: end},
+        lambda: f"a commit of {end} instead of {native.committed(group)}",
+    )
+
+
+def test_dropped_records(client, native):
+    """Write records that a policy drops; read and commit past their offsets"""
+    topic, group = topic_that_drops_noise(native), new_name()
+
+    def produce(*batches):
+        for sent in batches:
+            records = [Record(None, value.encode()) for value in sent.split()]
+            client.produce(topic, records, {"enable.idempotence": True, "linger.ms": 100})
+
+    produce("noise noise", "noise first noise second noise")
+    read = client.consume(topic, 2)
+    assert [(one.offset, one.value) for one in read] == [(3, b"first"), (5, b"second")]
+    with client.auto_committing_member(topic, group) as member:
+        until_no_lag(native, topic, group)
+        produce("noise noise")
+        until_no_lag(native, topic, group)
+    assert member.read == [(0, 3), (0, 5)]
+    assert native.committed(group) == {0: 9}
+
+
+def test_dropped_records_in_transactions(client, native):
+    """Commit a transaction whose records a policy drops; read and commit past such transactions"""
+    topic, group = topic_that_drops_noise(native), new_name()
+    with native.producer(topic) as producer:
+        for sent in ("noise", "noise committed", "noise aborted"):
+            producer.begin_transaction()
+            for value in sent.split():
+                producer.send_and_wait(topic, value)
+            (producer.commit_transaction if "committed" in sent else producer.abort_transaction)()
+    client.transaction(topic, [b"noise"] * 2)
+    assert native.settle(topic) == "complete_commit"
+    assert values(client.consume(topic, 1, "read_committed")) == [b"committed"]
+    with client.auto_committing_member(topic, group):
+        until_no_lag(native, topic, group)
+    assert native.committed(group) == {0: 11}
 
 
 def share_a_topic(client, native, protocol):

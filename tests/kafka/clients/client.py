@@ -49,6 +49,10 @@ class Client(ABC):
     def member(self, topic, group, protocol="classic", instance=None):
         """A ``Member``; the protocol is "classic", "cooperative" or "consumer"."""
 
+    def auto_committing_member(self, topic, group):
+        """A ``Member`` that leaves its commits to the client, with ``enable.auto.commit``."""
+        return self.member(topic, group)
+
     @abstractmethod
     def transaction(self, topic, values):
         """Write to a topic in one transaction, whose transactional id is the topic's name.

@@ -126,6 +126,12 @@ class JavaTools(Client):
             words += ["--group-instance-id", instance]
         return ProcessMember(self._command("verifiable-consumer", words, settings), _note)
 
+    def auto_committing_member(self, topic, group):
+        """Otherwise, the tool commits the offset after the last record that it has received."""
+        words = ["--topic", topic, "--group-id", group, "--verbose", "--enable-autocommit"]
+        settings = {"fetch.max.wait.ms": 100, "auto.commit.interval.ms": 100}
+        return ProcessMember(self._command("verifiable-consumer", words, settings), _note)
+
     def transaction(self, topic, values):
         """The tool picks each record's value at random from the given values."""
         payloads = self._file(b"\n".join(values).decode())

@@ -100,7 +100,8 @@ def _columnar(header: BatchHeader, columns: Columns, start: int, end: int) -> Co
 def to_kafka(batch: bytes, header: BatchHeader, *, log_append_time: bool) -> list[ConvertedBatch]:
     """Convert a columnar batch to Kafka batches. They keep its codec, so their size stays close to
     what the client requested. A marker becomes a Kafka control batch, and any other control batch
-    becomes a batch without records."""
+    becomes a batch without records. If the batch has records, but none at its last offset, that
+    offset becomes a marker as in ``kafka_gap_marker``."""
     if is_marker(header):
         marker = read_marker(header)
         return [_kafka_marker(header, marker.producer_id, marker.producer_epoch, marker.committed)]
@@ -108,7 +109,8 @@ def to_kafka(batch: bytes, header: BatchHeader, *, log_append_time: bool) -> lis
     if header.record_count and not header.is_control:
         records = list(_records(header, columns_of(uncompressed(batch, header), header)))
     parts = []
-    offset_count = header.last_offset_delta + 1
+    ends_with_gap = bool(records) and records[-1][1] < header.last_offset_delta
+    offset_count = header.last_offset_delta + (0 if ends_with_gap else 1)
     for start in range(0, offset_count, _KAFKA_OFFSETS_MAX):
         end = min(offset_count, start + _KAFKA_OFFSETS_MAX)
         taken = records
@@ -136,6 +138,8 @@ def to_kafka(batch: bytes, header: BatchHeader, *, log_append_time: bool) -> lis
         parts.append(
             ConvertedBatch(header.base_offset + start, header.base_offset + end, data, len(plain))
         )
+    if ends_with_gap:
+        parts.append(_marker_without_producer(header))
     return parts
 
 
@@ -144,8 +148,12 @@ def kafka_gap_marker(header: BatchHeader) -> bytes:
     producer. Clients pass a marker silently, and include it in the offset that they commit."""
     shorter = header._replace(last_offset_delta=header.last_offset_delta - 1)
     parts = to_kafka(b"", shorter, log_append_time=False)
-    parts.append(_kafka_marker(header, producer_id=-1, producer_epoch=-1, committed=True))
+    parts.append(_marker_without_producer(header))
     return b"".join(part.data for part in parts)
+
+
+def _marker_without_producer(header: BatchHeader) -> ConvertedBatch:
+    return _kafka_marker(header, producer_id=-1, producer_epoch=-1, committed=True)
 
 
 def _kafka_marker(

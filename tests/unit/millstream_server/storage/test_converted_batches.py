@@ -31,12 +31,15 @@ def as_read_by_kafka(pieces):
 def test_a_batch_with_gaps_keeps_its_offsets_in_kafkas_format(count):
     for kept in map(list, combinations(RECORDS, count)):
         batch = stored_batch(kept, span=range(100, 104), epoch=7)
-        [part] = to_kafka(batch, parse_header(batch), log_append_time=False)
-        [converted] = kafka_batches_in([part.data])
-        assert as_read_by_kafka([part.data]) == kept
-        assert (part.base_offset, part.next_offset) == (100, 104)
-        assert (converted.base_offset, converted.next_offset) == (100, 104)
-        assert int.from_bytes(part.data[12:16]) == 7
+        parts = to_kafka(batch, parse_header(batch), log_append_time=False)
+        converted = kafka_batches_in([part.data for part in parts])
+        # A marker takes the place of a missing last record.
+        spans = [(100, 104)] if kept[-1] == RECORDS[-1] else [(100, 103), (103, 104)]
+        assert as_read_by_kafka([parts[0].data]) == kept
+        assert [(one.base_offset, one.next_offset) for one in parts] == spans
+        assert [(one.base_offset, one.next_offset) for one in converted] == spans
+        assert all(one.is_control_batch for one in converted[1:])
+        assert {int.from_bytes(part.data[12:16]) for part in parts} == {7}
 
 
 def test_records_at_the_end_of_kafkas_offset_range_go_into_the_right_batch():
