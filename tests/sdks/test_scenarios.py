@@ -11,7 +11,7 @@ from zlib import crc32
 import grpc
 import pytest
 
-from millstream import Consumer, Producer, TopicPartition
+from millstream import Consumer, Policy, Producer, TopicPartition
 from millstream.record import CODEC_NUMBERS, build_batch, decompress, parse_header
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import errors_pb2
@@ -27,6 +27,7 @@ from tests.sdks.restores import NEW
 # The first test of a language builds its SDK.
 pytestmark = pytest.mark.slow
 UNKNOWN = 9_999
+NOISE = b"noise"
 
 
 def numbers(*bounds):
@@ -39,6 +40,13 @@ def numbered(topic, *bounds, partitions=1):
 
 def committed(stage, group):
     return sum(one.offset for one in stage.admin.list_group_offsets(group).values())
+
+
+@pytest.fixture
+def topic_with_drops(stage):
+    topic = stage.topic()
+    stage.admin.create_policy(Policy(topic, topic, where=NOISE.decode(), drop=True))
+    return topic
 
 
 def test_writes_the_test_vectors_byte_for_byte_in_each_codec(stage, language):
@@ -204,6 +212,42 @@ def test_commits_the_end_of_a_compacted_log_whose_last_records_are_gone(
     driver = stage.driver().consumer(compacted_topic, group_id=group)
     assert values(driver.read(1)) == [b"1"]
     poll_until(lambda: driver.ask("commit") == {} and committed(stage, group) == 3, driver)
+
+
+def test_writes_and_commits_past_records_that_a_policy_drops(stage, topic_with_drops):
+    topic = topic_with_drops
+    driver = stage.driver().producer(linger_ms=60_000).consumer(topic, group_id=topic)
+    batches = [[NOISE] * 2, [NOISE, b"first", NOISE], [NOISE], [b"second", NOISE], [NOISE] * 2]
+    results = [one for sent in batches for one in driver.deliver(record(topic, v) for v in sent)]
+    assert [one["offset"] for one in results] == list(range(10))
+    received = driver.read(2)
+    assert [one["offset"] for one in received] == [3, 6]
+    assert values(received) == [b"first", b"second"]
+    poll_until(lambda: driver.ask("commit") == {} and committed(stage, topic) == 10, driver)
+    # The consumer is at the end, and receives nothing but a gap.
+    driver.deliver([record(topic, NOISE)])
+    poll_until(lambda: driver.ask("commit") == {} and committed(stage, topic) == 11, driver)
+    driver.ask("seek", topic=topic, partition=0, offset=4)
+    assert values(driver.read(1)) == [b"second"]
+
+
+def test_commits_past_transactions_whose_records_a_policy_drops(stage, topic_with_drops):
+    topic = topic_with_drops
+    with Producer(bootstrap_servers=stage.address, transactional_id=topic) as producer:
+        abort, commit = producer.abort_transaction, producer.commit_transaction
+        for end, sent in (
+            (abort, [NOISE]),
+            (commit, [NOISE, b"committed"]),
+            (abort, [NOISE, b"aborted"]),
+            (commit, [NOISE]),
+        ):
+            producer.begin_transaction()
+            for value in sent:
+                producer.send_and_wait(topic, value)
+            end()
+    driver = stage.driver().consumer(topic, group_id=topic)
+    poll_until(lambda: driver.ask("commit") == {} and committed(stage, topic) == 10, driver)
+    assert values(driver.records) == [b"committed"]
 
 
 def test_reads_each_record_once_while_the_topic_is_sealed(stage):
