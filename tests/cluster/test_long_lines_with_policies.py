@@ -114,6 +114,14 @@ def test_a_dropped_line_leaves_no_piece(site):
     assert site.counts() == (3, 3 * len(debug))
 
 
+@only("lines")
+def test_the_response_counts_short_and_long_dropped_lines(site):
+    site.create_policy(drop=True, where="noise")
+    response = site.send("noise", "signal", f"{PADDING}noise")[1]
+    assert (response["stored"], response["dropped"]) == (3, 2)
+    assert site.send("signal")[1] == {"stored": 1, "rejected": 0}
+
+
 def test_the_pieces_of_a_kept_line_do_not_meet_a_negated_condition(site):
     site.create_policy(drop=True, where="NOT state=paid")
     line = json.dumps({"note": PADDING, "state": "paid"})

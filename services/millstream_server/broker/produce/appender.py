@@ -204,10 +204,14 @@ class Appender:
         if append.transactional_id:
             self._admission.prepare(replica, append)
         replica.rewriting += 1
-        self._policies.rewrite(append, partial(self._rewritten, replica, append))
+        sent_count = _record_count(append)
+        self._policies.rewrite(append, partial(self._rewritten, replica, append, sent_count))
 
-    def _rewritten(self, replica: Replica, append: Append, error: ServiceError | None) -> None:
+    def _rewritten(
+        self, replica: Replica, append: Append, sent_count: int, error: ServiceError | None
+    ) -> None:
         replica.rewriting -= 1
+        append.dropped_count = sent_count - _record_count(append)
         self._resume(replica, append, error)
 
     def _resume(self, replica: Replica, append: Append, error: ServiceError | None) -> None:
@@ -229,6 +233,10 @@ class Appender:
         stages["queue"].observe(begin_s - append.received_at_s)
         replica.append(append)
         stages["append"].observe(self._context.loop_time() - begin_s)
+
+
+def _record_count(append: Append) -> int:
+    return sum(batch.header.record_count for batch in append.batches)
 
 
 def _with_codec(batches: Sequence[IncomingBatch], codec: int) -> list[IncomingBatch]:

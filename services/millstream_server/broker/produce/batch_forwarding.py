@@ -24,8 +24,9 @@ async def forward_batches(
     batches: list[bytes],
     caller: Caller,
     timeout_s: float,
-) -> None:
-    """Append batches on behalf of a client, and wait for the ISR. Raises ServiceError."""
+) -> int:
+    """Append batches on behalf of a client, and wait for the ISR. Returns the number of records
+    that policies have dropped. Raises ServiceError."""
     entry = RawProducePartition(topic_id=topic_id, partition=partition, batches=batches)
     request = RawProduceRequest(acks=pb.ACKS_ALL, partitions=[entry])
     produce: Any = channel.stream_stream(
@@ -51,3 +52,4 @@ async def forward_batches(
             indeterminate=result.indeterminate,
             retry_after_ms=result.retry_after_ms,
         )
+    return result.dropped_records

@@ -232,6 +232,7 @@ class ProduceStream:
             result.base_offset = append.base_offset
             result.append_timestamp_ms = append.append_timestamp_ms
             result.log_start_offset = append.log_start_offset
+            result.dropped_records = append.dropped_count
 
     def _next_message(self) -> pb.ProduceResponse | None:
         if self._unsent:

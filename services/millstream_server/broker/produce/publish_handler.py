@@ -93,9 +93,10 @@ class PublishHandler:
 
     async def publish_lines(
         self, name: str, partition: int, lines: PartitionLines, caller: Caller
-    ) -> None:
+    ) -> int:
         """Like ``publish``, for lines that are within the topic's size limit. This broker builds
-        the batches, even if another broker is the leader."""
+        the batches, even if another broker is the leader. Returns the number of lines that policies
+        have dropped."""
         self._appender.check_open()
         times = _completed(lines.timestamps_ms, self._clock.wall_ms())
         if min(times) < 0 or max(times) > TIMESTAMP_MS_MAX:
@@ -109,7 +110,7 @@ class PublishHandler:
         self._appender.budget.take(size, self._config.throttle_retry_ms)
         try:
             send = partial(self._send_batches, partition, batches, caller)
-            await self._once_leader_is_ready(topic, send)
+            return await self._once_leader_is_ready(topic, send)
         finally:
             self._appender.budget.give_back(size)
 
@@ -227,7 +228,7 @@ class PublishHandler:
 
     def _send_batches(
         self, number: int, batches: list[bytes], caller: Caller, topic: TopicState
-    ) -> Awaitable[None]:
+    ) -> Awaitable[int]:
         leader = self._routing.remote_leader(topic, number, forwarded=False)
         if leader is None:
             _, done = self._submit(topic, number, batches, pb.ACKS_ALL, are_valid=True)
@@ -297,9 +298,10 @@ class PublishHandler:
         *,
         timeout_ms: int = 0,
         are_valid: bool = False,
-    ) -> tuple[Append, asyncio.Future[None]]:
+    ) -> tuple[Append, asyncio.Future[int]]:
+        """Submit an append. The future's result is the number of dropped records."""
         # The future does not hold the append, since that would create a reference cycle per call.
-        future: asyncio.Future[None] = self._loop.create_future()
+        future: asyncio.Future[int] = self._loop.create_future()
         append = Append(
             topic.topic_id,
             number,
@@ -314,13 +316,13 @@ class PublishHandler:
         return append, future
 
 
-def _settle(future: asyncio.Future[None], _: Append, error: ServiceError | None) -> None:
+def _settle(future: asyncio.Future[int], append: Append, error: ServiceError | None) -> None:
     if future.done():  # the caller was cancelled
         return
     if error is not None:
         future.set_exception(error)
     else:
-        future.set_result(None)
+        future.set_result(append.dropped_count)
 
 
 def _timestamp_out_of_range() -> ServiceError:

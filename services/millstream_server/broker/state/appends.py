@@ -61,6 +61,8 @@ class Append(Struct, eq=False):
     batches: Sequence[IncomingBatch] = ()
     # True if a policy has replaced the batches of a Kafka producer with columnar ones.
     was_converted: bool = False
+    # The number of records that policies have removed from the batches.
+    dropped_count: int = 0
     # True if every replica in the ISR must have the records.
     acks_all: bool = True
     # Set if the append would open a transaction in the partition.

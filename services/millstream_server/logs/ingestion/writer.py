@@ -93,8 +93,9 @@ class LinePublisher(Protocol):
 
     async def publish_lines(
         self, name: str, partition: int, lines: PartitionLines, caller: Caller
-    ) -> None:
-        """Append lines to a topic, and wait for all in-sync replicas. Raises ServiceError."""
+    ) -> int:
+        """Append lines to a topic, and wait for all in-sync replicas. Returns the number of lines
+        that policies have dropped. Raises ServiceError."""
 
 
 class InFlightBudget(Protocol):
@@ -168,6 +169,8 @@ class LineWriter:
         self.first_error: ServiceError | None = None
         #: The topics of all targets so far.
         self.topic_ids: TopicIds = ()
+        #: The number of accepted lines that policies have dropped.
+        self.dropped = 0
         self._store = store
         self._caller = caller
         self._request_bytes = request_bytes
@@ -223,8 +226,9 @@ class LineWriter:
                 raise _unavailable(error) from None
             self.reject(1, error)
             return None
-        # A removed line is a success, as it is if the leader removes it.
-        self._has_stored = self._has_stored or masked is None
+        if masked is None:  # A removed line is a success, as it is if the leader removes it.
+            self._has_stored = True
+            self.dropped += 1
         return masked
 
     async def submit_to_worker(self, task: bytes) -> bytes:
@@ -329,7 +333,11 @@ class LineWriter:
         half separately, until only the invalid records remain."""
         topic, partition = destination
         try:
-            await self._store.publisher.publish_lines(topic, partition, records, self._caller)
+            # Other partitions add to the count during the wait, so it is read afterwards.
+            count = await self._store.publisher.publish_lines(
+                topic, partition, records, self._caller
+            )
+            self.dropped += count
             self._has_stored = True
             return
         except ServiceError as error:

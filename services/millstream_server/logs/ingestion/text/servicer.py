@@ -117,6 +117,7 @@ class _RunningUpload:
             rejected=writer.rejected,
             first_error=writer.first_error.message if writer.first_error else "",
             splits=reader.splits,
+            dropped=writer.dropped,
         )
 
     async def _add_with_policies(self, target: LineTarget, entries: list[TextEntry]) -> int:

@@ -75,6 +75,7 @@ class Broker:
             keys = columns.keys or [None] * count
             headers = columns.headers or [()] * count
             self.records[partition] += zip(keys, columns.values, times, headers, strict=True)
+        return 0
 
 
 def random_stream(chance):

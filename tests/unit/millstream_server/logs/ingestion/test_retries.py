@@ -48,6 +48,7 @@ class Broker:
         await self.is_replicating.wait()
         if self.errors:
             raise self.errors.pop()
+        return 0
 
     async def send(self, text=b"a", user="ann", topic="logs", has_times=True):
         async def write(writer, attempt):
