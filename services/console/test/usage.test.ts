@@ -2,7 +2,15 @@ import { create } from "@bufbuild/protobuf";
 import { SearchCountSchema } from "@millstream/v1/search_service_pb";
 import { expect, test } from "vitest";
 import { DAY_MS, HOUR_MS } from "../src/text/times";
-import { groupVolumes, growthText, totalVolume, volumeOf, weekOf } from "../src/usage/model";
+import {
+  groupVolumes,
+  growthText,
+  totalVolume,
+  type Volume,
+  volumeOf,
+  weekOf,
+} from "../src/usage/model";
+import cases from "./usage_cases.json";
 
 const END_MS = 1_000 * DAY_MS + 12_345;
 
@@ -15,6 +23,19 @@ function bucket(hoursAgo: number, lines: number, service = "") {
     values: [service],
     condition: `service===${service}`,
   });
+}
+
+function buckets(dailyBytes: number[]) {
+  return dailyBytes.map((size, day) => bucket(24 * (dailyBytes.length - day), size / 10));
+}
+
+function storedWeek(days: number) {
+  return weekOf([bucket(Math.round(24 * days), 1)], END_MS);
+}
+
+function figuresOf({ linesPerDay, bytesPerDay, growth }: Volume) {
+  if (growth === Infinity) return [linesPerDay, bytesPerDay, "new"];
+  return [linesPerDay, bytesPerDay, growth === undefined ? null : Number(growth.toFixed(3))];
 }
 
 function totalOf(...counts: ReturnType<typeof bucket>[]) {
@@ -43,10 +64,6 @@ test.each([
   expect(totalOf(...counts)).toMatchObject({ linesPerDay, growth });
 });
 
-test("a burst on the first day counts in the average", () => {
-  expect(totalOf(bucket(50, 28), bucket(30, 1), bucket(1, 1)).linesPerDay).toBe(10);
-});
-
 test("topics without lines have no volume", () => {
   expect(totalOf()).toMatchObject({ linesPerDay: 0, bytesPerDay: 0, growth: undefined });
 });
@@ -66,23 +83,16 @@ test("groups are sorted by size, and are averaged from their own first line", ()
   ]);
 });
 
-test("the total adds up the averages of listed and unlisted groups", () => {
-  const old = bucket(168, 7, "old");
-  const steady = [72, 48, 24].map((hours) => bucket(hours, 100, "cart"));
-  const week = weekOf([old], END_MS);
-  const whole = volumeOf([old, ...steady], week);
-  for (const listed of [steady, [old, ...steady]]) {
-    const total = totalVolume(whole, groupVolumes(listed, week), week);
-    expect([total.linesPerDay, total.bytesPerDay]).toEqual([101, 1010]);
-    expect(growthText(total.growth)).toBe("−1%");
-  }
+test.each(cases.groups)("the average and the growth of a group: $name", (one) => {
+  const volume = volumeOf(buckets(one.dailyBytes), storedWeek(one.storedDays));
+  expect(figuresOf(volume)).toEqual([one.bytesPerDay / 10, one.bytesPerDay, one.growth]);
 });
 
-test("the total counts a line once although it is in two groups", () => {
-  const counts = [bucket(24, 5, "a"), bucket(24, 5, "b")];
-  const week = weekOf(counts, END_MS);
-  const whole = volumeOf([bucket(24, 5)], week);
-  expect(totalVolume(whole, groupVolumes(counts, week), week).linesPerDay).toBe(5);
+test.each(cases.totals)("the total agrees with the averages of its parts: $name", (one) => {
+  const week = storedWeek(7);
+  const groups = one.groups.map((dailyBytes) => volumeOf(buckets(dailyBytes), week));
+  const total = totalVolume(volumeOf(buckets(one.whole), week), groups, week);
+  expect(figuresOf(total)).toEqual([one.bytesPerDay / 10, one.bytesPerDay, one.growth]);
 });
 
 test.each([

@@ -1,6 +1,6 @@
 /**
  * Turns counts by time into the daily volume of each group of lines, by the rules of
- * `millstream usage`.
+ * `millstream usage`. The tests of both run test/usage_cases.json.
  *
  * A *day* is 24 hours, counted back from now, so the last day is complete. Only the first day of a
  * group may be *partial*, because the stored lines or the group's own lines begin within it.

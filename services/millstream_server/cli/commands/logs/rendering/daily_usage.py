@@ -3,6 +3,8 @@
 A *day* is 24 hours, counted back from the end of the time range. The last day is thus complete, and
 daylight saving time changes no day's length. Only the first day of a group may be *partial*,
 because the time range, the stored lines or the group's own lines begin within it.
+
+The console has the same rules, and the tests of both run services/console/test/usage_cases.json.
 """
 
 from collections.abc import Iterable, Sequence
