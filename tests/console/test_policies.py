@@ -100,6 +100,24 @@ def test_a_pattern_is_dropped_after_a_confirmation_and_searches_mention_it(page,
     expect(rows(page, "policies").filter(has_text="probe")).to_contain_text("Keep 70%")
 
 
+def test_a_drop_of_errors_or_of_most_lines_of_one_topic_needs_a_confirmation(page, cluster):
+    send(cluster, "logs.old.large", ["INFO paid"] * 8 + ["ERROR ping failed"], hours_ago=48)
+    send(cluster, "logs.old.small", ["INFO ping"], hours_ago=48)
+    visit(page, "policies")
+    dialog = open_dialog(page, "Create a policy")
+    button(dialog, "Drop").click()
+    field(dialog, "Name").fill("old-pings")
+    field(dialog, "Topics").fill("logs.old.*")
+    field(dialog, "Condition").fill("ping")
+    expect(field(dialog, "Preview")).to_contain_text(re.compile("all stored lines.*2 of 10 lines"))
+    expect(dialog).to_contain_text("would drop most lines of logs.old.small: 1 of 1.")
+    expect(dialog).to_contain_text("would drop 1 error line.")
+    expect(button(dialog, "Create the policy")).to_be_disabled()
+    field(dialog, "Condition").fill("ping NOT level>=error")
+    field(dialog, "Topics").fill("logs.old.large")
+    submit(dialog, "Create the policy")
+
+
 def test_usage_ranks_the_groups_and_leads_to_their_lines(page, cluster):
     cart, auth = logged("x" * 47, "cart"), logged("y" * 47, "auth")
     assert len(cart) == len(auth) == 98

@@ -64,6 +64,7 @@ if TYPE_CHECKING:
         PolicyChanges,
         PolicyExample,
         PolicyInfo,
+        PolicyTopicCounts,
         PolicyTrial,
     )
     from millstream._admin.security_types import (
@@ -163,6 +164,7 @@ _MODULES = {
         "PolicyChanges",
         "PolicyExample",
         "PolicyInfo",
+        "PolicyTopicCounts",
         "PolicyTrial",
     ),
     "_admin.types": (
@@ -341,6 +343,7 @@ __all__ = [
     "PolicyEffect",
     "PolicyExample",
     "PolicyInfo",
+    "PolicyTopicCounts",
     "PolicyTrial",
     "Producer",
     "ProducerConfig",

@@ -1,11 +1,11 @@
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { PolicyEffectSchema } from "@millstream/v1/parser_service_pb";
-import { PolicySchema, TestPolicyResponseSchema } from "@millstream/v1/policy_service_pb";
+import { PolicySchema } from "@millstream/v1/policy_service_pb";
 import { LogPatternSchema } from "@millstream/v1/search_patterns_pb";
 import { expect, test } from "vitest";
 import { effectText } from "../src/parsers/model/policy_effects";
 import { draftOf, NEW_DRAFT, patternDraft, policyOf } from "../src/policies/model/definition";
-import { actionTitle, excerpts, removesMostLines } from "../src/policies/model/effects";
+import { actionTitle, excerpts } from "../src/policies/model/effects";
 
 type Action = MessageInitShape<typeof PolicySchema>["action"];
 
@@ -50,19 +50,6 @@ test.each([
     where,
     action: "drop",
   });
-});
-
-test.each([
-  [policy(DROP), 51n, 100n, true],
-  [policy(DROP), 50n, 100n, false],
-  [policy(DROP), 0n, 0n, false],
-  [policy(DROP, ""), 0n, 0n, true],
-  [policy(sample(0.1), ""), 0n, 0n, true],
-  [policy(sample(0.9), ""), 10n, 100n, false],
-  [policy(MASK, ""), 100n, 100n, false],
-])("case %# of removing most lines", (tested, affectedLines, testedLines, expected) => {
-  const preview = create(TestPolicyResponseSchema, { affectedLines, testedLines });
-  expect(removesMostLines(tested, preview)).toBe(expected);
 });
 
 test("an example starts shortly before its first masked value", () => {

@@ -1,10 +1,11 @@
 """Shows what a policy would have done to stored lines.
 
-Two counting searches give the numbers, so a preview covers its whole time range. A third search
+Counting searches give the numbers, so a preview covers its whole time range. Another search
 finds a few lines, to which a worker applies the policy.
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import aclosing
 from itertools import groupby
@@ -16,10 +17,11 @@ from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
 from millstream_server.catalog.names import invalid
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.cluster.topic_parsers import rules_for
-from millstream_server.cluster.topic_policies import is_compacted
+from millstream_server.cluster.topic_policies import is_compacted, removes_lines
 from millstream_server.policies.definitions import query_of, topic_rules
 from millstream_server.policies.records import PlainRecord, rewritten_records
 from millstream_server.policies.rewriting.messages import RewriteWorkers, TopicRules
+from millstream_server.policies.risks import ERRORS_QUERY, risks_of
 from millstream_server.runtime.rpc.account import SEARCH_TIME
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import Clock
@@ -56,27 +58,20 @@ class PolicyPreviews:
         policy = record.policy
         response = pb.TestPolicyResponse(query=query_of(policy))
         request = search_pb.SearchRequest(
-            topics=self._searched_entries(policy, caller), since=since, until=until
+            topics=self._searched_entries(policy, caller),
+            query=response.query,
+            since=since,
+            until=until,
         )
-        if not request.topics:
+        if request.topics:
+            with self._searches.admitted():
+                await self._add_counts(response, policy, request, caller)
+                if any(counts.selected_lines for counts in response.topics):
+                    await self._add_examples(response, record, request, caller)
+        else:
             readable = " that you may read" if caller.access.enforced else ""
             response.warnings.append(f"No topic{readable} matches {', '.join(policy.topics)} yet.")
-            return response
-        with self._searches.admitted():
-            response.tested_lines, _ = await self._count(request, caller)
-            request.query = response.query
-            selected_count, progress = await self._count(request, caller)
-            hits = await self._newest(request, caller) if selected_count else []
-            for topic, own in groupby(hits, attrgetter("topic")):
-                records = list(map(_plain_record, own))
-                stored = await self.rewritten(self._rules(record, topic), records, caller)
-                response.examples.extend(_examples(topic, records, stored))
-        del response.examples[_EXAMPLES_MAX:]
-        # Lines may have arrived between the two counts.
-        response.tested_lines = max(response.tested_lines, selected_count)
-        response.affected_lines = round(selected_count * (1 - policy.sample.kept_share))
-        response.warnings.extend(progress.warnings)
-        response.failures.extend(progress.failures)
+        response.risks.extend(risks_of(policy, response))
         return response
 
     async def on_given_lines(
@@ -127,18 +122,63 @@ class PolicyPreviews:
                 entries.append(entry)
         return entries[:ENTRIES_MAX]
 
-    async def _count(
-        self, request: search_pb.SearchRequest, caller: Caller
-    ) -> tuple[int, search_pb.SearchProgress]:
-        counting = search_pb.SearchRequest(count=search_pb.SearchCounting())
+    async def _add_counts(
+        self,
+        response: pb.TestPolicyResponse,
+        policy: pb.Policy,
+        request: search_pb.SearchRequest,
+        caller: Caller,
+    ) -> None:
+        tested, tested_progress = await self._lines_by_topic(request, "", caller)
+        selected, progress = await self._lines_by_topic(request, request.query, caller)
+        failures = tested_progress.failures or progress.failures
+        errors: Counter[str] = Counter()
+        if selected and removes_lines(policy):
+            query = f"({request.query}) {ERRORS_QUERY}" if request.query.strip() else ERRORS_QUERY
+            errors, errors_progress = await self._lines_by_topic(request, query, caller)
+            failures = failures or errors_progress.failures
+        # Lines may have arrived between the searches.
+        selected |= errors
+        tested |= selected
+        for topic in sorted(tested):
+            response.topics.add(
+                topic=topic,
+                tested_lines=tested[topic],
+                selected_lines=selected[topic],
+                selected_error_lines=errors[topic],
+            )
+        response.tested_lines = tested.total()
+        response.affected_lines = round(selected.total() * (1 - policy.sample.kept_share))
+        response.warnings.extend(progress.warnings)
+        response.failures.extend(failures)
+
+    async def _lines_by_topic(
+        self, request: search_pb.SearchRequest, query: str, caller: Caller
+    ) -> tuple[Counter[str], search_pb.SearchProgress]:
+        counting = search_pb.SearchRequest(count=search_pb.SearchCounting(fields=["@topic"]))
         counting.MergeFrom(request)
-        line_count = 0
+        counting.query = query
+        lines: Counter[str] = Counter()
         progress = search_pb.SearchProgress()
         async with aclosing(self._searches.run(counting, caller)) as responses:
             async for response in responses:
-                line_count += sum(group.count for group in response.counts)
+                for group in response.counts:
+                    lines[group.values[0]] += group.count
                 progress = response.progress
-        return line_count, progress
+        return lines, progress
+
+    async def _add_examples(
+        self,
+        response: pb.TestPolicyResponse,
+        record: PolicyRecord,
+        request: search_pb.SearchRequest,
+        caller: Caller,
+    ) -> None:
+        for topic, hits in groupby(await self._newest(request, caller), attrgetter("topic")):
+            records = list(map(_plain_record, hits))
+            stored = await self.rewritten(self._rules(record, topic), records, caller)
+            response.examples.extend(_examples(topic, records, stored))
+        del response.examples[_EXAMPLES_MAX:]
 
     async def _newest(
         self, request: search_pb.SearchRequest, caller: Caller

@@ -3,6 +3,7 @@
 import type { Policy } from "@millstream/v1/policy_service_pb";
 import { useState } from "react";
 import { policies } from "../api/clients";
+import { withCode } from "../cluster/health";
 import { FormDialog } from "../ui/dialog";
 import { Notice } from "../ui/states";
 import { type Draft, policyOf } from "./model/definition";
@@ -51,7 +52,7 @@ function PolicyForm({ initial, isStored, save, onClose }: FormProps) {
       title={isStored ? `Edit ${initial.name}` : "Create a policy"}
       action={isStored ? "Save the policy" : "Create the policy"}
       size="wide"
-      confirm={preview.risk && policy.name ? policy.name : undefined}
+      confirm={preview.risks.length && policy.name ? policy.name : undefined}
       disabled={draft.action !== "mask" && preview.isPending}
       submit={() => save(policy)}
       onClose={onClose}
@@ -61,9 +62,12 @@ function PolicyForm({ initial, isStored, save, onClose }: FormProps) {
         isStored={isStored}
         onChange={(changes) => setDraft({ ...draft, ...changes })}
       />
-      {preview.risk && (
+      {preview.risks.length > 0 && (
         <Notice tone="warning">
-          {preview.risk} Removed lines cannot be restored, so confirm it below.
+          {preview.risks.map((risk) => (
+            <p key={risk}>{withCode(`This policy ${risk}.`)}</p>
+          ))}
+          <p>Dropped lines cannot be restored, so confirm the policy below.</p>
         </Notice>
       )}
       <Preview policy={policy} preview={preview} />

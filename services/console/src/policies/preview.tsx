@@ -1,14 +1,14 @@
 /** Shows what a policy would have done to recent lines, while the user edits it. */
 
-import type { Policy, PolicyExample, TestPolicyResponse } from "@millstream/v1/policy_service_pb";
+import type { Policy, PolicyExample } from "@millstream/v1/policy_service_pb";
 import { failureOf } from "../api/failure";
 import { oneLine } from "../text/escapes";
 import { count, counted, percent } from "../text/numbers";
 import { Meter } from "../ui/layout";
 import { Loaded, UnreadPartitions, Warnings } from "../ui/states";
 import { useIsSettled } from "../ui/typing";
-import { excerpts, maskedValues, removesMostLines } from "./model/effects";
-import { usePolicyTest } from "./queries";
+import { excerpts, maskedValues } from "./model/effects";
+import { type PolicyPreview, usePolicyPreview } from "./queries";
 
 const TYPING_PAUSE_MS = 400;
 const TEXT_LENGTH_MAX = 160;
@@ -21,21 +21,18 @@ export function usePreview(policy: Policy) {
   // Typing the name must not repeat the searches, so the examples show MASKED-NAME.
   const unnamed = { ...policy, name: "NAME" };
   const isSettled = useIsSettled(JSON.stringify(unnamed), TYPING_PAUSE_MS);
-  const query = usePolicyTest(unnamed, "1d", isSettled && !isEmptyMask);
+  const query = usePolicyPreview(unnamed, isSettled && !isEmptyMask);
   const isPending = query.isPending || query.isPlaceholderData;
 
-  /** Returns the reason why the user must confirm the policy, if there is one. */
-  function risk(): string | undefined {
-    if (action.case === "mask" || isPending) return undefined;
-    if (query.data && removesMostLines(policy, query.data)) {
-      return "This policy would remove most lines of its topics.";
-    }
-    if (query.data && !query.data.failures.length) return undefined;
-    if (query.error && failureOf(query.error).reason === "INVALID_REQUEST") return undefined;
-    return "This policy could not be tested on all lines.";
+  /** Returns the reasons why the user must confirm the policy. Each continues "This policy". */
+  function risks(): string[] {
+    if (action.case === "mask" || isPending) return [];
+    if (query.data) return query.data.result.risks;
+    if (query.error && failureOf(query.error).reason === "INVALID_REQUEST") return [];
+    return ["could not be tested on all lines"];
   }
 
-  return { query, isEmptyMask, isPending, risk: risk() };
+  return { query, isEmptyMask, isPending, risks: risks() };
 }
 
 export function Preview(props: { policy: Policy; preview: ReturnType<typeof usePreview> }) {
@@ -49,12 +46,12 @@ export function Preview(props: { policy: Policy; preview: ReturnType<typeof useP
   }
   return (
     <section className="form" aria-label="Preview" aria-busy={query.isPlaceholderData}>
-      <Loaded query={query}>{(result) => <Result policy={props.policy} result={result} />}</Loaded>
+      <Loaded query={query}>{(preview) => <Result policy={props.policy} {...preview} />}</Loaded>
     </section>
   );
 }
 
-function Result({ policy, result }: { policy: Policy; result: TestPolicyResponse }) {
+function Result({ policy, result, isRecent }: PolicyPreview & { policy: Policy }) {
   const { testedLines, affectedLines, examples, warnings, failures } = result;
   const share = Number(affectedLines) / Number(testedLines);
   return (
@@ -64,7 +61,7 @@ function Result({ policy, result }: { policy: Policy; result: TestPolicyResponse
       <div className="preview">
         {testedLines ? (
           <p role="status">
-            In the last 24 hours, it would have{" "}
+            {isRecent ? "In the last 24 hours" : "Among all stored lines"}, it would have{" "}
             <b>
               {VERBS[policy.action.case ?? "drop"]} {count(affectedLines)} of{" "}
               {counted(testedLines, "line")}
@@ -73,7 +70,7 @@ function Result({ policy, result }: { policy: Policy; result: TestPolicyResponse
             <Meter fraction={share} />
           </p>
         ) : (
-          <p role="status">The last 24 hours have no lines to try the policy on.</p>
+          <p role="status">There are no stored lines to try the policy on.</p>
         )}
         <ol className="samples policy-examples">
           {examples.slice(0, EXAMPLES_MAX).map((example, index) => (

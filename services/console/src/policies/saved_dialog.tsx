@@ -42,7 +42,7 @@ interface SecretsProps {
 }
 
 function StoredSecrets(props: SecretsProps) {
-  const query = usePolicyTest(props.policy, "");
+  const query = usePolicyTest(props.policy);
   return (
     <>
       <p>

@@ -4,7 +4,13 @@ from collections.abc import Iterable
 from typing import Any
 
 from millstream._admin.alerts.messages import build
-from millstream._admin.policies.types import Policy, PolicyExample, PolicyInfo, PolicyTrial
+from millstream._admin.policies.types import (
+    Policy,
+    PolicyExample,
+    PolicyInfo,
+    PolicyTopicCounts,
+    PolicyTrial,
+)
 from millstream._errors import InvalidRequestError
 from millstream.v1 import policy_service_pb2 as pb
 
@@ -73,6 +79,14 @@ def trial_of(response: pb.TestPolicyResponse) -> PolicyTrial:
         query=response.query,
         is_complete=not response.failures,
         warnings=(*response.warnings, *failures),
+        topics={counts.topic: _topic_counts_of(counts) for counts in response.topics},
+        risks=tuple(response.risks),
+    )
+
+
+def _topic_counts_of(counts: pb.PolicyTopicCounts) -> PolicyTopicCounts:
+    return PolicyTopicCounts(
+        counts.tested_lines, counts.selected_lines, counts.selected_error_lines
     )
 
 

@@ -88,6 +88,17 @@ class PolicyExample:
 
 
 @dataclass(frozen=True, slots=True)
+class PolicyTopicCounts:
+    """The effect that a policy would have had on one topic."""
+
+    tested_lines: int
+    # The lines that `PolicyTrial.query` finds. A sample keeps its share of them.
+    selected_lines: int
+    # The selected lines that match `level>=error`. Zero for a mask.
+    selected_error_lines: int
+
+
+@dataclass(frozen=True, slots=True)
 class PolicyTrial:
     """The result of ``test_policy``."""
 
@@ -101,3 +112,8 @@ class PolicyTrial:
     # False if some partitions could not be read. The warnings name them.
     is_complete: bool
     warnings: tuple[str, ...]
+    # The counts of each topic that has tested lines. Empty if lines were passed to `test_policy`.
+    topics: Mapping[str, PolicyTopicCounts]
+    # The reasons to ask a user before storing a drop or a sample. Each continues the words "The
+    # policy", such as "would drop most lines of logs.shop: 3 of 4".
+    risks: tuple[str, ...]

@@ -1,9 +1,8 @@
 /** Describes what a policy does to lines. */
 
-import type { MaskAction, Policy, TestPolicyResponse } from "@millstream/v1/policy_service_pb";
+import type { MaskAction, Policy } from "@millstream/v1/policy_service_pb";
 import { percentText } from "./definition";
 
-const MOST_LINES = 0.5;
 const CONTEXT_LENGTH = 40;
 
 /** Lists the detectors, fields and expressions of a mask. */
@@ -19,14 +18,6 @@ export function actionTitle({ action }: Policy): string {
   if (action.case === "sample") return `Keep ${percentText(action.value.keptShare)}%`;
   if (action.case === "mask") return action.value.hash ? "Mask + hash" : "Mask";
   return "Drop";
-}
-
-/** A policy without a condition needs no stored lines for this, so new topics are covered too. */
-export function removesMostLines({ where, action }: Policy, preview: TestPolicyResponse): boolean {
-  if (action.case === "mask") return false;
-  const keptShare = action.case === "sample" ? action.value.keptShare : 0;
-  if (!where) return 1 - keptShare > MOST_LINES;
-  return Number(preview.affectedLines) > MOST_LINES * Number(preview.testedLines);
 }
 
 /** Shortens a line and its masked form alike, so that the first masked value is near the start. */

@@ -1,24 +1,23 @@
 """Previews a policy before it is stored, and warns if it could remove more than intended."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from difflib import get_close_matches
 from typing import TYPE_CHECKING
 
 from millstream_server.cli.commands.policies import reports
-from millstream_server.cli.commands.policies.preview_searches import PreviewSearches, remaining_s
+from millstream_server.cli.commands.policies.misspelled_fields import (
+    misspelled_fields,
+    stored_field_names,
+)
+from millstream_server.cli.commands.policies.time_limits import remaining_s
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.wrapping import terminal_width, wrapped_for
-from millstream_server.runtime.text.quantities import counted
 
 if TYPE_CHECKING:
     from millstream import Admin, Policy, PolicyTrial
 
 _EXAMPLES_MAX = 3
-_NAMED_TOPICS_MAX = 3
-_FIELD_SIMILARITY_MIN = 0.8
-_UNTESTED = "could not be tested on all lines"
 
 
 @dataclass(frozen=True)
@@ -40,7 +39,6 @@ def preview(
 
     output = invocation.output
     trial = None
-    risks = []
     try:
         if action == "updated":
             _warn_about_unmasked(invocation, admin.describe_policy(policy.name).policy, policy)
@@ -50,15 +48,15 @@ def preview(
             since = None
             trial = admin.test_policy(policy, timeout=remaining_s(deadline_s))
         _print_trial(invocation, policy, trial, since)
-        searches = PreviewSearches(invocation, policy, since, deadline_s)
-        if not policy.masks:
-            risks = list(_risks(admin, trial, searches))
-        elif policy.mask_fields and trial.tested_lines:
+        risks = trial.risks
+        if policy.mask_fields and trial.topics:
             with suppress(MillstreamError):  # The preview is valid without this advice.
-                reports.warn(output, _misspelled_fields(policy, searches.field_names()))
+                topics = list(trial.topics)
+                known = stored_field_names(invocation, topics, policy.where, since, deadline_s)
+                reports.warn(output, misspelled_fields(policy, known))
     except MillstreamError as error:
         reports.warn(output, [f"The policy cannot be previewed: {error.message}."])
-        risks = [] if policy.masks else [_UNTESTED]
+        risks = () if policy.masks else ("could not be tested on all lines",)
     reports.warn(output, (f"The policy {policy.name} {risk}." for risk in risks))
     return Preview(trial, bool(risks))
 
@@ -92,51 +90,3 @@ def _print_trial(
     source = "of the last day" if since else f"in {', '.join(policy.topics)}"
     output.note(wrapped_for(output.stderr, reports.effect_of(policy, trial, source)))
     reports.warn(output, trial.warnings)
-
-
-def _risks(admin: "Admin", trial: "PolicyTrial", searches: PreviewSearches) -> Iterator[str]:
-    """Yield the reasons to ask before a drop or a sample. Each continues "The policy …"."""
-    policy = searches.policy
-    has_condition = bool(policy.where.strip())
-    if not trial.tested_lines and not has_condition:
-        yield "has no condition, so it applies to every line"
-    if not trial.is_complete:
-        yield _UNTESTED
-    if not trial.is_complete or not trial.affected_lines:
-        return
-    share = 1 - (policy.sample or 0)
-    about = "about " if policy.sample else ""
-    selected = searches.lines_by_topic(policy.where)
-    totals = searches.lines_by_topic("")
-    errors = searches.lines_by_topic(f"({policy.where}) " * has_condition + "level>=error")
-    skipped = _compacted_topics(admin)
-    dropped = {topic: share * selected[topic] for topic in selected if topic not in skipped}
-    emptied = [topic for topic, lines in dropped.items() if 2 * lines > totals.get(topic, 0)]
-    for topic in emptied[:_NAMED_TOPICS_MAX]:
-        total = max(totals.get(topic, 0), selected[topic])
-        figures = f"{about}{dropped[topic]:,.0f} of {total:,}"
-        yield f"would drop most lines of {topic}: {figures}"
-    if others := emptied[_NAMED_TOPICS_MAX:]:
-        yield f"would also drop most lines of {counted(len(others), 'other topic')}"
-    if error_count := sum(lines for topic, lines in errors.items() if topic not in skipped):
-        part = f"{100 * share:g}% of " if policy.sample else ""
-        yield (
-            f"would drop {part}{counted(error_count, 'error line')}. To keep errors, add "
-            "`NOT level>=error` to its condition"
-        )
-
-
-def _compacted_topics(admin: "Admin") -> set[str]:
-    """Policies skip these topics, but searches do not."""
-    topics = admin.list_topics()
-    return {topic.name for topic in topics if "compact" in topic.configs.get("cleanup.policy", "")}
-
-
-def _misspelled_fields(policy: "Policy", known: Sequence[str]) -> Iterator[str]:
-    """Yield a warning for each masked field that no line has, if a line has a similar one."""
-    # A mask finds a field at any depth.
-    names = {name.lower() for path in known for name in (path, *path.split("."))}
-    for field in policy.mask_fields:
-        similar = get_close_matches(field.lower(), sorted(names), cutoff=_FIELD_SIMILARITY_MIN)
-        if similar and field.lower() not in names:
-            yield f"No searched line has the field {field}. Did you mean {' or '.join(similar)}?"

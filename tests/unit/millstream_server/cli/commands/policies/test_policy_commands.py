@@ -13,6 +13,7 @@ from millstream import (
     NewTopic,
     Policy,
     PolicyExample,
+    PolicyTopicCounts,
     Producer,
     TimedOutError,
 )
@@ -170,6 +171,18 @@ def test_a_policy_that_removes_errors_needs_a_confirmation(run, action, loss):
     assert f"would drop {loss}1 error line." in printed
     assert "most lines" not in printed
     assert "created" in run(f"create p @logs --where 'path=/pay NOT level>=error' {action}")
+
+
+def test_a_trial_counts_the_lines_and_the_errors_of_each_topic(admin, address, topic):
+    send(address, topic, [LINES[1], LINES[1], LINES[2]])
+    policy = Policy("p", ["@logs", topic], where="path=/pay OR path=/none", sample=0.2)
+    trial = admin.test_policy(policy)
+    assert trial.topics == {
+        "logs.shop": PolicyTopicCounts(4, 2, 1),
+        topic: PolicyTopicCounts(3, 2, 0),
+    }
+    assert (trial.tested_lines, trial.affected_lines) == (7, 3)
+    assert trial.risks[0] == f"would drop most lines of {topic}: about 2 of 3"
 
 
 def test_a_misspelled_field_is_reported_although_another_field_matches(run, address, topic):

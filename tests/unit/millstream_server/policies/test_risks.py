@@ -1,0 +1,46 @@
+"""The reasons to ask a user before a policy removes lines."""
+
+import pytest
+
+from millstream.v1 import policy_service_pb2 as pb
+from millstream_server.policies.risks import risks_of
+
+DROP = pb.Policy(where="noise", drop={})
+
+
+def preview_of(*selected_lines):
+    """Each topic has 100 lines."""
+    topics = [
+        pb.PolicyTopicCounts(topic=f"logs.{number}", tested_lines=100, selected_lines=count)
+        for number, count in enumerate(selected_lines)
+    ]
+    return pb.TestPolicyResponse(tested_lines=100 * len(topics), topics=topics)
+
+
+@pytest.mark.parametrize(
+    ("policy", "selected_lines", "risks"),
+    [
+        (DROP, 50, []),
+        (DROP, 51, ["would drop most lines of logs.0: 51 of 100"]),
+        (pb.Policy(sample={"kept_share": 0.5}), 100, []),
+        (
+            pb.Policy(sample={"kept_share": 0.1}),
+            60,
+            ["would drop most lines of logs.0: about 54 of 100"],
+        ),
+        (pb.Policy(mask={"detectors": ["email"]}), 100, []),
+    ],
+)
+def test_removing_more_than_half_of_a_topic_is_a_risk(policy, selected_lines, risks):
+    assert list(risks_of(policy, preview_of(selected_lines, 0))) == risks
+
+
+def test_only_the_first_emptied_topics_are_named():
+    risks = list(risks_of(DROP, preview_of(*[100] * 5)))
+    assert risks[3:] == ["would also drop most lines of 2 other topics"]
+
+
+def test_an_unread_partition_is_a_risk():
+    preview = preview_of(1)
+    preview.failures.add(topic="logs.0")
+    assert list(risks_of(DROP, preview)) == ["could not be tested on all lines"]
