@@ -2,6 +2,7 @@
 
 import logging
 import socket
+import ssl
 from contextlib import suppress
 from functools import partial
 from http.client import HTTPException
@@ -16,12 +17,16 @@ from millstream import MillstreamError, Producer, search
 from millstream.logging import MillstreamHandler
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1.broker_service_pb2_grpc import BrokerServiceStub
+from millstream_server.logs.ingestion.otlp.receiver import LOGS_METHOD
 from tests.cluster import loki_pushes, test_otlp_http, uploads
 from tests.cluster.restored import command
 from tests.kafka.clients.aio import Aio
 from tests.kafka.clients.client import Record
 from tests.kafka.clients.confluent import Confluent
+from tests.kafka.clients.java_tools import JavaTools
 from tests.kafka.clients.kafka_python import KafkaPython
+from tests.kafka.clients.kcat import Kcat
+from tests.sdks.driver import DriverPool, encoded, record
 from tests.waiting import LIMIT_S, wait_until
 
 TOPIC = "logs"
@@ -30,12 +35,21 @@ CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 _KAFKA_CLIENTS = (Confluent, Aio, KafkaPython)
 
 
+class SyslogPorts(NamedTuple):
+    """The ports of one broker. ``plain`` serves UDP and TCP."""
+
+    plain: int
+    tls: int
+
+
 class Target(NamedTuple):
     """The addresses of a cluster, and a secret for the senders' keys, headers and labels."""
 
     servers: str
     kafka_servers: str
-    syslog_ports: list[int]
+    syslog_ports: list[SyslogPorts]
+    syslog_ca: Path
+    drivers: DriverPool
     folder: Path
     secret: str
 
@@ -59,10 +73,20 @@ def _produce_in_transactions(target, lines):
             end()
 
 
+def _produce_by_driver(language, settings, target, lines):
+    secret = target.secret.encode()
+    headers = [["user", encoded(secret)]]
+    with target.drivers.lend(language, target.servers) as driver:
+        records = [record(TOPIC, line.encode(), secret, headers=headers) for line in lines]
+        driver.producer(**settings).deliver(records)
+
+
 def _produce_by_kafka(kind, codec, target, lines):
     secret = target.secret.encode()
     records = [Record(secret, line.encode(), (("user", secret),)) for line in lines]
     settings = {"enable.idempotence": True}
+    if kind is JavaTools:  # The console producer would fail after three retries.
+        settings["retries"] = 1_000_000
     if codec != "none":
         settings["compression.type"] = codec
     kind(target.kafka_servers, target.folder).produce(TOPIC, records, settings)
@@ -75,6 +99,18 @@ def _produce_in_kafka_transactions(target, lines):
         values = [line.encode() for line in lines[number * size :][:size]]
         for commit in (False, True):
             kind(target.kafka_servers, target.folder).transaction(TOPIC, values, commit)
+
+
+def _produce_in_kcat_transaction(target, lines):
+    values = [line.encode() for line in lines]
+    Kcat(target.kafka_servers, target.folder).transaction(TOPIC, values)
+
+
+def _produce_in_java_transaction(target, lines):
+    """The tool picks its values at random, so the transaction has only the first secret."""
+    first = next(index for index, line in enumerate(lines) if target.secret in line)
+    JavaTools(target.kafka_servers, target.folder).transaction(TOPIC, [lines[first].encode()])
+    _produce_by_kafka(JavaTools, "none", target, lines[first + 1 :])
 
 
 def _log(target, lines):
@@ -105,7 +141,7 @@ def _retried(push, target, lines):
             return push(next(addresses), target, lines)
         return False
 
-    wait_until(is_stored, push.__name__, pause_s=0.1)
+    wait_until(is_stored, repr(push), pause_s=0.1)
 
 
 def _publish(address, target, lines):
@@ -119,18 +155,16 @@ def _upload(address, target, lines):
     return uploads.post(address, f"topic={TOPIC}", "\n".join(lines))[0] == 200
 
 
-def _push_to_loki(encode, headers, address, target, lines):
+def _push_to_loki(encode, headers, address, target, lines, path="/loki/api/v1/push"):
     entries = [(time_ns(), line, {"user": target.secret}) for line in lines]
     body = encode(({"owner": target.secret}, entries))
-    return loki_pushes.push(address, body, headers)[0] == 204
+    return loki_pushes.push(address, body, headers, path)[0] == 204
 
 
-def _push_loki_json(address, target, lines):
-    return _push_to_loki(loki_pushes.as_json, None, address, target, lines)
-
-
-def _push_loki_protobuf(address, target, lines):
-    return _push_to_loki(loki_pushes.as_protobuf, loki_pushes.PROTOBUF, address, target, lines)
+def _export_to_loki(address, target, lines):
+    records = [{"body": line, "attributes": {"user": target.secret}} for line in lines]
+    body = loki_pushes.as_otlp({"service.name": target.secret}, *records)
+    return loki_pushes.push(address, body, path="/otlp/v1/logs")[0] == 200
 
 
 def _export(kind, address, target, lines):
@@ -138,23 +172,43 @@ def _export(kind, address, target, lines):
     return test_otlp_http.post(address, kind, body)[0].status == 200
 
 
-def _export_json(address, target, lines):
-    return _export(test_otlp_http.JSON, address, target, lines)
+def _export_grpc(address, target, lines):
+    body = test_otlp_http.export(test_otlp_http.PROTOBUF, target.secret, *lines)
+    with grpc.insecure_channel(address) as channel:
+        channel.unary_unary(LOGS_METHOD)(body, timeout=LIMIT_S)
+    return True
 
 
-def _export_protobuf(address, target, lines):
-    return _export(test_otlp_http.PROTOBUF, address, target, lines)
-
-
-def _send_syslog(address, target, lines):
+def _send_syslog(send, address, target, lines):
     """Syslog has no acknowledgement, so a search must find a last message."""
-    port = target.syslog_ports[target.servers.split(",").index(address)]
+    ports = target.syslog_ports[target.servers.split(",").index(address)]
     last = f"last{time_ns()}"
-    with socket.create_connection(("127.0.0.1", port), LIMIT_S) as connection:
-        connection.sendall("".join(f"<14>{line}\n" for line in (*lines, last)).encode())
+    send(ports, target, [f"<14>{line}\n".encode() for line in (*lines, last)])
+    return any(_is_found(target, last) for _ in range(20))
+
+
+def _over_udp(ports, _, messages):
+    with socket.socket(type=socket.SOCK_DGRAM) as endpoint:
+        endpoint.connect(("127.0.0.1", ports.plain))
+        for message in messages:
+            endpoint.send(message)
+
+
+def _over_tcp(ports, _, messages):
+    with socket.create_connection(("127.0.0.1", ports.plain), LIMIT_S) as connection:
+        connection.sendall(b"".join(messages))
         connection.shutdown(socket.SHUT_WR)
         connection.recv(1)
-    return any(_is_found(target, last) for _ in range(20))
+
+
+def _over_tls(ports, target, messages):
+    context = ssl.create_default_context(cafile=target.syslog_ca)
+    with (
+        socket.create_connection(("127.0.0.1", ports.tls), LIMIT_S) as connection,
+        context.wrap_socket(connection, server_hostname="localhost") as session,
+    ):
+        session.sendall(b"".join(messages))
+        session.unwrap()
 
 
 def _is_found(target, word):
@@ -176,20 +230,38 @@ PRODUCERS = {
     },
     "kafka-transactions": _produce_in_kafka_transactions,
 }
+#: The producers that are other programs. Only the Go SDK compresses records itself.
+PROGRAMS = {
+    **{
+        f"go-{codec}": partial(_produce_by_driver, "go", {"compression_type": codec})
+        for codec in CODECS
+    },
+    "typescript": partial(_produce_by_driver, "typescript", {}),
+    "java": partial(_produce_by_driver, "java", {}),
+    **{f"kcat-{codec}": partial(_produce_by_kafka, Kcat, codec) for codec in CODECS},
+    "kcat-transaction": _produce_in_kcat_transaction,
+    **{f"java-kafka-{codec}": partial(_produce_by_kafka, JavaTools, codec) for codec in CODECS},
+    "java-kafka-transaction": _produce_in_java_transaction,
+}
 #: The senders that have idempotence, and split or shorten a long line.
 SHIPPERS = {"handler": _log, "ship": _ship}
-#: The protocols in which a retry may store lines twice.
-PUSHERS = {
-    push.__name__.lstrip("_"): partial(_retried, push)
-    for push in (
-        _upload,
-        _push_loki_json,
-        _push_loki_protobuf,
-        _export_json,
-        _export_protobuf,
-        _send_syslog,
-    )
+_PUSHES = {
+    "upload": _upload,
+    "loki-json": partial(_push_to_loki, loki_pushes.as_json, None),
+    "loki-protobuf": partial(_push_to_loki, loki_pushes.as_protobuf, loki_pushes.PROTOBUF),
+    "loki-legacy": partial(
+        _push_to_loki, loki_pushes.as_protobuf, loki_pushes.PROTOBUF, path="/api/prom/push"
+    ),
+    "loki-otlp": _export_to_loki,
+    "otlp-json": partial(_export, test_otlp_http.JSON),
+    "otlp-protobuf": partial(_export, test_otlp_http.PROTOBUF),
+    "otlp-grpc": _export_grpc,
+    "syslog-udp": partial(_send_syslog, _over_udp),
+    "syslog-tcp": partial(_send_syslog, _over_tcp),
+    "syslog-tls": partial(_send_syslog, _over_tls),
 }
+#: The protocols in which a retry may store lines twice.
+PUSHERS = {name: partial(_retried, push) for name, push in _PUSHES.items()}
 PUBLISHERS = {"publish": partial(_retried, _publish)}
-#: The senders whose long lines are stored. OTLP and syslog reject them.
-CUTTERS = {*SHIPPERS, "upload", "push_loki_json", "push_loki_protobuf"}
+#: The senders whose long lines are stored. Syslog, and OTLP outside of Loki's API, reject them.
+CUTTERS = {*SHIPPERS, "upload", *(name for name in PUSHERS if name.startswith("loki-"))}

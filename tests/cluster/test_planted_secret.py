@@ -3,6 +3,7 @@
 import re
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from threading import Event
 
 import pytest
@@ -14,14 +15,20 @@ from tests.cluster.restored import command, committed_values
 from tests.cluster.secret_senders import (
     CUTTERS,
     PRODUCERS,
+    PROGRAMS,
     PUBLISHERS,
     PUSHERS,
     RECORD_BYTES_MAX,
     SHIPPERS,
     TOPIC,
+    SyslogPorts,
     Target,
 )
+from tests.fakes.certificate_authority import Authority
 from tests.kafka.single_node import single_node
+from tests.programs import installed, skip_or_fail
+from tests.sdks.driver import DriverPool
+from tests.sdks.languages import LANGUAGES, driver_command, missing
 from tests.sealing import wait_until_sealed
 from tests.stored_text import files_with
 from tests.tiered_topics import archive_settings
@@ -35,9 +42,41 @@ POLICIES = (
     Policy("secrets", TOPIC, mask="email", hash=True),
     Policy("noise", TOPIC, where=NOISE, drop=True),
 )
-SENDERS = PRODUCERS | SHIPPERS | PUSHERS | PUBLISHERS
+SENDERS = PRODUCERS | PROGRAMS | SHIPPERS | PUSHERS | PUBLISHERS
 LINES_PER_ROUND = 12
 SETTINGS = {"otlp.logs.topic": TOPIC, "syslog.topic": TOPIC}
+
+
+@pytest.fixture
+def drivers(request):
+    with closing(DriverPool(request.session)) as pool:
+        yield pool
+
+
+@pytest.fixture
+def authority(tmp_path):
+    return Authority(tmp_path / "authority")
+
+
+def build_programs(names):
+    """Build the SDKs now, so that no wait for a round includes a build."""
+    if not PROGRAMS.keys() & names:
+        return
+    installed("kcat", "kcat")
+    for language in LANGUAGES:
+        if reason := missing(language):
+            skip_or_fail(reason)
+        driver_command(language)
+
+
+def syslog_settings(ports, authority):
+    certificate, key = authority.issue(f"syslog-{ports.tls}", "localhost")
+    return {
+        "syslog.listener": f"127.0.0.1:{ports.plain}",
+        "syslog.tls.listener": f"127.0.0.1:{ports.tls}",
+        "syslog.tls.certificate.file": str(certificate),
+        "syslog.tls.key.file": str(key),
+    }
 
 
 def lines_of(name, round_number):
@@ -90,24 +129,51 @@ def check_files(servers, folder, rounds_by_sender, may_repeat=()):
         assert files_with("MASKED-secrets-", folder / part)
 
 
-def test_a_secret_reaches_no_file_of_a_node(tmp_path):
+@pytest.mark.parametrize(
+    "names",
+    [
+        pytest.param(
+            ["sdk-lz4", "sdk-transactions", "confluent-kafka-snappy", "handler", "upload"],
+            id="libraries",
+        ),
+        pytest.param(list(PROGRAMS), id="programs", marks=pytest.mark.full),
+    ],
+)
+def test_a_secret_reaches_no_file_of_a_node(tmp_path, authority, drivers, names):
+    build_programs(names)
     folder = tmp_path / "stored"
     folder.mkdir()
-    names = ["sdk-lz4", "sdk-transactions", "confluent-kafka-snappy", "handler", "upload"]
-    with single_node(folder / "node", **SETTINGS, **archive_settings(folder / "archive")) as node:
-        prepare(node.address, replicas=1)
-        target = Target(node.address, node.kafka_bootstrap, [], tmp_path, SECRET)
-        for name in names:
-            SENDERS[name](target, lines_of(name, 0))
-        check_files(node.address, folder, dict.fromkeys(names, 1))
+    with ReservedPorts() as reserved:
+        ports = SyslogPorts(*reserved.take_all([0, 0]))
+        config = SETTINGS | archive_settings(folder / "archive") | syslog_settings(ports, authority)
+        with single_node(folder / "node", **config) as node:
+            prepare(node.address, replicas=1)
+            target = Target(
+                node.address, node.kafka_bootstrap, [ports], authority.ca, drivers, tmp_path, SECRET
+            )
+            for name in names:
+                SENDERS[name](target, lines_of(name, 0))
+            check_files(node.address, folder, dict.fromkeys(names, 1))
 
 
 @pytest.mark.full
-def test_a_secret_reaches_no_file_while_leaders_are_killed(tmp_path):
+@pytest.mark.parametrize(
+    "names",
+    [
+        pytest.param([name for name in SENDERS if name not in PROGRAMS], id="libraries"),
+        # A process for every codec would take the processors from the cluster.
+        pytest.param(
+            ["go-zstd", "typescript", "java", "kcat-gzip", "kcat-transaction", "java-kafka-lz4"],
+            id="programs",
+        ),
+    ],
+)
+def test_a_secret_reaches_no_file_while_leaders_are_killed(tmp_path, authority, drivers, names):
+    build_programs(names)
     folder = tmp_path / "stored"
     folder.mkdir()
     config = SETTINGS | archive_settings(folder / "archive") | {"offsets.topic.num.partitions": 2}
-    rounds = dict.fromkeys(SENDERS, 0)
+    rounds = dict.fromkeys(names, 0)
     stopping = Event()
 
     def keep_sending(name):
@@ -121,15 +187,15 @@ def test_a_secret_reaches_no_file_while_leaders_are_killed(tmp_path):
         def waiting():
             for sender in filter(lambda one: one.done(), senders):
                 sender.result()
-            return [name for name in SENDERS if rounds[name] == before[name]]
+            return [name for name in names if rounds[name] == before[name]]
 
         wait_until(lambda: not waiting(), lambda: f"{waiting()} to send", pause_s=0.1)
 
-    with ReservedPorts() as ports, ThreadPoolExecutor(len(SENDERS)) as pool:
-        syslog_ports = ports.take_all([0, 0, 0])
+    with ReservedPorts() as reserved, ThreadPoolExecutor(len(names)) as pool:
+        syslog_ports = [SyslogPorts(*reserved.take_all([0, 0])) for _ in range(3)]
         listeners = {
-            node_id: {"syslog.listener": f"127.0.0.1:{port}"}
-            for node_id, port in enumerate(syslog_ports, 2)
+            node_id: syslog_settings(ports, authority)
+            for node_id, ports in enumerate(syslog_ports, 2)
         }
         with LocalCluster.create(
             folder / "cluster", metadata=1, coordinators=1, config=config, node_configs=listeners
@@ -137,8 +203,16 @@ def test_a_secret_reaches_no_file_while_leaders_are_killed(tmp_path):
             cluster.start()
             servers = cluster.bootstrap_servers
             prepare(servers, replicas=3)
-            target = Target(servers, cluster.kafka_bootstrap, syslog_ports, tmp_path, SECRET)
-            senders = [pool.submit(keep_sending, name) for name in SENDERS]
+            target = Target(
+                servers,
+                cluster.kafka_bootstrap,
+                syslog_ports,
+                authority.ca,
+                drivers,
+                tmp_path,
+                SECRET,
+            )
+            senders = [pool.submit(keep_sending, name) for name in names]
             try:
                 wait_for_a_round()
                 for _ in range(2):
