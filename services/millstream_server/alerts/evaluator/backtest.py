@@ -25,6 +25,8 @@ _WINDOWS_MAX = 216_000
 _SLICE_S = 0.002
 _STEPS_PER_WINDOW = 60
 _FIRINGS_MAX = 1000
+# The share of the time until a call's deadline that a suggestion may use.
+_SUGGESTING_SHARE = 0.5
 _FIRST_LINE_SEARCHES_MAX = 5
 _RECENT_MS = 900_000
 _RECENT_STEP_MS = 60_000
@@ -57,13 +59,12 @@ async def backtest(
     response.warnings.extend(f"The test is incomplete: {gap}." for gap in report.gaps.values())
     if first_run.firings.is_flapping:
         response.warnings.append(first_run.warning())
-        if calmer := first_run.calmer_rule():
-            machine = RuleMachine(initial_state(calmer), period.step, past_step_ms=step_ms)
-            second_run = await _run(machine, series, last_ms)
-            if second_run.improves_on(first_run):
-                response.suggestion.for_ms = calmer.for_ms
-                response.suggestion.keep_firing_ms = calmer.keep_firing_ms
-                response.suggestion.firings_total = second_run.firings.total
+        remaining_s = caller.remaining_s()
+        try:
+            async with asyncio.timeout(remaining_s and remaining_s * _SUGGESTING_SHARE):
+                await _suggest(response, first_run, series, last_ms)
+        except TimeoutError:
+            response.warnings.append("No time was left to suggest delays; test a shorter period.")
     return response
 
 
@@ -79,6 +80,21 @@ async def likely_mistakes(
         series.reader.diagnosis.conclude(is_complete=False)
     about_query = (text for text in series.warnings if text not in series.topic_warnings)
     return list(filter(series.shows_mistake, about_query))
+
+
+async def _suggest(
+    response: pb.TestAlertRuleResponse, first_run: FlapDetector, values: RuleValues, last_ms: int
+) -> None:
+    """Add a suggestion to the response if a second run shows that its delays help."""
+    calmer = first_run.calmer_rule()
+    if calmer is None:
+        return
+    machine = RuleMachine(initial_state(calmer), response.step_ms, past_step_ms=response.step_ms)
+    second_run = await _run(machine, values, last_ms)
+    if second_run.improves_on(first_run):
+        response.suggestion.for_ms = calmer.for_ms
+        response.suggestion.keep_firing_ms = calmer.keep_firing_ms
+        response.suggestion.firings_total = second_run.firings.total
 
 
 async def _run(

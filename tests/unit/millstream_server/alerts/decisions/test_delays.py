@@ -81,6 +81,16 @@ def test_a_sender_that_flushes_rarely_does_not_interrupt_the_period():
     assert world.run(150) == [("firing", "group", 150)]
 
 
+def test_a_period_that_late_lines_have_continued_survives_a_failover():
+    world = World(for_ms=200_000)
+    world.log(1)
+    world.log(31, late_s=10)
+    log_steadily(world, 51, 300)
+    world.run(180)
+    world.fail_over()
+    assert world.run(300) == [("firing", "group", 205)]
+
+
 def test_a_sender_that_is_behind_fires_once_its_own_windows_have_lasted():
     world = World(for_ms=60_000)
     log_steadily(world, 1, 200, late_s=40)

@@ -20,7 +20,7 @@ from millstream import (
 )
 from millstream.testing import Cluster
 from millstream_server.alerts.decisions import machine, silence
-from millstream_server.alerts.evaluator import term
+from millstream_server.alerts.evaluator import backtest, term
 from millstream_server.runtime.text.time_formats import format_timestamp
 from tests.fakes.webhook import Webhook
 from tests.waiting import wait_until
@@ -265,6 +265,16 @@ def test_a_backtest_suggests_delays_with_which_a_second_test_agrees(site):
     calmer = site.admin.test_alert(site.rule("past", above=0, **delays), since="2h")
     assert calmer.firings_total == result.suggestion.firings_total == 1
     assert (calmer.suggestion, list(calmer.warnings)) == (None, [])
+
+
+def test_a_backtest_without_time_for_a_suggestion_still_returns_its_firings(site, monkeypatch):
+    monkeypatch.setattr(backtest, "_SUGGESTING_SHARE", 0)
+    monkeypatch.setattr(backtest, "_SLICE_S", 0)
+    for minutes in range(20, 100, 6):
+        site.log(now_ms() - minutes * 60_000)
+    result = site.admin.test_alert(site.rule("past", above=0), since="2h")
+    assert (result.firings_total, result.suggestion) == (14, None)
+    assert "test a shorter period" in result.warnings[1]
 
 
 def test_a_silence_backtest_begins_with_the_first_line_of_the_topics(site):
