@@ -194,6 +194,21 @@ def test_patterns_have_their_level_and_exact_counts(drilldown):
     ]
 
 
+def test_each_pattern_selects_its_lines_and_extracts_their_values(drilldown):
+    found = drilldown("patterns", query=ALL).data
+    for each, lines in zip(found, (PAID, CACHED, [FAILED]), strict=True):
+        pattern = each["pattern"]
+        included = drilldown("query_range", query=f"{ALL} |> `{pattern}` {BOTH_PARSERS}")
+        assert sorted(included.lines) == sorted(lines)
+        excluded = drilldown("query_range", query=f"{ALL} !> {json.dumps(pattern)}")
+        assert len(excluded.lines) == len(PAID + CACHED) + 1 - len(lines)
+    pattern = found[0]["pattern"]
+    named = pattern.replace("<_>", "<field_{}>").format(1, 2, 3)
+    query = f'{SHOP} |> `{pattern}` | pattern `{named}` | keep field_2 | line_format ""'
+    streams = drilldown("query_range", headers={}, query=query).result("streams")
+    assert sorted(labels["field_2"] for labels, _ in streams) == [f'\\"{u}\\"' for u in USERS]
+
+
 @pytest.mark.parametrize(
     ("query", "expected"),
     [

@@ -85,7 +85,9 @@ class QueryGenerator:
         """Return a query whose result is series."""
         if self._chance(0.1):
             return self._error_count()
-        return self._choice([self._range, self._aggregation, self._operation])()
+        return self._choice(
+            [self._range, self._aggregation, self._operation] * 3 + [self._relabeling]
+        )()
 
     def histogram(self, step_ms: int) -> str:
         """Return a query like Grafana's histogram, for which sealed summaries may be enough."""
@@ -124,6 +126,22 @@ class QueryGenerator:
                 f"{self._choice(['sort', 'sort_desc'])}({left})",
             ]
         )
+
+    def _relabeling(self) -> str:
+        source = self._name()
+        counts = f"sum by ({source}) ({self._of_lines('count_over_time')})"
+        # No two series get the same labels, which would be an error.
+        label, replacement, regex = self._choice(
+            [
+                (source, "(none)", "^$"),
+                (source, "<$1>", "(.+)"),
+                ("part", "${last}_$1", "(.).*(?P<last>[a-z0-9])"),
+                ("part", "$1", "(w?).*"),
+            ]
+        )
+        arguments = ", ".join(map(self._quoted, (label, replacement, source, regex)))
+        replaced = f"label_replace({counts}, {arguments})"
+        return self._choice([replaced, f"sum by ({label}) ({replaced})"])
 
     def _aggregation(self) -> str:
         function = self._choice(["sum"] * 6 + ["avg", "min", "max", "count", "stddev", "stdvar"])

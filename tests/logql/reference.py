@@ -93,6 +93,9 @@ def evaluate(lines, query, time_ns):
             return _across_series(query, series)
         case tree.VectorAggregation():
             return _across_series(query, evaluate(lines, query.operand, time_ns))
+        case tree.LabelReplace():
+            series = evaluate(lines, query.operand, time_ns)
+            return {_relabeled(query, dict(labels)): value for labels, value in series.items()}
     return _combine(query, *(evaluate(lines, side, time_ns) for side in (query.left, query.right)))
 
 
@@ -269,6 +272,12 @@ def _over_values(query, values):
 def _group(pairs, grouping):
     kept = (one for one in pairs if not grouping or (one[0] in grouping.names) != grouping.without)
     return tuple(sorted(kept))
+
+
+def _relabeled(query, labels):
+    if found := re.fullmatch(query.regex, labels.get(query.source, "")):
+        labels[query.label] = found.expand(re.sub(r"\$\{?(\w+)\}?", r"\\g<\1>", query.replacement))
+    return tuple(sorted(pair for pair in labels.items() if pair[1]))
 
 
 def _across_series(query, series):
