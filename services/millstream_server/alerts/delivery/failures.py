@@ -21,8 +21,9 @@ _REJECTIONS = {
 }
 # A receiver that has acted redirects to its result with these. So does a proxy to its login page.
 _RESULT_REDIRECTS = {HTTPStatus.FOUND, HTTPStatus.SEE_OTHER}
-# These server errors mean that the request did not reach a working receiver.
-_OUTAGES = {HTTPStatus.NOT_IMPLEMENTED, HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE}
+# A proxy has stopped waiting for a slow receiver. 524 is Cloudflare's code. Any other server error
+# is an outage, through which a page must be retried.
+_PROXY_TIMEOUTS = {HTTPStatus.GATEWAY_TIMEOUT, 524}
 # RFC 4954, section 6.
 _SMTP_LOGIN_ERRORS = {530, 534, 535, 538}
 # Mail servers lock an account after many failed logins.
@@ -65,7 +66,7 @@ def failure_of(status: int, retry_after: str, now_ms: int) -> DeliveryFailure | 
         f"the HTTP status is {status}{hint}",
         is_rejection=status in _REJECTIONS,
         retry_after_ms=int(pause_ms),
-        may_have_arrived=is_redirect or (status >= 500 and status not in _OUTAGES),
+        may_have_arrived=is_redirect or status in _PROXY_TIMEOUTS,
         is_persistent=status in _RESULT_REDIRECTS,
     )
 

@@ -155,7 +155,7 @@ async def test_a_receiver_that_never_responds_gets_few_copies_and_the_resolution
 async def test_pagerduty_is_retried_without_a_limit_and_gets_no_reminder(deliveries, webhook):
     deliveries.configure("team", webhook.url.replace("//", f"//{'k' * 32}@"), "pagerduty")
     deliveries.send("team", notification(id="again", is_reminder=True))
-    webhook.status = lambda _: 500 if len(webhook.requests) < 4 else 202
+    webhook.status = lambda _: 504 if len(webhook.requests) < 4 else 202
     deliveries.send("team", FIRING)
     deliveries.send("team", RESOLVED)
     await deliveries.hurry_until(lambda: len(deliveries.outcomes) == 3)

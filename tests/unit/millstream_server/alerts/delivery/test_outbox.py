@@ -62,14 +62,14 @@ def attempts_of_a_day(outbox, status):
     return [sent for now_ms in times_ms for sent in attempt(outbox, now_ms, status)]
 
 
-@pytest.mark.parametrize(("status", "copies"), [(302, 3), (303, 3), (301, 7), (500, 7), (504, 7)])
+@pytest.mark.parametrize(("status", "copies"), [(302, 3), (303, 3), (301, 7), (504, 7)])
 def test_a_receiver_that_may_have_acted_gets_few_copies_and_the_resolution(status, copies):
     outbox = outbox_with(FIRING, RESOLVED)
     assert attempts_of_a_day(outbox, status) == [FIRING] * 3 + [RESOLVED] * copies
     assert f"{copies} attempts may have arrived" in outbox.status(0, 0).error
 
 
-@pytest.mark.parametrize("status", [404, 502, 503])
+@pytest.mark.parametrize("status", [404, 500, 502, 503])
 def test_a_firing_waits_for_a_receiver_that_has_not_acted(status):
     outbox = outbox_with(FIRING, RESOLVED)
     assert RESOLVED not in attempts_of_a_day(outbox, status)
@@ -78,7 +78,7 @@ def test_a_firing_waits_for_a_receiver_that_has_not_acted(status):
 
 def unconfirmed_three_times():
     outbox = outbox_with(FIRING)
-    assert [attempt(outbox, ms, 500) for ms in (0, 5000, 20_000, 60_000)] == [[FIRING]] * 3 + [[]]
+    assert [attempt(outbox, ms, 504) for ms in (0, 5000, 20_000, 60_000)] == [[FIRING]] * 3 + [[]]
     return outbox
 
 
