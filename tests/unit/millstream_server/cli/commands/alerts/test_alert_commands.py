@@ -1,7 +1,9 @@
 """``millstream alert`` against a cluster in the test's process."""
 
 import json
+import re
 import shlex
+import time
 
 import pytest
 
@@ -125,6 +127,11 @@ def test_a_rule_is_created_fires_is_tested_muted_and_deleted(run, address, webho
         ("create a logs.shop --above 1 --to $URL", "--to takes names"),
         ("create a logs.shop --above 1 --slack ''", "is empty"),
         ("destination create $URL --slack $URL", "the name of a destination"),
+        ("create a logs.shop --above 1 --slack $URL --sender a@b.test", "--sender needs --email"),
+        ("destination create a --email smtp://127.0.0.1:2525 --sender a@b.test", "recipient"),
+        ("destination create a --template $URL --body '{{sumary}}'", "unknown placeholder"),
+        ("destination create a --template $URL --body 1 --header 'A: s3cret=='", "NAME=VALUE"),
+        ("destination create a --template $URL --body 1 --header a=1 --header A=2", "same name"),
         ("destination test $URL", "there is no destination"),
         ("test a 'log.*' --silence", "no topic matches"),
         ("history typo", "there is no alert rule typo"),
@@ -150,6 +157,28 @@ def test_delays_and_reminders_are_stored_shown_and_exported(run, admin):
     assert "for:" not in run("export")
 
 
+def test_the_options_that_a_backtest_suggests_can_be_pasted(run, admin, address):
+    admin.create_topics(["flaps"])
+    with Producer(bootstrap_servers=address) as producer:
+        for minutes in range(50, 10, -2):
+            producer.send("flaps", "x", timestamp_ms=int(time.time() - minutes * 60) * 1000)
+    command = "test draft flaps --above 0 --within 1m --since 1h"
+    printed = run(command)
+    assert "would have fired 20 times" in printed
+    options = re.search(r"it would have fired 1 time:\n(.*)", printed)[1]
+    assert "The rule would have fired 1 time" in run(f"{command} {options}")
+
+
+def test_a_group_that_waits_for_its_delay_is_shown_as_pending(run, admin, address):
+    run("create a logs.shop waiting --above 0 --by host --for 1h")
+    with Producer(bootstrap_servers=address) as producer:
+        producer.send("logs.shop", "host=web1 msg=waiting")
+    [pending] = wait_until(lambda: admin.describe_alert("a").pending)
+    assert pending.group == {"host": "web1"}
+    assert "ok (1 pending)" in run("list")
+    assert re.search(r"(?i)pending since.*\n.*host=web1", run("describe a"))
+
+
 def test_a_rule_without_topics_or_destinations_gets_warnings(run):
     printed = run("create a 'log.*' --above 1")
     assert "notifies nobody" in printed
@@ -165,6 +194,51 @@ def test_a_destination_is_tested_and_its_url_is_replaced(run, webhook):
     run("destination test team")
     assert webhook.accepted(kind="test")
     assert "team  webhook" in run("destination list")
+
+
+def test_a_template_takes_its_body_and_a_header_from_files(run, webhook, tmp_path):
+    (tmp_path / "token").write_text("Bearer s3cret\n")
+    options = (
+        f"--template $URL --body @FILE --header Authorization=@{tmp_path}/token --header A=b=c"
+    )
+    run(f"destination create own {options}", '{"title": "{{rule}}"}\n')
+    run("destination test own")
+    [sent] = webhook.accepted(title="millstream-test")
+    assert (sent.headers["Authorization"], sent.headers["A"]) == ("Bearer s3cret", "b=c")
+    [listed] = json.loads(run("destination list --format json"))
+    assert listed["body"] == '{"title": "{{rule}}"}'
+
+
+def test_each_setting_goes_only_to_the_destination_whose_kind_has_it(run, admin):
+    mail = "--email smtp://127.0.0.1:2525 --recipient a@b.test,c@b.test --sender d@b.test"
+    run(f"create a logs.shop x --above 1 {mail} --teams $URL --google-chat $URL --discord $URL")
+    recipients = {each.kind: each.recipients for each in admin.list_alert_destinations()}
+    expected = {"email": ("a@b.test", "c@b.test"), "teams": (), "google_chat": (), "discord": ()}
+    assert recipients == expected
+    assert "d@b.test" in run("destination list --format wide")
+
+
+def test_a_file_declares_the_settings_of_destinations(run, webhook, tmp_path, monkeypatch):
+    monkeypatch.setenv("TOKEN", "s3cret")
+    (tmp_path / "body.json").write_text('{"declared": "{{rule}}"}')
+    text = """
+destinations:
+- {name: mail, kind: email, url: "smtp://127.0.0.1:2525", recipients: a@b.test, sender: c@b.test}
+- name: own
+  kind: template
+  urlEnv: CHAT_URL
+  bodyFile: body.json
+  contentType: application/vnd.shop+json
+  headers: [{name: Token, valueEnv: TOKEN}]
+"""
+    run("apply FILE", text)
+    assert run("apply FILE", text).count(" unchanged\n") == 2
+    run("destination test own")
+    [sent] = webhook.accepted(declared="millstream-test")
+    assert sent.headers["Token"] == "s3cret"
+    assert sent.headers.get_content_type() == "application/vnd.shop+json"
+    without_value = text.replace(", valueEnv: TOKEN", "")
+    assert "value, valueEnv and valueFile" in run("apply FILE", without_value, succeeds=False)
 
 
 def test_a_file_is_applied_once_and_prunes_only_its_own_rules(run, admin):
@@ -236,3 +310,14 @@ def test_a_cluster_that_may_still_be_rolled_back_stores_no_rule():
         assert admin.list_alerts() == admin.list_alert_history() == []
         with pytest.raises(UnsupportedError, match=r"^(?!.*0\.3\.0).*need metadata version 7"):
             admin.create_alert(AlertRule("a", "logs", above=1))
+
+
+def test_a_backtest_is_rejected_while_a_broker_might_ignore_its_delays():
+    with (
+        Cluster(metadata_version_max=12) as cluster,
+        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
+    ):
+        admin.create_topics(["logs"])
+        assert admin.test_alert(AlertRule("", "logs", above=1), since="1h").firings == ()
+        with pytest.raises(UnsupportedError, match="metadata version 13"):
+            admin.test_alert(AlertRule("", "logs", above=1, for_ms=60_000), since="1h")
