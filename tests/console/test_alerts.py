@@ -9,6 +9,7 @@ import pytest
 from playwright.sync_api import expect
 
 from millstream import Admin, AlertDestination, AlertRule, Producer
+from millstream_server.alerts.delivery.payloads.kinds import DESTINATION_KINDS
 from tests.console.pages import (
     button,
     definition,
@@ -128,15 +129,56 @@ def test_a_chart_becomes_a_rule_after_a_test_against_the_past(page, enter, admin
     )
     rule = admin.describe_alert("slow").rule
     assert (list(rule.topics), rule.query, list(rule.destinations)) == ([TOPIC], "Slow", ["team"])
+    assert (rule.for_ms, rule.keep_firing_ms, rule.remind_ms) == (60_000, 600_000, 0)
+
+
+def test_the_test_of_a_flapping_rule_suggests_delays_that_a_button_applies(
+    page, enter, admin, secured
+):
+    admin.create_topics(["logs.flaps"])
+    with Producer(bootstrap_servers=secured.addresses[0], token=secured.admin_token) as producer:
+        for minutes in range(120, 10, -2):
+            producer.send("logs.flaps", "flap", timestamp_ms=int(time.time() - minutes * 60) * 1000)
+    admin.create_alert(AlertRule("flaps", ["logs.flaps"], above=0, window_ms=60_000))
+    suggestion = admin.test_alert("flaps").suggestion
+    enter("alerts/flaps")
+    dialog = open_dialog(page, "Edit")
+    expect(field(dialog, "Keep firing")).to_have_value("")
+    button(dialog, "Test against the past").click()
+    expect(dialog).to_contain_text("The rule flaps.")
+    button(dialog, "Use these values").click()
+    expect(field(dialog, "Keep firing")).not_to_have_value("")
+    expect(dialog).not_to_contain_text("would have fired")
+    button(dialog, "Cancel").click()
+
+    button(page, "Test against the past").click()
+    submit(open_dialog(page, "Use these values"), "Save the rule")
+    rule = admin.describe_alert("flaps").rule
+    assert (rule.for_ms, rule.keep_firing_ms) == (suggestion.for_ms, suggestion.keep_firing_ms)
+
+
+def test_a_group_that_waits_for_its_delay_is_shown_as_pending(page, enter, admin):
+    patient = replace(admin.describe_alert("errors").rule, name="patient", for_ms=3_000_000)
+    admin.create_alert(replace(patient, destinations=()))
+    enter("alerts?filter=patient")
+    expect(rows(page, "rules")).to_contain_text("Pending: path=")
+    link(page, "patient").click()
+    expect(rows(page, "pending")).to_have_count(2)
+    expect(definition(page, "Fires after")).to_have_text("50 min")
+    expect(heading(page, "Firing now")).to_have_count(0)
 
 
 def test_the_dialog_explains_mistakes_and_does_not_replace_a_rule(page, enter, admin):
     enter("alerts")
     dialog = open_dialog(page, "Create a rule")
     field(dialog, "Name").fill("fresh")
+    expect(field(dialog, "Fire after")).to_have_value("1m")
+    field(dialog, "Within").fill("30s")
+    expect(field(dialog, "Fire after")).to_have_value("")
     field(dialog, "Fire when").select_option(label="A new pattern appears")
     mistakes = [
         ("Within", "5", "needs a duration"),
+        ("Remind every", "4", "“Remind every” needs a duration"),
         ("Query", '"a', "quot"),
         ("Name", "errors", "exists"),
     ]
@@ -147,13 +189,17 @@ def test_the_dialog_explains_mistakes_and_does_not_replace_a_rule(page, enter, a
         expect(dialog.get_by_role("alert")).to_contain_text(message)
         field(dialog, label).fill(right)
     submit(dialog, "Create the rule")
-    assert admin.describe_alert("fresh").rule.kind == "new_pattern"
+    rule = admin.describe_alert("fresh").rule
+    assert (rule.kind, rule.for_ms, rule.keep_firing_ms) == ("new_pattern", 0, 0)
 
 
 def test_a_rule_is_edited_muted_and_deleted(page, enter, admin):
     options = {
         "group_by": ["host"],
         "baseline_ms": 5_400_000,
+        "for_ms": 1_500,
+        "keep_firing_ms": 90_000,
+        "remind_ms": 14_400_000,
         "labels": {"team": "a=b"},
         "description": "One\nTwo",
     }
@@ -207,6 +253,45 @@ def test_an_administrator_manages_a_destination_without_seeing_its_url_again(pag
         assert chat.accepted(text="Firing: millstream-test")
     submit(open_dialog(page, "Delete chat"), "Delete the destination", confirm="chat")
     expect(rows(page, "destinations")).to_have_count(1)
+
+
+def test_an_administrator_adds_and_edits_a_webhook_with_a_template(page, enter, admin):
+    enter("alerts?tab=destinations")
+    with Webhook() as receiver:
+        dialog = open_dialog(page, "Add a destination")
+        field(dialog, "Name").fill("own")
+        field(dialog, "Kind").select_option(label="Webhook with a template")
+        field(dialog, "URL").fill(receiver.url)
+        field(dialog, "Body").fill('{"title": "{{rule}}"}')
+        field(dialog, "Headers").fill("Authorization=Bearer a=b")
+        submit(dialog, "Save the destination")
+        expect(field(open_dialog(page, "Edit own"), "Body")).to_have_value('{"title": "{{rule}}"}')
+        expect(field(dialog, "Headers")).to_have_value("")
+        field(dialog, "Body").fill('{"name": "{{rule}}"}')
+        submit(dialog, "Save the destination")
+        submit(open_dialog(page, "Test own"), "Send a test")
+        [sent] = receiver.accepted(name="millstream-test")
+    assert sent.headers["Authorization"] == "Bearer a=b"
+    admin.delete_alert_destination("own")
+
+
+def test_the_form_of_a_destination_has_the_fields_of_its_kind(page, enter, admin):
+    enter("alerts?tab=destinations")
+    dialog = open_dialog(page, "Add a destination")
+    expect(field(dialog, "Kind").get_by_role("option")).to_have_count(len(DESTINATION_KINDS))
+    field(dialog, "Name").fill("mail")
+    field(dialog, "Kind").select_option(label="PagerDuty")
+    expect(field(dialog, "Integration key")).to_be_visible()
+    field(dialog, "Kind").select_option(label="E-mail")
+    field(dialog, "SMTP server").fill("smtp://127.0.0.1:2525")
+    field(dialog, "Recipients").fill("ann@shop.test, bob@shop.test")
+    field(dialog, "Sender").fill("alerts@shop.test")
+    submit(dialog, "Save the destination")
+    stored = {destination.name: destination for destination in admin.list_alert_destinations()}
+    admin.delete_alert_destination("mail")
+    assert stored["mail"] == AlertDestination(
+        "mail", "email", recipients=["ann@shop.test", "bob@shop.test"], sender="alerts@shop.test"
+    )
 
 
 def test_a_reader_cannot_change_destinations_or_the_rules_of_others(page, enter, secured):

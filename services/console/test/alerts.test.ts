@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { durationInput, parseDuration, valueText } from "../src/alerts/wording";
+import { durationInput, parseDelay, parseDuration, valueText } from "../src/alerts/wording";
 
 test.each([1_001n, 90_000n, 300_000n, 604_800_000n])("editing keeps a window of %s ms", (ms) => {
   expect(parseDuration(durationInput(ms), "Within")).toBe(ms);
@@ -11,6 +11,15 @@ test.each(["1h30m", "1.5h", " 1 h 30 min "])("%j is a duration", (text) => {
 
 test.each(["", "5", "0s", "-5m", "5 months", `${"9".repeat(30)}d`])("%j is no duration", (text) => {
   expect(() => parseDuration(text, "Within")).toThrow("“Within” needs a duration");
+});
+
+test.each(["", "0", "0s", "0 min"])("%j turns a delay off", (text) => {
+  expect(parseDelay(text, "Fire after")).toBe(0n);
+});
+
+test("a delay needs a unit", () => {
+  expect(parseDelay("0.5m", "Fire after")).toBe(30_000n);
+  expect(() => parseDelay("10", "Fire after")).toThrow("“Fire after” needs a duration");
 });
 
 test("counts are exact, and small statistics keep their digits", () => {

@@ -80,7 +80,7 @@ export function Destinations() {
             columns={mayChange ? [...columns, actions] : columns}
             rows={destinations}
             rowKey={({ name }) => name}
-            empty="Rules can notify a webhook, a Slack-compatible chat or Prometheus’ Alertmanager."
+            empty="Rules can notify a chat, an e-mail address, PagerDuty, Prometheus’ Alertmanager or any webhook."
           />
           {dialog}
         </Card>
@@ -128,6 +128,7 @@ function TestDialog({ destination: { name, kind }, onClose }: DialogProps) {
       <p>
         This sends a real notification for the rule <code>millstream-test</code>.
         {kind === AlertDestinationKind.ALERTMANAGER && " Alertmanager may page the person on call."}
+        {kind === AlertDestinationKind.PAGERDUTY && " PagerDuty may page the person on call."}
       </p>
     </FormDialog>
   );

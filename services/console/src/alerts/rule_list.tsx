@@ -1,5 +1,6 @@
 /** All rules, with those that need attention first. */
 
+import type { AlertFiring } from "@millstream/v1/alert_service_pb";
 import { Bell } from "lucide-react";
 import { sentence } from "../api/failure";
 import { href } from "../route";
@@ -82,21 +83,25 @@ export function RuleList() {
   );
 }
 
+/** Names the first groups, or returns an empty string for a rule without groups. */
+function groupsText(firings: AlertFiring[], total: number): string {
+  const groups = firings.slice(0, GROUPS_MAX).map(({ group }) => groupText(group));
+  if (!groups.some(Boolean)) return "";
+  const more = total - groups.length;
+  return groups.join("; ") + (more > 0 ? ` and ${count(more)} more` : "");
+}
+
 function Summary({ alert: { rule, status } }: { alert: StoredAlert }) {
-  const groups = status?.firing.slice(0, GROUPS_MAX).map(({ group }) => groupText(group)) ?? [];
-  const more = (status?.firingTotal ?? 0) - groups.length;
+  const firing = status && groupsText(status.firing, status.firingTotal);
+  const pending = status && groupsText(status.pending, status.pendingTotal);
   return (
     <span className="described alert-summary">
       <a className="name" href={href("alerts", rule.name)}>
         {rule.name}
       </a>
       <small>{escaped(conditionOf(rule))}</small>
-      {groups.some(Boolean) && (
-        <small className="bad">
-          {groups.join("; ")}
-          {more > 0 && ` and ${count(more)} more`}
-        </small>
-      )}
+      {firing && <small className="bad">{firing}</small>}
+      {pending && <small className="warning">Pending: {pending}</small>}
       {status?.error && <small className="warning">{escaped(sentence(status.error))}</small>}
       {status?.deliveryError && (
         <small className="warning">Cannot notify {escaped(status.deliveryError)}</small>

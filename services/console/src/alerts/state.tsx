@@ -21,6 +21,7 @@ export function StateBadges({ alert }: { alert: Alert }) {
   return (
     <span className="alert-badges">
       <Badge tone={tone}>{title}</Badge>
+      {!!alert.status?.pendingTotal && <Badge tone="warning">Pending</Badge>}
       {alert.mutedUntilMs > 0 && <Badge tone="neutral">Muted</Badge>}
     </span>
   );

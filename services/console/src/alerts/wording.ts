@@ -36,15 +36,25 @@ export function durationInput(ms: bigint): string {
   return ms && size ? `${Number(ms) / size}${unit}` : "";
 }
 
-/** Parses a duration such as `5m` or `1h30m`. The error names the field by its `label`. */
-export function parseDuration(text: string, label: string): bigint {
+/** Parses a duration such as `5m` or `1h30m`, or returns undefined if the text is none. */
+export function durationMs(text: string): bigint | undefined {
   let total = 0;
   const rest = text.replace(DURATION_PART, (_, number, unit) => {
     total += Number(number) * UNIT_MS[unit.replace("min", "m") as keyof typeof UNIT_MS];
     return "";
   });
-  if (rest.trim() || total < 1 || total > Number.MAX_SAFE_INTEGER) {
-    throw new Error(`“${label}” needs a duration such as 30s, 5m, 2h or 1d.`);
-  }
+  if (rest.trim() || total < 1 || total > Number.MAX_SAFE_INTEGER) return undefined;
   return BigInt(Math.round(total));
+}
+
+/** Parses the duration in a field. The error names the field by its `label`. */
+export function parseDuration(text: string, label: string): bigint {
+  const ms = durationMs(text);
+  if (!ms) throw new Error(`“${label}” needs a duration such as 30s, 5m, 2h or 1d.`);
+  return ms;
+}
+
+/** Parses a duration that an empty text or a zero turns off. */
+export function parseDelay(text: string, label: string): bigint {
+  return /^(0+ *(ms|min|[smhdw])?)?$/.test(text) ? 0n : parseDuration(text, label);
 }

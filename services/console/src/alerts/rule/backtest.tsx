@@ -3,16 +3,17 @@
 import {
   AlertKind,
   type AlertRule,
+  type AlertSuggestion,
   type TestAlertRuleResponse,
 } from "@millstream/v1/alert_service_pb";
 import { skipToken, useQuery } from "@tanstack/react-query";
 import { History } from "lucide-react";
 import { useState } from "react";
 import { testAlertRule } from "../../api/clients";
-import { counted } from "../../text/numbers";
+import { counted, duration } from "../../text/numbers";
 import { period } from "../../text/times";
 import { Button } from "../../ui/button";
-import { Loaded } from "../../ui/states";
+import { Loaded, Notice } from "../../ui/states";
 import { valueText } from "../wording";
 import { Firings, Warnings } from "./firings";
 
@@ -23,9 +24,11 @@ interface Props {
   rule: (form: FormData) => AlertRule;
   /** Changes with the rule's condition, which cancels the test and discards its result. */
   version: number;
+  /** Puts a suggestion into the rule's form. It is missing if the user may not change the rule. */
+  onApply?: (suggestion: AlertSuggestion) => void;
 }
 
-export function Backtest({ rule, version }: Props) {
+export function Backtest({ rule, version, onApply }: Props) {
   const [since, setSince] = useState("1d");
   const [started, setStarted] = useState<{ form: FormData; version: number; atMs: number }>();
   const test = started?.version === version ? started : undefined;
@@ -72,16 +75,24 @@ export function Backtest({ rule, version }: Props) {
           ))}
         </select>
       </div>
-      {test && <Loaded query={query}>{(tested) => <Result {...tested} />}</Loaded>}
+      {test && (
+        <Loaded query={query}>{(tested) => <Result {...tested} onApply={onApply} />}</Loaded>
+      )}
     </div>
   );
 }
 
-function Result({ rule, result }: { rule: AlertRule; result: TestAlertRuleResponse }) {
-  const { firings, firingsTotal, peakValue } = result;
+interface ResultProps extends Pick<Props, "onApply"> {
+  rule: AlertRule;
+  result: TestAlertRuleResponse;
+}
+
+function Result({ rule, result, onApply }: ResultProps) {
+  const { firings, firingsTotal, peakValue, suggestion } = result;
   return (
     <>
       <Warnings warnings={result.warnings} />
+      {suggestion && <Suggestion suggestion={suggestion} onApply={onApply} />}
       <div className="preview">
         <p role="status">
           <b>
@@ -94,9 +105,31 @@ function Result({ rule, result }: { rule: AlertRule; result: TestAlertRuleRespon
             ` The highest value was ${valueText(peakValue)}.`}
         </p>
         {firings.length > 0 && (
-          <Firings rule={rule} firings={firings} total={firingsTotal} isTest />
+          <Firings rule={rule} firings={firings} total={firingsTotal} view="test" />
         )}
       </div>
     </>
+  );
+}
+
+function Suggestion({
+  suggestion,
+  onApply,
+}: { suggestion: AlertSuggestion } & Pick<Props, "onApply">) {
+  const { forMs, keepFiringMs, firingsTotal } = suggestion;
+  const changes = [
+    forMs > 0 && `fired after ${duration(forMs)}`,
+    keepFiringMs > 0 && `kept firing for ${duration(keepFiringMs)}`,
+  ];
+  return (
+    <Notice tone="info">
+      <div className="backtest-suggestion">
+        <p>
+          The rule flaps. If it {changes.filter(Boolean).join(" and ")}, it would have fired{" "}
+          {counted(firingsTotal, "time")}.
+        </p>
+        {onApply && <Button onClick={() => onApply(suggestion)}>Use these values</Button>}
+      </div>
+    </Notice>
   );
 }

@@ -14,10 +14,17 @@ interface Props {
   rule: AlertRule;
   firings: AlertFiring[];
   total: number;
-  isTest?: boolean;
+  view: keyof typeof VIEWS;
 }
 
-export function Firings({ rule, firings, total, isTest }: Props) {
+const VIEWS = {
+  firing: { table: "groups", start: "Fired" },
+  pending: { table: "pending", start: "Pending since" },
+  test: { table: "firings", start: "Fired" },
+};
+
+export function Firings({ rule, firings, total, view }: Props) {
+  const isTest = view === "test";
   const isSilence = rule.kind === AlertKind.SILENCE;
   const columns: Column<AlertFiring>[] = [
     {
@@ -34,7 +41,7 @@ export function Firings({ rule, firings, total, isTest }: Props) {
       ),
     },
     {
-      title: "Fired",
+      title: VIEWS[view].start,
       cell: ({ sinceMs }) => <span className="alert-time">{dateTime(sinceMs)}</span>,
     },
     { title: isTest ? "Peak" : "Value", cell: ({ value }) => valueText(value), numeric: true },
@@ -53,7 +60,7 @@ export function Firings({ rule, firings, total, isTest }: Props) {
         </p>
       )}
       <Table
-        name={isTest ? "firings" : "groups"}
+        name={VIEWS[view].table}
         columns={isTest ? [...columns, lasted] : columns}
         rows={firings}
         rowKey={({ query, sinceMs }) => `${sinceMs} ${query}`}

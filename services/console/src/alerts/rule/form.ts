@@ -4,7 +4,7 @@ import { create } from "@bufbuild/protobuf";
 import { type AlertRule, AlertRuleSchema } from "@millstream/v1/alert_service_pb";
 import { topicList } from "../../logs/model/query";
 import { pairsOf, textOf } from "../../ui/fields";
-import { parseDuration } from "../wording";
+import { parseDelay, parseDuration } from "../wording";
 
 /** The form has only the fields that apply to the rule's kind. */
 export function ruleOf(form: FormData): AlertRule {
@@ -21,6 +21,9 @@ export function ruleOf(form: FormData): AlertRule {
       .split(/\s*,\s*/)
       .filter(Boolean),
     baselineMs: text("baseline") ? parseDuration(text("baseline"), "Baseline") : 0n,
+    forMs: parseDelay(text("fireAfter"), "Fire after"),
+    keepFiringMs: parseDelay(text("keepFiring"), "Keep firing"),
+    remindMs: parseDelay(text("remind"), "Remind every"),
     destinations: form.getAll("destinations").map(String),
     labels: Object.fromEntries(pairsOf(form, "labels")),
     description: textOf(form, "description"),

@@ -15,6 +15,7 @@ import { useDestinations } from "../queries";
 import { durationInput } from "../wording";
 import { Backtest } from "./backtest";
 import { ruleOf } from "./form";
+import { type Delays, delaysOf, delaysOfNewRule, TimingFields } from "./timing";
 
 interface Search {
   topics: string[];
@@ -43,6 +44,11 @@ export function RuleDialog(props: Props) {
   // The page keeps reloading the stored rule, which must not change the form.
   const [initial] = useState(() => (isNew ? draftOf(props.search) : props.stored));
   const [edits, setEdits] = useState(0);
+  const [kind, setKind] = useState(initial.kind);
+  const [within, setWithin] = useState(durationInput(initial.windowMs));
+  // The delays of a new rule follow its kind and window until the user sets them.
+  const [chosenDelays, setChosenDelays] = useState<Partial<Delays>>(isNew ? {} : delaysOf(initial));
+  const delays = { ...delaysOfNewRule(kind, within), ...chosenDelays };
   const labels = Object.entries(initial.labels).map((pair) => pair.join("="));
   async function save(form: FormData) {
     const rule = ruleOf(form);
@@ -61,9 +67,28 @@ export function RuleDialog(props: Props) {
     >
       {isNew && <Input label="Name" name="name" placeholder="checkout-errors" required />}
       <div className="form" onChange={() => setEdits(edits + 1)}>
-        <Condition initial={initial} />
+        <Condition
+          initial={initial}
+          kind={kind}
+          setKind={setKind}
+          within={within}
+          setWithin={setWithin}
+        />
+        <TimingFields
+          kind={kind}
+          delays={delays}
+          onChange={(changed) => setChosenDelays({ ...chosenDelays, ...changed })}
+          initialRemindMs={initial.remindMs}
+        />
       </div>
-      <Backtest version={edits} rule={(form) => ({ ...ruleOf(form), name: "" })} />
+      <Backtest
+        version={edits}
+        rule={(form) => ({ ...ruleOf(form), name: "" })}
+        onApply={(suggestion) => {
+          setChosenDelays(delaysOf(suggestion));
+          setEdits(edits + 1);
+        }}
+      />
       <Recipients initial={initial.destinations} />
       <details className="extras" open={labels.length > 0 || !!initial.description}>
         <summary>Description and labels</summary>
@@ -88,8 +113,15 @@ export function RuleDialog(props: Props) {
   );
 }
 
-function Condition({ initial }: { initial: AlertRule }) {
-  const [kind, setKind] = useState(initial.kind);
+interface ConditionProps {
+  initial: AlertRule;
+  kind: AlertKind;
+  setKind: (kind: AlertKind) => void;
+  within: string;
+  setWithin: (text: string) => void;
+}
+
+function Condition({ initial, kind, setKind, within, setWithin }: ConditionProps) {
   const [groupBy, setGroupBy] = useState(initial.groupBy.join(", "));
   const isPattern = kind === AlertKind.NEW_PATTERN;
   // An input would remove the line breaks of a query from a file.
@@ -135,7 +167,8 @@ function Condition({ initial }: { initial: AlertRule }) {
         <Input
           label="Within"
           name="window"
-          defaultValue={durationInput(initial.windowMs)}
+          value={within}
+          onChange={(event) => setWithin(event.target.value)}
           hint="Such as 30s, 5m or 1h"
           required
         />
@@ -203,11 +236,7 @@ function Recipients({ initial }: { initial: string[] }) {
           </small>
         )}
       </div>
-      {isAdding && (
-        <div className="field-row">
-          <DestinationFields />
-        </div>
-      )}
+      {isAdding && <DestinationFields />}
     </fieldset>
   );
 }

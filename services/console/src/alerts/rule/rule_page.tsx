@@ -1,12 +1,13 @@
 /** One rule: its problems, firing groups, definition and history. */
 
-import { AlertState } from "@millstream/v1/alert_service_pb";
+import { type AlertRule, AlertState } from "@millstream/v1/alert_service_pb";
 import { Bell, BellOff, Pencil, SearchX, Trash2 } from "lucide-react";
 import { type ReactNode, useState } from "react";
 import { sentence } from "../../api/failure";
 import { useFailure } from "../../api/queries";
 import { href } from "../../route";
 import { escaped } from "../../text/escapes";
+import { duration } from "../../text/numbers";
 import { dateTime } from "../../text/times";
 import { Button } from "../../ui/button";
 import { Card, Page } from "../../ui/layout";
@@ -37,12 +38,10 @@ export function RulePage({ name }: { name: string }) {
   }
   const alert = query.data?.[0];
   const props = { name, onClose: () => setDialog(undefined) };
+  const edit = (rule: AlertRule) => setDialog(<RuleDialog stored={rule} onClose={props.onClose} />);
   const actions = alert?.editable && (
     <>
-      <Button
-        icon={Pencil}
-        onClick={() => setDialog(<RuleDialog stored={alert.rule} onClose={props.onClose} />)}
-      >
+      <Button icon={Pencil} onClick={() => edit(alert.rule)}>
         Edit
       </Button>
       <Button icon={BellOff} onClick={() => setDialog(<MuteDialog {...props} />)}>
@@ -70,7 +69,7 @@ export function RulePage({ name }: { name: string }) {
           alert && (
             <>
               <Status alert={alert} />
-              <Definition alert={alert} />
+              <Definition alert={alert} edit={edit} />
               <History name={name} />
             </>
           )
@@ -103,16 +102,33 @@ function Status({ alert: { rule, status, mutedUntilMs, muteReason } }: { alert: 
       )}
       {!!status?.firing.length && (
         <Card title="Firing now">
-          <Firings rule={rule} firings={status.firing} total={status.firingTotal} />
+          <Firings rule={rule} firings={status.firing} total={status.firingTotal} view="firing" />
+        </Card>
+      )}
+      {!!status?.pending.length && (
+        <Card
+          title="Pending"
+          aside={<span className="muted">These fire after {duration(rule.forMs)}.</span>}
+        >
+          <Firings
+            rule={rule}
+            firings={status.pending}
+            total={status.pendingTotal}
+            view="pending"
+          />
         </Card>
       )}
     </>
   );
 }
 
-function Definition({ alert: { rule, status, owner, source, updatedMs } }: { alert: StoredAlert }) {
+function Definition({ alert, edit }: { alert: StoredAlert; edit: (rule: AlertRule) => void }) {
+  const { rule, status, owner, source, updatedMs, editable } = alert;
   const facts: Record<string, ReactNode> = {
     Condition: escaped(conditionOf(rule)),
+    "Fires after": rule.forMs > 0 && duration(rule.forMs),
+    "Keeps firing": rule.keepFiringMs > 0 && `for ${duration(rule.keepFiringMs)}`,
+    Reminders: rule.remindMs > 0 && `every ${duration(rule.remindMs)}`,
     Topics: <code>{rule.topics.join(", ")}</code>,
     Query: rule.query && <code>{escaped(rule.query)}</code>,
     "Last value":
@@ -138,7 +154,13 @@ function Definition({ alert: { rule, status, owner, source, updatedMs } }: { ale
             ),
         )}
       </dl>
-      <Backtest rule={() => rule} version={Number(updatedMs)} />
+      <Backtest
+        rule={() => rule}
+        version={Number(updatedMs)}
+        onApply={
+          editable ? ({ forMs, keepFiringMs }) => edit({ ...rule, forMs, keepFiringMs }) : undefined
+        }
+      />
     </Card>
   );
 }
