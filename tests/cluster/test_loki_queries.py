@@ -214,7 +214,7 @@ def test_using_topic_after_a_parser_gives_a_warning(grafana, route, query, warns
         ("query", {"query": '{a="b"}'}, 400, "range query"),
         ("query_range", {}, 400, "query: "),
         ("query_range", {"query": '{app=~".*"}'}, 400, "matcher"),
-        ("query_range", {"query": '{a="b"} | line_format "a"'}, 400, "line_format"),
+        ("query_range", {"query": '{a="b"} | line_format "{{sha1sum .a}}"'}, 400, "sha1sum"),
         ("query_range", {"query": '{a="b"}', "interval": "1s"}, 400, "interval"),
         ("query_range", {"query": '{a="b"}', "limit": 10**15}, 400, "limit"),
         ("query_range", {"query": 'rate({app="shop"} | json [5m])'}, 400, "__error__"),

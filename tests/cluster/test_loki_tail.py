@@ -122,7 +122,7 @@ def test_a_topic_that_is_created_later_is_followed(node, topic, query, headers):
     [
         ("", {}, 400, "missing"),
         ('rate({a="b"}[1m])', {}, 400, "log query"),
-        ('{a="b"} | line_format "x"', {}, 400, "line_format"),
+        ('{a="b"} | line_format "{{sha1sum .a}}"', {}, 400, "sha1sum"),
         ('{a="b"}', {"Origin": "https://foreign.example"}, 403, "cors.allowed.origins"),
     ],
 )
