@@ -142,8 +142,6 @@ def _member(receiver: Value, name: str, arguments: Sequence[Value]) -> Value:
     match receiver, arguments:
         case dict(), []:
             return member_of(receiver, name)
-        case None, []:
-            return None
         case Time(), [] if name in TIME_PROPERTIES:
             return TIME_PROPERTIES[name](receiver)
         case Time(), [str() as layout]:
