@@ -25,6 +25,9 @@ These variables apply to those three parts:
 The part ``parsers`` compares users' parsers with the built-in formats on the fleet's lines, for
 counts and for sealing. Of the variables, only REPEAT applies to it.
 
+The part ``panels`` compares the CPU time of LogQL's ``json``, ``pattern`` and ``regexp`` with that
+of the same native searches, on an hour of the fleet's lines, which is MEGABYTES / 24.
+
 The other parts always use uniform JSON lines:
 
 - ``explore``: the first screen of Grafana's Explore, for produced and for pushed lines.
@@ -53,6 +56,7 @@ from tools.benchmarks.report import Report
 from tools.benchmarks.search.comparison import Comparison
 from tools.benchmarks.search.explore import measure_explore
 from tools.benchmarks.search.growth import measure_growth
+from tools.benchmarks.search.panels import measure_panels
 from tools.benchmarks.search.parser_cost import measure_parsers
 from tools.benchmarks.search.scaling import measure_scaling
 from tools.benchmarks.search.sealing import measure_sealing, measure_trickle
@@ -74,6 +78,7 @@ def _measure(megabytes: int, repeat: int, seconds: int, folder: Path) -> None:
         "rate": partial(comparison.measure_rate, report),
         "policies": partial(comparison.measure_policies, repeat, report),
         "parsers": partial(measure_parsers, repeat, report),
+        "panels": partial(measure_panels, megabytes, repeat, report),
         "explore": partial(measure_explore, megabytes, repeat, report),
         "sealing": partial(measure_sealing, megabytes, repeat, seconds, report),
         "trickle": partial(measure_trickle, megabytes, report),

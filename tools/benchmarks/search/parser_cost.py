@@ -4,8 +4,6 @@ The scans and the sealing jobs run in this process, because a node's other work 
 difference. Each figure is the time with parsers divided by the time without them.
 """
 
-import gc
-import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import NamedTuple
@@ -25,6 +23,7 @@ from tools.benchmarks.report import Report
 from tools.benchmarks.search.entries import NS_PER_MS, Entry
 from tools.benchmarks.search.fleet.corpus import FleetCorpus
 from tools.benchmarks.search.fleet.parsers import COMBINED, LOGBACK, PYTHON, fleet_parsers
+from tools.benchmarks.search.timing import cpu_seconds_of
 
 _FLEET_MEGABYTES = 30
 _LINES_MAX = 12_000
@@ -95,14 +94,4 @@ def _count(frames: bytes, line_count: int, field: str, parsers: bytes) -> None:
 
 
 def _ratio(work: Callable[[bytes], object], parsers: ParserSet) -> float:
-    return _cpu_s(work, parsers.encoded) / _cpu_s(work, b"")
-
-
-def _cpu_s(work: Callable[[bytes], object], parsers: bytes) -> float:
-    gc.disable()  # A collection would scan the whole corpus, which no worker holds.
-    try:
-        begin_s = time.process_time()
-        work(parsers)
-        return time.process_time() - begin_s
-    finally:
-        gc.enable()
+    return cpu_seconds_of(partial(work, parsers.encoded)) / cpu_seconds_of(partial(work, b""))

@@ -1,5 +1,6 @@
 """Times searches, and checks their results."""
 
+import gc
 import os
 import reprlib
 import statistics
@@ -63,6 +64,17 @@ def seconds_of(name: str, work: Callable[[], object], expected: object) -> float
     if found != expected:
         raise WrongHitsError(f"{name}: {reprlib.repr(found)} instead of {reprlib.repr(expected)}")
     return seconds
+
+
+def cpu_seconds_of(work: Callable[[], object]) -> float:
+    """Return the CPU time of one run in this process."""
+    gc.disable()  # A collection would scan the whole corpus, which no worker holds.
+    try:
+        begin_s = time.process_time()
+        work()
+        return time.process_time() - begin_s
+    finally:
+        gc.enable()
 
 
 def printed_lines(*command: str) -> int:
