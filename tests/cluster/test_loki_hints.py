@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from millstream import Producer, search
+from millstream import Admin, Parser, Producer, search
 from millstream.testing import Cluster
 from tests.cluster.loki_pushes import as_json, as_otlp, push
 from tests.cluster.loki_queries import get
@@ -37,6 +37,12 @@ def address():
             ({"job": "own", "host": "vm1"}, [(NOW, own)]),
         )
         assert push(address, streams)[0] == 204
+        visit = as_json(({"hostname": "vm1"}, [(NOW, "visit site sales")]))
+        assert push(address, visit, {"X-Scope-OrgID": "parsed"})[0] == 204
+        with Admin(bootstrap_servers=address) as admin:
+            admin.apply_parsers(
+                [Parser("visits", topics=["logs.parsed"], pattern="visit <host> <topic>")]
+            )
         with Producer(bootstrap_servers=address) as producer:
             headers = [("service", b"shipped"), ("host", b"vm1")]
             line = b'{"service_name": "a", "host": "site"}'
@@ -118,6 +124,34 @@ def test_a_query_by_an_added_label_names_the_lines_own_label(address, query, nam
 )
 def test_other_queries_get_no_warning(address, query):
     assert warnings_of(address, query) == []
+
+
+@pytest.mark.parametrize("name", ["host", "topic"])
+@pytest.mark.parametrize(
+    "stage", ['pattern `{"host": "<NAME>"`', 'regexp `"host": "(?P<NAME>[a-z]+)`']
+)
+def test_a_capture_replaces_a_label_that_loki_would_not_have(address, stage, name):
+    lines = f'{{job="fields", {name}=~".+"}} | {stage.replace("NAME", name)}'
+    assert len(get(address, "query_range", query=f'{lines} | {name}="site"', start=NOW).lines) == 1
+    query = f"sum by ({name}) (count_over_time({lines} [5m]))"
+    [(labels, _)] = get(address, "query", query=query, time=NOW + 10**9).result("vector")
+    assert (labels, warnings_of(address, query)) == ({name: "site"}, [])
+
+
+def test_a_capture_does_not_replace_a_pushed_host(address):
+    query = '{job="own"} | pattern `{"host": "<host>"` | host="vm1" | host_extracted="site"'
+    assert len(get(address, "query_range", query=query, start=NOW).lines) == 1
+
+
+@pytest.mark.parametrize(("name", "value"), [("host", "site"), ("topic", "sales")])
+def test_the_hidden_field_of_a_users_parser_is_named_and_found(address, name, value):
+    [warning] = warnings_of(address, f'{{topic="logs.parsed"}} | {name}="{value}"')
+    assert warning.endswith(f"use {name}_extracted.")
+    lines = f'{{topic="logs.parsed", host="vm1"}} | {name}_extracted="{value}"'
+    assert get(address, "query_range", query=lines, start=NOW).lines == ["visit site sales"]
+    query = f"sum by ({name}_extracted) (count_over_time({lines} [5m]))"
+    [(labels, _)] = get(address, "query", query=query, time=NOW + 10**9).result("vector")
+    assert labels == {f"{name}_extracted": value}
 
 
 @pytest.mark.parametrize("job", ["fields", "metadata"])

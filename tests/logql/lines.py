@@ -72,7 +72,8 @@ def push_lines(address, random, tenant):
         else:
             metadata |= _chosen(random, {"host": STREAM_LABELS["host"]})
         streams.append((pushed, [(time_ns, text, metadata)]))
-        lines.append(Line(time_ns, text, labels, metadata))
+        replaceable = frozenset({"topic", "host"}.intersection(labels).difference(pushed))
+        lines.append(Line(time_ns, text, labels, metadata, replaceable))
     headers = {"Content-Type": "application/x-protobuf", "X-Scope-OrgID": tenant}
     assert push(address, as_protobuf(*streams), headers) == (204, "")
     return lines

@@ -56,6 +56,8 @@ class Line(NamedTuple):
     text: str
     stream: dict
     metadata: dict
+    #: The labels that the line would not have in Loki, and that a capture therefore replaces.
+    replaceable: frozenset = frozenset({"topic", "host"})
 
 
 class PipelineError(Exception):
@@ -112,7 +114,10 @@ def _passes(stage, line, labels, stored):
             return any(found) != ("!" in kind)
         case tree.Regexp() | tree.Pattern():
             for name, value in _captures(stage, line.text).items():
-                if value:
+                if value and name in stored & line.replaceable:
+                    stored.remove(name)
+                    labels[name] = value
+                elif value:
                     labels.setdefault(name + "_extracted" * (name in stored), value)
         case tree.Json() | tree.Logfmt():
             extract = _json_labels if isinstance(stage, tree.Json) else _logfmt_labels

@@ -45,6 +45,8 @@ EXTRACTED = "_extracted"
 DERIVED_FROM = {SERVICE_NAME: LineField("service"), HOST: LineField("host"), DETECTED_LEVEL: LEVEL}
 #: The labels that a line gets although its sender has not set them.
 ADDED_LABELS = (TOPIC, *DERIVED_FROM)
+#: The added labels that Loki does not add, so that queries for Loki extract these names.
+MILLSTREAM_LABELS = (TOPIC, HOST)
 
 #: Tables of cells have fields with these prefixes, which no stored column can have.
 LABEL_PREFIX = "\0label:"
@@ -192,6 +194,14 @@ def structured_metadata(headers: Headers, labels: Mapping[str, str]) -> Labels:
                 free_name += EXTRACTED
             metadata[free_name] = value
     return metadata
+
+
+def is_added_label(name: str, headers: Headers) -> bool:
+    """Return True for one of ``ADDED_LABELS``, unless the line was pushed with this label."""
+    if name not in DERIVED_FROM:
+        return name == TOPIC
+    pushed, _ = split_headers(headers)
+    return pushed is None or name not in dict(pushed)
 
 
 def is_copied_label(name: str, labels: Mapping[str, str]) -> bool:

@@ -219,8 +219,12 @@ class ProcessedColumns:
             labels = regexp_labels(stage.expression, lines, names)
         if labels is None:
             self.is_unsure |= self.is_kept
-        else:
-            self._extract(names, lambda name: LabelValues(labels[name], np.zeros(len(lines), bool)))
+            return
+        rows = np.flatnonzero(self.is_kept)
+        for name in labels.keys() & streams.MILLSTREAM_LABELS:
+            # Only the line's headers show whether the capture replaces this label.
+            self.is_unsure[rows[mask_of(labels[name]) & mask_of(self.get(name)[rows])]] = True
+        self._extract(names, lambda name: LabelValues(labels[name], np.zeros(len(lines), bool)))
 
     def _extract(self, names: list[str], values_of: Callable[[str], LabelValues]) -> None:
         """Fill the labels that the kept lines lack."""

@@ -16,6 +16,7 @@ from millstream_server.logs.line.streams import (
     EXPORTED_TOPIC,
     EXTRACTED,
     HOST,
+    MILLSTREAM_LABELS,
     SERVICE_NAME,
     TOPIC,
     is_copied_label,
@@ -33,6 +34,7 @@ _MEANINGS = {
     SERVICE_NAME: "the service that sent a line",
     DETECTED_LEVEL: "the level that Millstream has detected",
 }
+_FIELD_PARSERS = tree.Json | tree.Logfmt | tree.Unpack
 # Grafana's histogram groups every query by these.
 _HISTOGRAM_LABELS = {"level", DETECTED_LEVEL}
 
@@ -53,7 +55,9 @@ def hidden_label_probes(selection: Selection) -> Iterator[Probe]:
     for name in ADDED_LABELS:
         stages = _stages_before_use(selection, name)
         if stages is not None and not _knows_other_name(selection, name):
-            sampled = tuple(stage for stage in stages if not isinstance(stage, tree.LabelFilter))
+            # `check_queries` warns of a topic from `json` or `logfmt` without a probe.
+            omitted = tree.LabelFilter | _FIELD_PARSERS if name == TOPIC else tree.LabelFilter
+            sampled = tuple(stage for stage in stages if not isinstance(stage, omitted))
             yield Probe(tree.LogQuery(query.matchers, sampled), partial(_warning_for, name))
 
 
@@ -76,8 +80,9 @@ def _stages_before_use(selection: Selection, name: str) -> Sequence[tree.Stage] 
         return None
     if any(isinstance(stage, tree.Parser) for stage in before):
         return before
-    # Only metadata can be hidden. Loki has the other two labels too, and dashboards use them often.
-    is_doubtful = name in (HOST, TOPIC) or (name == SERVICE_NAME and bool(uses))
+    # Only metadata or a field of a user's parser can be hidden.
+    # Loki has the other two labels too, and dashboards use them often.
+    is_doubtful = name in MILLSTREAM_LABELS or (name == SERVICE_NAME and bool(uses))
     return before if is_doubtful else None
 
 
@@ -101,9 +106,10 @@ def _hidden_name(name: str, entry: LogEntry) -> str:
     stream = entry.stream
     if name not in stream:
         return ""
-    if name == TOPIC:  # `check_queries` warns of a parsed topic without a probe.
+    if name == TOPIC:
+        labels = stream | entry.metadata | entry.parsed
         names = (EXPORTED_TOPIC, TOPIC + EXTRACTED)
-        return next((other for other in names if other in stream or other in entry.metadata), "")
+        return next((other for other in names if other in labels), "")
     if name == DETECTED_LEVEL or is_copied_label(name, stream):
         own = entry.metadata | entry.parsed
     elif stream.keys() <= set(ADDED_LABELS):  # The line was not pushed.

@@ -82,7 +82,7 @@ class Pipeline:
         self.parser_labels = {
             field: name
             for field, name in labels_by_field(parser_fields).items()
-            if name not in self._present and (self._needed is None or name in self._needed)
+            if self._needed is None or (name in self._needed and name not in self._present)
         }
         self._functions = [function_for(stage, self._needed) for stage in self.stages]
         self._matches_by_processing = reads is not None or self.has_later_filters
@@ -97,7 +97,11 @@ class Pipeline:
 
     def fields_for(self, name: str) -> list[str]:
         """Return the fields of parsers that supply a label."""
-        return [field for field, label in self.parser_labels.items() if label == name]
+        if name in self._present:
+            return []
+        added = name.removesuffix(streams.EXTRACTED)
+        labels = (name, added) if added in streams.ADDED_LABELS else (name,)
+        return [field for field, label in self.parser_labels.items() if label in labels]
 
     def process(self, line: ParsedLine) -> ProcessedLine | None:
         """Return a line after all stages, or None if it is filtered out."""
@@ -190,8 +194,9 @@ class Pipeline:
                 return None
         metadata = streams.structured_metadata(line.headers, labels) if line.headers else {}
         processed = ProcessedLine(text, labels, metadata)
+        processed.headers = line.headers
         if self.parser_labels:
-            processed.fields = parser_labels_of(line, self.parser_labels)
+            processed.fields = parser_labels_of(line, self.parser_labels, labels)
         if self.reads_time:
             assert line.time_ns is not None
             processed.time_ns = line.time_ns

@@ -3,7 +3,12 @@
 from collections.abc import Callable
 from typing import Any
 
-from millstream_server.logs.line.streams import EXTRACTED
+from millstream_server.logs.line.streams import (
+    EXTRACTED,
+    MILLSTREAM_LABELS,
+    Headers,
+    is_added_label,
+)
 from millstream_server.search.logql.templates.limits import Budget
 
 ERROR = "__error__"
@@ -13,7 +18,17 @@ ERROR_DETAILS = "__error_details__"
 class ProcessedLine:
     """A line's text and labels. No name occurs in more than one kind of label."""
 
-    __slots__ = ("budget", "fields", "members", "metadata", "parsed", "stream", "text", "time_ns")
+    __slots__ = (
+        "budget",
+        "fields",
+        "headers",
+        "members",
+        "metadata",
+        "parsed",
+        "stream",
+        "text",
+        "time_ns",
+    )
 
     def __init__(self, text: str, stream: dict[str, str], metadata: dict[str, str]) -> None:
         self.text = text
@@ -24,6 +39,8 @@ class ProcessedLine:
         self.fields: dict[str, str] = {}
         #: The members of the text, if it has already been parsed as a JSON object.
         self.members: dict[str, Any] | None = None
+        #: The record's headers, which show whether its sender has set a label.
+        self.headers: Headers = ()
         #: Valid only if a template reads ``__timestamp__``.
         self.time_ns = 0
         #: The first template creates it.
@@ -50,6 +67,13 @@ class ProcessedLine:
             name += EXTRACTED
         if name and not self.parsed.get(name):
             self.parsed[name] = value
+
+    def capture(self, name: str, value: str) -> None:
+        """Like ``extract``, but replace a label that only Millstream adds. ``json`` and ``logfmt``
+        cannot do so, because queries of release 0.4.0 use such a label after them."""
+        if name in MILLSTREAM_LABELS and is_added_label(name, self.headers):
+            self.stream.pop(name, None)
+        self.extract(name, value)
 
     def assign(self, name: str, value: str) -> None:
         """Replace a label of any kind. An empty value removes it."""

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import partial
 
-from millstream_server.logs.line.streams import EXTRACTED
+from millstream_server.logs.line.streams import EXTRACTED, MILLSTREAM_LABELS
 from millstream_server.search.logql.pipeline.formats import (
     assignments_of,
     decolorize,
@@ -90,7 +90,7 @@ def reads_text(stage: tree.Stage) -> bool:
 
 def may_change(stage: tree.Stage, name: str, *, is_present: bool) -> bool:
     """True if a stage can add, change or remove a label. ``is_present`` says that every line is
-    stored with the label, which protects it from parsers."""
+    stored with the label, which protects it from most parsers."""
     if name in (ERROR, ERROR_DETAILS) and may_fail(stage):
         return True
     match stage:
@@ -100,7 +100,9 @@ def may_change(stage: tree.Stage, name: str, *, is_present: bool) -> bool:
         case tree.Json() | tree.Logfmt() | tree.Unpack():
             return not is_present
         case tree.Regexp() | tree.Pattern():
-            return not is_present and (name in captured_names(stage) or name.endswith(EXTRACTED))
+            if name in captured_names(stage):
+                return not is_present or name in MILLSTREAM_LABELS
+            return not is_present and name.endswith(EXTRACTED)
         case tree.LabelFormat():
             return any(name in assignment for assignment in stage.assignments)
         case tree.Drop():

@@ -19,7 +19,7 @@ def extract_regexp(stage: tree.Regexp, line: ProcessedLine) -> None:
     if groups := regex.first_match(line.text):
         for name, number in regex.numbers.items():
             if groups[number]:
-                line.extract(name, groups[number])
+                line.capture(name, groups[number])
 
 
 def extract_pattern(pattern: LinePattern, line: ProcessedLine) -> None:
@@ -33,7 +33,7 @@ def extract_pattern(pattern: LinePattern, line: ProcessedLine) -> None:
         end = text.find(literal, start) if literal else -1
         value = text[start:] if end < 0 else text[start:end]
         if value and name != UNNAMED:
-            line.extract(name, value)
+            line.capture(name, value)
         if end < 0:
             return
         start = end + len(literal)
