@@ -23,6 +23,7 @@ from millstream_server.search.scan.scan import scan
 from millstream_server.search.service import Searches
 from millstream_server.search.standing.service import StandingQueries
 from millstream_server.search.standing.windows.model import StandingQuery
+from millstream_server.storage.batches.compacted_batches import placed_like
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.parsed_lines import catalog_with
 from tests.fakes.stored_batches import framed, stored_batch
@@ -49,11 +50,14 @@ class Log:
     def end_offset(self):
         return parse_header(self.batches[-1]).next_offset if self.batches else 0
 
-    def append(self, time_ms, *lines):
+    def append(self, time_ms, *lines, arrival_ms=0):
+        """Without an arrival, the lines are timely whatever their timestamp is."""
         texts = [line if isinstance(line, str) else json.dumps(line) for line in lines]
         numbered = enumerate(texts, self.end_offset)
         records = [(offset, time_ms, None, text.encode(), []) for offset, text in numbered]
-        self.batches.append(stored_batch(records))
+        batch = stored_batch(records)
+        header = parse_header(batch)._replace(append_timestamp_ms=arrival_ms)
+        self.batches.append(placed_like(batch, header))
 
     def report(self):
         is_open = self.stable_offset is not None
@@ -107,8 +111,9 @@ class Node:
         return pb.GetLogRangesResponse(ranges=ranges)
 
     async def search_span(self, request, *_, **__):
-        self._cluster.requests.append(request)
-        await until(lambda: not self._cluster.holds(request))
+        if not request.standing.HasField("survey_since_ms"):
+            self._cluster.requests.append(request)
+            await until(lambda: not self._cluster.holds(request))
         return await (await self._log(request)).scan(request, self._cluster.is_late)
 
     async def _log(self, wanted):

@@ -121,12 +121,15 @@ class EvaluatedRule(_message.Message):
     STATUS_FIELD_NUMBER: _builtins.int
     IS_DOUBTFUL_FIELD_NUMBER: _builtins.int
     AWAITS_FIELD_FIELD_NUMBER: _builtins.int
+    HAS_UNTIMELY_LINES_FIELD_NUMBER: _builtins.int
     updated_ms: _builtins.int
     """`AlertRuleRecord.updated_ms` of the definition that was evaluated."""
     is_doubtful: _builtins.bool
     """True if the state is unknown because of a probable mistake in the rule."""
     awaits_field: _builtins.bool
     """True if the state is unknown only because no line has had a field of the rule yet, and nothing suggests a mistake."""
+    has_untimely_lines: _builtins.bool
+    """True if a topic of the rule has recently had late lines, or a sender with a wrong clock."""
     @_builtins.property
     def status(self) -> _alert_service_pb2.AlertStatus:
         """The state."""
@@ -138,10 +141,11 @@ class EvaluatedRule(_message.Message):
         status: _alert_service_pb2.AlertStatus | None = ...,
         is_doubtful: _builtins.bool = ...,
         awaits_field: _builtins.bool = ...,
+        has_untimely_lines: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_field", b"awaits_field", "is_doubtful", b"is_doubtful", "status", b"status", "updated_ms", b"updated_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_field", b"awaits_field", "has_untimely_lines", b"has_untimely_lines", "is_doubtful", b"is_doubtful", "status", b"status", "updated_ms", b"updated_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -25,22 +25,122 @@ class StandingCounts(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     QUERIES_FIELD_NUMBER: _builtins.int
+    WRONG_CLOCKS_FIELD_NUMBER: _builtins.int
+    ONLY_FIELD_NUMBER: _builtins.int
+    SKIPPED_FIELD_NUMBER: _builtins.int
+    SURVEY_SINCE_MS_FIELD_NUMBER: _builtins.int
+    survey_since_ms: _builtins.int
+    """If set, the scan has no queries, and reports the untimely lines that arrived from this time on."""
     @_builtins.property
     def queries(self) -> _containers.RepeatedCompositeFieldContainer[Global___StandingCount]:
         """The queries."""
+
+    @_builtins.property
+    def wrong_clocks(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArrivalRange]:
+        """These lines count at the time of their arrival, instead of at their timestamp."""
+
+    @_builtins.property
+    def only(self) -> Global___ArrivalRange:
+        """If set, only these lines count."""
+
+    @_builtins.property
+    def skipped(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArrivalRange]:
+        """These lines do not count."""
 
     def __init__(
         self,
         *,
         queries: _abc.Iterable[Global___StandingCount] | None = ...,
+        wrong_clocks: _abc.Iterable[Global___ArrivalRange] | None = ...,
+        only: Global___ArrivalRange | None = ...,
+        skipped: _abc.Iterable[Global___ArrivalRange] | None = ...,
+        survey_since_ms: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_survey_since_ms", b"_survey_since_ms", "only", b"only", "survey_since_ms", b"survey_since_ms"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_survey_since_ms", b"_survey_since_ms", "only", b"only", "queries", b"queries", "skipped", b"skipped", "survey_since_ms", b"survey_since_ms", "wrong_clocks", b"wrong_clocks"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__survey_since_ms: _TypeAlias = _typing.Literal["survey_since_ms"]  # noqa: Y015
+    _WhichOneofArgType__survey_since_ms: _TypeAlias = _typing.Literal["_survey_since_ms", b"_survey_since_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__survey_since_ms) -> _WhichOneofReturnType__survey_since_ms | None: ...
+
+Global___StandingCounts: _TypeAlias = StandingCounts  # noqa: Y015
+
+@_typing.final
+class ArrivalRange(_message.Message):
+    """Selects lines by their arrival, which is the append time of their batch, and by their lag, which
+    is the arrival minus the timestamp. All bounds are inclusive.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FIRST_ARRIVAL_MS_FIELD_NUMBER: _builtins.int
+    LAST_ARRIVAL_MS_FIELD_NUMBER: _builtins.int
+    LAG_MIN_MS_FIELD_NUMBER: _builtins.int
+    LAG_MAX_MS_FIELD_NUMBER: _builtins.int
+    first_arrival_ms: _builtins.int
+    """The earliest arrival, milliseconds since 1970 UTC."""
+    last_arrival_ms: _builtins.int
+    """The latest arrival."""
+    lag_min_ms: _builtins.int
+    """The smallest lag. It is negative for a timestamp in the future."""
+    lag_max_ms: _builtins.int
+    """The largest lag."""
+    def __init__(
+        self,
+        *,
+        first_arrival_ms: _builtins.int = ...,
+        last_arrival_ms: _builtins.int = ...,
+        lag_min_ms: _builtins.int = ...,
+        lag_max_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["queries", b"queries"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["first_arrival_ms", b"first_arrival_ms", "lag_max_ms", b"lag_max_ms", "lag_min_ms", b"lag_min_ms", "last_arrival_ms", b"last_arrival_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___StandingCounts: _TypeAlias = StandingCounts  # noqa: Y015
+Global___ArrivalRange: _TypeAlias = ArrivalRange  # noqa: Y015
+
+@_typing.final
+class UntimelyRun(_message.Message):
+    """Untimely lines that arrived within a few seconds, with similar lags."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RANGE_FIELD_NUMBER: _builtins.int
+    COUNT_FIELD_NUMBER: _builtins.int
+    RUN_COUNT_FIELD_NUMBER: _builtins.int
+    HAS_TIMELY_LINE_FIELD_NUMBER: _builtins.int
+    IS_STATED_FIELD_NUMBER: _builtins.int
+    count: _builtins.int
+    """The number of lines."""
+    run_count: _builtins.int
+    """The number of runs that arrived in the same seconds, before any of them were joined."""
+    has_timely_line: _builtins.bool
+    """One of the lines shares its batch with a timely line."""
+    is_stated: _builtins.bool
+    """The lines are a sample. Their timestamps are timely, and the lags are those of their texts."""
+    @_builtins.property
+    def range(self) -> Global___ArrivalRange:
+        """Their arrivals and lags."""
+
+    def __init__(
+        self,
+        *,
+        range: Global___ArrivalRange | None = ...,
+        count: _builtins.int = ...,
+        run_count: _builtins.int = ...,
+        has_timely_line: _builtins.bool = ...,
+        is_stated: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["range", b"range"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "has_timely_line", b"has_timely_line", "is_stated", b"is_stated", "range", b"range", "run_count", b"run_count"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UntimelyRun: _TypeAlias = UntimelyRun  # noqa: Y015
 
 @_typing.final
 class StandingCount(_message.Message):
@@ -117,18 +217,28 @@ class StandingResults(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     RESULTS_FIELD_NUMBER: _builtins.int
+    RUNS_FIELD_NUMBER: _builtins.int
+    IS_SURVEY_COMPLETE_FIELD_NUMBER: _builtins.int
+    is_survey_complete: _builtins.bool
+    """The survey has reached the lines that arrived before `survey_since_ms`."""
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___StandingResult]:
         """One result for each query."""
+
+    @_builtins.property
+    def runs(self) -> _containers.RepeatedCompositeFieldContainer[Global___UntimelyRun]:
+        """The result of a survey."""
 
     def __init__(
         self,
         *,
         results: _abc.Iterable[Global___StandingResult] | None = ...,
+        runs: _abc.Iterable[Global___UntimelyRun] | None = ...,
+        is_survey_complete: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["results", b"results"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_survey_complete", b"is_survey_complete", "results", b"results", "runs", b"runs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

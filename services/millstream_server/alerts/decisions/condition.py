@@ -1,7 +1,7 @@
 """The interface of the three kinds of rule."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Generator, Mapping, Sequence
+from collections.abc import Generator, Iterable, Mapping, Sequence
 from itertools import islice
 from typing import Protocol, TypeVar
 
@@ -63,6 +63,17 @@ class RuleCondition(ABC):
         """Read the baseline if that is still necessary, and return the gaps that prevent it."""
         yield from ()
         return ()
+
+    def note_late_lines(self, keys: Iterable[Key], arrival_ms: int) -> None:  # noqa: B027
+        """Take note of the groups of a backlog. Only silence depends on when lines arrive."""
+
+    def knows(self, signature: Signature) -> bool:
+        """True if a pattern has occurred in the baseline."""
+        return False
+
+    def learn(self, key: Key, signature: Signature) -> None:
+        """Take note of a pattern that has fired in a backlog."""
+        self.signatures[key] = signature
 
     @abstractmethod
     def judge(

@@ -27,12 +27,13 @@ from millstream_server.alerts.decisions.condition import (
 from millstream_server.alerts.decisions.delays import AlertDelays
 from millstream_server.alerts.decisions.new_pattern import NewPatternCondition
 from millstream_server.alerts.decisions.outages import REPLAY_MS, note_outage, oldest_timely_ms
-from millstream_server.alerts.decisions.rule import LATE_MS, EvaluatedRule
+from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.silence import SilenceCondition
 from millstream_server.alerts.decisions.state import Alert, RuleState, TransitionEvent
 from millstream_server.alerts.decisions.threshold import ThresholdCondition
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.runtime.text.time_formats import format_duration
+from millstream_server.search.standing.arrivals.ranges import LATE_MS
 from millstream_server.search.standing.windows.model import Key, QueryWindow, WindowGap
 
 # The replay once a failure has been reported. All rules keep their lines in detail for as long as
@@ -235,6 +236,32 @@ class RuleMachine:
         # Reminders wait for the end of a replay, which may yet resolve their alerts.
         if state.evaluated_ms == ends[-1] or state.failure is not None:
             self._remind(values, ends[-1])
+
+    def note_late_lines(self, keys: Iterable[Key], arrival_ms: int) -> None:
+        """Take note of the groups that have lines in a backlog."""
+        self._condition.note_late_lines(keys, arrival_ms)
+
+    def fire_late(
+        self, alerts: Mapping[Key, Alert], signatures: Mapping[Key, Signature], now_ms: int
+    ) -> None:
+        """Fire the groups that a backlog would have fired, unless they are firing anyway. They
+        resolve like any other alert, so lines that keep coming continue the same alert."""
+        state = self.state
+        new = {key: alert for key, alert in alerts.items() if key not in state.alerts}
+        for key in new.keys() & signatures.keys():
+            # With a clock that is years behind, the replay has had an empty baseline.
+            is_distant = new[key].delay_ms > state.rule.baseline_ms
+            if is_distant and self._condition.knows(signatures[key]):
+                del new[key]
+        fired = fitting(state.alerts | state.pending, new)
+        for key, alert in fired.items():
+            alert.since_ms = now_ms
+            alert.hold_ms = now_ms + min(state.rule.window_ms, LATE_MS)
+            state.pending.pop(key, None)
+            state.alerts[key] = alert
+            if key in signatures:
+                self._condition.learn(key, signatures[key])
+        self.announcer.fire(fired.values(), now_ms)
 
     def skip(self, gap: WindowGap, now_ms: int) -> None:
         """Conclude a tick without values. Its windows are not replayed."""

@@ -69,6 +69,16 @@ class NewPatternCondition(RuleCondition):
         self._prepared_ms = end_ms
         return ()
 
+    def knows(self, signature: Signature) -> bool:
+        """True if a pattern has occurred in the baseline."""
+        return not recognize(signature, self._marks).is_new
+
+    def learn(self, key: Key, signature: Signature) -> None:
+        """Take note of a pattern that has fired in a backlog, and is no longer new."""
+        super().learn(key, signature)
+        self._seen.add(key)
+        self._marks.update(recognize(signature, self._marks).marks)
+
     def judge(
         self, values: RuleValues, window: QueryWindow, earlier: Sequence[QueryWindow]
     ) -> WindowVerdict:

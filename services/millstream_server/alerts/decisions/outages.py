@@ -1,7 +1,7 @@
 """Time in which the cluster could not receive lines counts neither as lateness nor as silence."""
 
-from millstream_server.alerts.decisions.rule import LATE_MS
 from millstream_server.alerts.decisions.state import RuleState
+from millstream_server.search.standing.arrivals.ranges import LATE_MS
 
 #: A longer interruption is replayed only in part.
 REPLAY_MS = 3_600_000

@@ -8,10 +8,8 @@ from msgspec import Struct
 from millstream.v1 import alert_service_pb2 as pb
 from millstream_metadata.security.principals import principal_text
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
+from millstream_server.search.standing.arrivals.ranges import LATE_MS
 from millstream_server.search.standing.windows.model import StandingQuery
-
-#: A line that arrives this long after its timestamp still counts.
-LATE_MS = 60_000
 
 Kind = Literal["threshold", "silence", "new_pattern"]
 _KINDS: dict[int, Kind] = {

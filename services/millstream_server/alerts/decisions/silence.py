@@ -5,7 +5,7 @@ lines do not count. It fires if a complete window has none of its lines, and res
 line. Time in which the cluster could not receive lines is not counted as silence.
 """
 
-from collections.abc import Generator, Sequence
+from collections.abc import Generator, Iterable, Sequence
 from typing import NamedTuple
 
 from millstream_server.alerts.decisions.condition import (
@@ -15,8 +15,8 @@ from millstream_server.alerts.decisions.condition import (
     fitting,
 )
 from millstream_server.alerts.decisions.outages import oldest_timely_ms
-from millstream_server.alerts.decisions.rule import LATE_MS
 from millstream_server.alerts.decisions.state import Alert, RuleState
+from millstream_server.search.standing.arrivals.ranges import LATE_MS
 from millstream_server.search.standing.windows.model import Key, LineRef, QueryWindow, WindowGap
 
 
@@ -51,6 +51,12 @@ class SilenceCondition(RuleCondition):
             state.expected = fitting({}, labels)
             yield
         return ()
+
+    def note_late_lines(self, keys: Iterable[Key], arrival_ms: int) -> None:
+        """A group whose lines arrive is not silent, whatever their timestamps are."""
+        for key in (self._state.expected or {}).keys() & keys:
+            if key not in self._last or self._last[key].time_ms < arrival_ms:
+                self._last[key] = _LastLine(arrival_ms, arrival_ms)
 
     def judge(
         self, values: RuleValues, window: QueryWindow, earlier: Sequence[QueryWindow]

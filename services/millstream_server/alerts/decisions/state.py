@@ -36,6 +36,10 @@ class Alert(Struct, kw_only=True, omit_defaults=True):
     hold_ms: int = 0
     #: For silence: only a line after this time resolves the alert.
     last_line_ms: int = 0
+    #: For an alert that a backlog has fired: the end of the past window that has its value, and
+    #: how long after that window the lines arrived.
+    past_ms: int = 0
+    delay_ms: int = 0
     #: The end of the window since which the condition has been absent. Zero: it holds.
     absent_ms: int = 0
     #: For a rule with reminders: when the alert was announced, and the time of its last reminder.

@@ -6,7 +6,7 @@ from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, Status
 from millstream_server.logs.line.fields import LineField
 from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_duration
+from millstream_server.runtime.text.time_formats import format_duration, format_timestamp
 from millstream_server.search.language.groups import condition_for
 
 EXAMPLES_MAX = 5
@@ -14,6 +14,15 @@ EXAMPLES_MAX = 5
 
 def summary(rule: EvaluatedRule, alert: Alert, status: Status) -> str:
     """Return one sentence about a transition."""
+    sentence = _transition(rule, alert, status)
+    # A reminder is about the lines that have kept the alert firing since.
+    if not alert.past_ms or status != "firing" or alert.reminded_ms:
+        return sentence
+    delay = format_duration(alert.delay_ms)
+    return f"{sentence}, at {format_timestamp(alert.past_ms)} (the lines arrived {delay} late)"
+
+
+def _transition(rule: EvaluatedRule, alert: Alert, status: Status) -> str:
     is_firing = status == "firing"
     if is_firing and alert.absent_ms:
         return (

@@ -43,7 +43,9 @@ def notification_of(
     alert = event.alert
     if alert.role == "group":
         # The link of a silence shows the last lines before it.
-        since_ms = (alert.last_line_ms or alert.since_ms - rule.for_ms) - rule.window_ms
+        since_ms = (
+            alert.last_line_ms or (alert.past_ms or alert.since_ms) - rule.for_ms
+        ) - rule.window_ms
         until_ms = event.time_ms if event.status == "resolved" else None
         query = firing_of(rule, alert, signatures).query
         link = search_link(console_url, rule.topics, query, since_ms, until_ms)

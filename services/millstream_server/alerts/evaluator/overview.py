@@ -43,6 +43,7 @@ class AlertOverview(NamedTuple):
         reports = [(name, self.report.rules.get(self.rules[name].rule_id)) for name, _ in statuses]
         doubtful = [name for name, report in reports if report and report.is_doubtful]
         awaiting = [name for name, report in reports if report and report.awaits_field]
+        late = [name for name, report in reports if report and report.has_untimely_lines]
         for code, severity, names, predicate in (
             (FindingCode.ALERT_RULES_FAILING, Severity.WARNING, failing, "cannot be evaluated"),
             (
@@ -56,6 +57,12 @@ class AlertOverview(NamedTuple):
                 Severity.OK,
                 awaiting,
                 "can fire only on a field that no recent line has",
+            ),
+            (
+                FindingCode.ALERT_LINES_LATE,
+                Severity.WARNING,
+                late,
+                "received late lines, or lines from a wrong clock",
             ),
         ):
             if names:

@@ -12,7 +12,7 @@ from millstream_server.alerts.decisions.machine import RuleMachine
 from millstream_server.alerts.decisions.status import status_of
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.owners import owner_caller
-from millstream_server.runtime.rpc.access import TOPIC
+from millstream_server.runtime.rpc.access import TOPIC, Access
 from millstream_server.search.gather.scope import Scope
 from millstream_server.search.standing.reading.series import StandingSeries
 from millstream_server.search.standing.service import StandingQueries
@@ -45,6 +45,17 @@ class RuleRunner:
         self.readable: set[str] = set()
         self._image: Image | None = None
         self._has_logged_error = False
+
+    @property
+    def access(self) -> Access | None:
+        """The permissions of the rule's owner, unless the rule cannot read lines."""
+        return None if self._series is None else self._series.access
+
+    @property
+    def has_untimely_lines(self) -> bool:
+        """True if one of the rule's topics has late lines, or a sender with a wrong clock."""
+        warnings = () if self._series is None else self._series.arrival_warnings
+        return any(warning.is_problem for warning in warnings)
 
     def status(self, listed_max: int) -> AlertStatus:
         """Describe the rule, with at most this many groups."""

@@ -20,6 +20,7 @@ from millstream_server.alerts.decisions.erased_groups import ErasedGroups
 from millstream_server.alerts.decisions.rule import EvaluatedRule, rule_of
 from millstream_server.alerts.decisions.status import AWAITS_FIELD, DOUBTFUL
 from millstream_server.alerts.delivery.outbox import DROP_REPORT_MS
+from millstream_server.alerts.evaluator.backlog_judge import BacklogJudge
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.evaluator.publisher import EventPublisher
 from millstream_server.alerts.evaluator.rule_runner import RuleRunner
@@ -91,6 +92,10 @@ class EvaluatorTerm:
                 tasks.create_task(self._store(), name="alert-state")
                 tasks.create_task(self.publisher.notify(), name="alert-notifications")
                 tasks.create_task(self.publisher.record(), name="alert-history")
+                judge = BacklogJudge(
+                    self._context, self._queries, self._runners, self._has_changes.set
+                )
+                tasks.create_task(judge.run(), name="alert-backlogs")
                 while True:
                     await self._wait_for_tick(self._tick(tasks))
         finally:
@@ -127,6 +132,7 @@ class EvaluatorTerm:
                 evaluated.awaits_field = True
                 status.error = AWAITS_FIELD
             evaluated.is_doubtful = status.error == DOUBTFUL or runner.machine.lacks_field
+            evaluated.has_untimely_lines = runner.has_untimely_lines
             evaluated.status.CopyFrom(status)
         return response
 
@@ -163,6 +169,7 @@ class EvaluatorTerm:
                 await log.append([note], self._epoch)
             self._erased = None
             self.obsolete_end = offsets.stop
+        self._queries.restore_arrivals(self._ledger.arrivals)
         self.publisher.release(sorted(self._ledger.events), ())
         self._is_loaded = True
         if self._ledger.machines:
@@ -233,6 +240,7 @@ class EvaluatorTerm:
             await self._has_changes.wait()
             await asyncio.sleep(_LINGER_S)
             self._has_changes.clear()
+            self._ledger.arrivals = self._queries.arrival_states()
             write = self._ledger.take_write()
             machines = self._ledger.machines.values()
             firing = [event for machine in machines for event in machine.announcer.announced()]

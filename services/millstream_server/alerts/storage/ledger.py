@@ -16,6 +16,7 @@ from millstream_server.alerts.storage.records import (
     EvaluationCheckpoint,
     StateRecord,
 )
+from millstream_server.search.standing.arrivals.topic import TopicArrivalState
 
 # Beyond this many pending events, new ones are left out of the history.
 _EVENTS_MAX = 20_000
@@ -41,6 +42,8 @@ class AlertLedger:
         #: How many events the history lacks, and the time of the last one.
         self.dropped_events = 0
         self.dropped_ms = 0
+        #: The caller replaces this before a write.
+        self.arrivals: dict[bytes, TopicArrivalState] = {}
         self._next_number = 0
         self._retired: list[RuleMachine] = []
         self._changed_events: set[int] = set()
@@ -62,6 +65,7 @@ class AlertLedger:
                     self.events[number] = records.decode(value, TransitionEvent)
             elif key == CHECKPOINT and value is not None:
                 checkpoint = records.decode(value, EvaluationCheckpoint)
+                self.arrivals = checkpoint.arrivals
                 for rule_id, machine in self.machines.items():
                     time_ms = checkpoint.exceptions.get(rule_id, checkpoint.evaluated_ms)
                     machine.state.evaluated_ms = time_ms
@@ -179,7 +183,7 @@ class AlertLedger:
         counts = Counter(times.values())
         usual_ms = max(counts, key=counts.__getitem__, default=0)
         others = {rule_id: time_ms for rule_id, time_ms in times.items() if time_ms != usual_ms}
-        return EvaluationCheckpoint(usual_ms, others)
+        return EvaluationCheckpoint(usual_ms, others, self.arrivals)
 
 
 def _alert_key(event: TransitionEvent) -> tuple[object, ...]:

@@ -9,6 +9,7 @@ from typing import TypeVar
 import msgspec
 
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.search.standing.arrivals.topic import TopicArrivalState
 
 VERSION = 1
 RULE = b"rule/"
@@ -21,13 +22,15 @@ StateRecord = tuple[bytes, bytes | None]
 _Value = TypeVar("_Value")
 
 
-class EvaluationCheckpoint(msgspec.Struct, frozen=True):
+class EvaluationCheckpoint(msgspec.Struct, frozen=True, omit_defaults=True):
     """Advances ``RuleState.evaluated_ms``, so that a rule without transitions needs no write."""
 
     #: Applies to each rule whose record precedes the checkpoint.
     evaluated_ms: int
     #: The rules with another time, by id.
     exceptions: dict[str, int]
+    #: The wrong clocks and the judged backlogs, by the ids of their topics.
+    arrivals: dict[bytes, TopicArrivalState] = {}
 
 
 def encode(value: msgspec.Struct) -> bytes:

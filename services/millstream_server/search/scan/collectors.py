@@ -123,7 +123,9 @@ KINDS = {
         "millstream_server.search.results.patterns.collector", "SignatureCollector"
     ),
     "standing": ResultKind(
-        "millstream_server.search.results.standing.collector", "StandingCollector", is_standing=True
+        "millstream_server.search.results.standing.collector",
+        "standing_collector",
+        is_standing=True,
     ),
     "log_entries": ResultKind("millstream_server.search.results.log_entries", "LogEntryCollector"),
     "samples": ResultKind("millstream_server.search.results.samples.collector", "sample_collector"),

@@ -49,6 +49,10 @@ class JoinedBlock(RecordBlock):
         return np.concatenate([part.times_ms for part in self._parts])
 
     @cached_property
+    def append_ms(self) -> Integers:
+        return np.concatenate([part.append_ms for part in self._parts])
+
+    @cached_property
     def epochs(self) -> Integers:
         return np.concatenate([part.epochs for part in self._parts])
 

@@ -67,6 +67,11 @@ class RecordBlock(ABC):
 
     @property
     @abstractmethod
+    def append_ms(self) -> Integers:
+        """The time at which the leader appended each row."""
+
+    @property
+    @abstractmethod
     def epochs(self) -> Integers:
         """The leader epoch of each row."""
 

@@ -137,6 +137,11 @@ class SelectedRows:
         return self._own(self.block.times_ms)
 
     @cached_property
+    def append_ms(self) -> Integers:
+        """The time at which the leader appended each row."""
+        return self._own(self.block.append_ms)
+
+    @cached_property
     def epochs(self) -> Integers:
         """The leader epoch of each row."""
         return self._own(self.block.epochs)

@@ -1,16 +1,19 @@
 """Keeps standing queries up to date, and computes their series for the past."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from millstream.v1.search_service_pb2 import SearchHit
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.cluster.topic_parsers import parsers_for
+from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.rpc.callers import ANONYMOUS, Caller
 from millstream_server.search.gather.context import SearchContext
 from millstream_server.search.gather.position import PartitionRange
+from millstream_server.search.standing.arrivals.ranges import AHEAD, ArrivalRange, LineSelection
+from millstream_server.search.standing.arrivals.topic import TopicArrivals, TopicArrivalState
 from millstream_server.search.standing.reading.calls import StandingCalls
 from millstream_server.search.standing.reading.progress import StandingProgress
 from millstream_server.search.standing.reading.series import StandingSeries
@@ -28,8 +31,8 @@ class StandingQueries:
         self._context = context
         self._progress = StandingProgress(context.log_topics, is_live=True)
         # Queries of different owners share scans, so the node makes the calls for itself.
-        node = Caller(ANONYMOUS, "", context.routing.node_id)
-        self._calls = StandingCalls(context, self._progress, node)
+        self._node = Caller(ANONYMOUS, "", context.routing.node_id)
+        self._calls = StandingCalls(context, self._progress, self._node, is_urgent=True)
         self._owners: dict[str, tuple[str, str]] = {}
 
     def put(self, name: str, query: StandingQuery, caller: Caller) -> StandingSeries:
@@ -59,6 +62,42 @@ class StandingQueries:
             series.reader.is_preferred = True
             self._calls.regroup()
 
+    def restore_arrivals(self, states: Mapping[bytes, TopicArrivalState]) -> None:
+        """Continue with the ``arrival_states`` of another broker, before the first round."""
+        topics = self._context.routing.image.topics
+        for topic_id in states.keys() & topics.keys():
+            self._progress.arrivals[topic_id] = TopicArrivals(
+                topics[topic_id].name, states[topic_id]
+            )
+
+    def arrival_states(self) -> dict[bytes, TopicArrivalState]:
+        """Return what must survive a failover, by the ids of the topics that have such a state."""
+        states = {topic_id: topic.state for topic_id, topic in self._progress.arrivals.items()}
+        return {key: state for key, state in states.items() if state != TopicArrivalState()}
+
+    def arrivals(self, topic_id: bytes) -> TopicArrivals | None:
+        """Return what is known about the untimely lines of a topic, unless it has been deleted."""
+        return self._progress.arrivals.get(topic_id)
+
+    def take_backlogs(self) -> list[tuple[bytes, ArrivalRange]]:
+        """Return the backlogs that have become due, each with the id of its topic."""
+        return self._progress.take_backlogs()
+
+    async def read_past(
+        self,
+        queries: Sequence[tuple[StandingQuery, Access]],
+        ends_ms: range,
+        selections: Mapping[bytes, LineSelection],
+    ) -> list[StandingSeries]:
+        """Like ``past_series``, but on the workers for alerts, and for queries that share their
+        scans. ``selections`` narrow the lines of some topics, by their ids."""
+        progress = StandingProgress(self._context.log_topics, is_live=False)
+        progress.selections = selections
+        found = [progress.put(str(number), *query) for number, query in enumerate(queries)]
+        progress.begin_round(ends_ms.stop - 1, ends_ms.start)
+        await _read_past(self._context, progress, self._node, is_urgent=True)
+        return found
+
     async def settled(self, name: str, timeout_s: float) -> bool:
         """Wait until the latest window of a query waits for no read. False: it timed out."""
         with suppress(TimeoutError):
@@ -85,9 +124,6 @@ class StandingQueries:
             partition=line.partition,
             start_offset=line.offset,
             end_offset=line.offset + 1,
-            # After a truncation, the offset may belong to another line.
-            since_ms=line.time_ms,
-            until_ms=line.time_ms + 1,
             hits_max=1,
             bytes_max=1,
             hits=pb.HitOptions(text=True, interpret=True),
@@ -101,8 +137,15 @@ class StandingQueries:
                 if any(rest.is_archived for rest in response.remaining):
                     request.is_archived = True
                     response = await self._calls.leaders.search_chunk(place, request)
-                return response.hits
+                return [hit for hit in response.hits if self._is_same(line, hit)]
         return []
+
+    def _is_same(self, line: LineRef, hit: SearchHit) -> bool:
+        """After a truncation, the offset may belong to another line."""
+        lag_ms = line.time_ms - hit.record.timestamp_ms
+        arrivals = self.arrivals(line.topic_id)
+        clocks = (AHEAD, *(arrivals.slow_clocks if arrivals else ()))
+        return not lag_ms or any(clock.has(line.time_ms, lag_ms) for clock in clocks)
 
 
 async def past_series(
@@ -117,9 +160,16 @@ async def past_series(
     progress = StandingProgress(context.log_topics, is_live=False)
     series = progress.put("", query, caller.access)
     progress.begin_round(last_end_ms, first_end_ms)
-    calls = StandingCalls(context, progress, caller)
+    await _read_past(context, progress, caller, is_urgent=False)
+    return series
+
+
+async def _read_past(
+    context: SearchContext, progress: StandingProgress, caller: Caller, *, is_urgent: bool
+) -> None:
+    calls = StandingCalls(context, progress, caller, is_urgent=is_urgent)
     try:
-        await calls.settled("", context.failover_ms)
+        for name in progress.series:
+            await calls.settled(name, context.failover_ms)
     finally:
         await calls.close()
-    return series

@@ -1,4 +1,4 @@
-"""Counts a chunk for many standing queries, which share each block of columns."""
+"""Counts a chunk for many standing queries, which share each block, or surveys its arrivals."""
 
 import time
 from collections.abc import Collection, Iterable
@@ -10,10 +10,12 @@ from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.sealing.format.cached import NotCachedError
 from millstream_server.search.derived_fields.fields import derived_field
 from millstream_server.search.language.terms import Term
+from millstream_server.search.results.standing.arrivals import counted_times, untimely_runs
 from millstream_server.search.results.standing.query_count import QueryCount, SharedWork
 from millstream_server.search.scan.collectors import LineCollector
 from millstream_server.search.scan.selected_rows import SelectedRows, extractable
 from millstream_server.search.scan.source import UnreadableError
+from millstream_server.search.standing.arrivals.ranges import ArrivalRange
 
 # After this much CPU time for one block, or with a result of this size, the remaining queries are
 # left to another scan.
@@ -23,12 +25,42 @@ _RESPONSE_BYTES = 1 << 20
 _SINGLE_EVALUATIONS_MAX = 200
 
 
+def standing_collector(request: pb.SearchSpanRequest, term: Term | None) -> LineCollector:
+    """Return the collector for a count or for a survey."""
+    if request.standing.HasField("survey_since_ms"):
+        return SurveyCollector(request.standing.survey_since_ms)
+    return StandingCollector(request)
+
+
+class SurveyCollector(LineCollector):
+    """Reports the untimely lines, from the newest back to those that arrived at some time."""
+
+    def __init__(self, since_ms: int) -> None:
+        super().__init__(None)
+        self._since_ms = since_ms
+        self._results = StandingResults()
+
+    def add_rows(self, rows: SelectedRows) -> int:
+        """Add the runs of some rows."""
+        is_recent = rows.append_ms >= self._since_ms
+        self._results.runs.extend(untimely_runs(rows.take(is_recent)))
+        self._results.is_survey_complete = not is_recent[0]
+        self.is_full = not is_recent[0] or self._results.ByteSize() > _RESPONSE_BYTES
+        return len(rows)
+
+    def write(self, response: pb.SearchSpanResponse) -> None:
+        """Put the runs into a response."""
+        response.standing.CopyFrom(self._results)
+
+
 class StandingCollector(LineCollector):
     """Each query fails or stops on its own. The scan stops when no query is left."""
 
-    def __init__(self, request: pb.SearchSpanRequest, term: Term | None) -> None:
+    def __init__(self, request: pb.SearchSpanRequest) -> None:
         super().__init__(None)
         self._results = StandingResults()
+        self._asked = request.standing
+        self._wrong_clocks = list(map(ArrivalRange.of, request.standing.wrong_clocks))
         # The queries that have counted all blocks so far.
         self._counts: list[QueryCount] = []
         parsers = ParserSet.decode(request.parsers)
@@ -45,18 +77,24 @@ class StandingCollector(LineCollector):
 
     def add_rows(self, rows: SelectedRows) -> int:
         """Count the rows for each query, while there is time and space in the response."""
+        is_counted, times_ms = counted_times(rows.block, self._asked)
+        if is_counted[rows.rows].any():
+            shared = SharedWork(times_ms, self._wrong_clocks)
+            self._count(rows.take(is_counted[rows.rows]), shared)
+        return len(rows)
+
+    def _count(self, rows: SelectedRows, shared: SharedWork) -> None:
         block = rows.block
         # One read or one pass of the bulk parser serves the fields of all queries.
         if block.is_sealed:
             # A statistic needs numbers, whereas a filter tests the texts of the same column.
             block.stored_fields(self._counted_names, self._number_names)
             block.stored_fields(self._filtered_names)
-        elif block.row_count * len(self._counts) > _SINGLE_EVALUATIONS_MAX:
+        elif len(rows) * len(self._counts) > _SINGLE_EVALUATIONS_MAX:
             names = extractable([*self._filtered_names, *self._counted_names])
             block.extracted_fields(block.all_rows(), names, rows.context.parsers)
         else:  # Compiling the formats must not make the first query seem slow.
             compiled_formats(only_wrappers=False)
-        shared = SharedWork(block.row_count)
         end_offset = rows.offsets.item(-1) + 1
         size_bytes = self._results.ByteSize()
         deadline_s = time.process_time() + _STEP_S
@@ -81,7 +119,6 @@ class StandingCollector(LineCollector):
                 unfinished.append(count)
         self._counts = unfinished
         self.is_full = not unfinished
-        return len(rows)
 
     def write(self, response: pb.SearchSpanResponse) -> None:
         """Put the result of each query into a response."""

@@ -9,7 +9,7 @@ groups stops at a row, and leaves the earlier rows to a scan of its own.
 
 import time
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import lru_cache
 from itertools import groupby
 
@@ -38,6 +38,7 @@ from millstream_server.search.scan.record_block import fields_named_by
 from millstream_server.search.scan.row_counts import counted_fields
 from millstream_server.search.scan.row_filter import RowFilter
 from millstream_server.search.scan.selected_rows import SelectedRows
+from millstream_server.search.standing.arrivals.ranges import ArrivalRange
 from millstream_server.search.standing.windows.grid import Tier, bucket_of
 from millstream_server.search.standing.windows.model import SAMPLES_MAX
 from millstream_server.search.statistics.columns import partials_of
@@ -61,8 +62,10 @@ _Places = defaultdict[Group, list[tuple[int, int]]]
 class SharedWork:
     """What one query finds out about the rows of a block, and the others reuse."""
 
-    def __init__(self, row_count: int) -> None:
-        self.old_lines = OldLines(row_count)
+    def __init__(self, times_ms: Integers, wrong_clocks: Sequence[ArrivalRange]) -> None:
+        #: The time at which each row of the block counts.
+        self.times_ms = times_ms
+        self.old_lines = OldLines(len(times_ms), wrong_clocks)
         self._signatures: dict[int, Signature] = {}
 
     def signature(self, offset: int, line: ParsedLine) -> Signature:
@@ -98,6 +101,8 @@ class QueryCount:
         self.counted_names, self.number_names = counted_fields(counting)
         self._grouped_names = [*counting.fields, *(_SIGNATURE_NAMES if asked.by_signature else ())]
         self.filtered_names = fields_named_by(term)
+        # ``SharedWork.times_ms`` of the current block.
+        self._times_ms: Integers = np.zeros(0, np.int64)
         self._budget_s = _BUDGET_S
         # The limits of the wall clock and of the CPU time, once a line has been parsed.
         self._deadlines_s: tuple[float, float] | None = None
@@ -107,7 +112,8 @@ class QueryCount:
         self._budget_s = _BUDGET_S + _BUDGET_PER_ROW_S * len(rows)
         self._deadlines_s = None
         context = rows.context.for_side_work(self._is_late)
-        rows = rows.take(rows.sort_ms >= self._tiers[0].start_ms).within(context)
+        self._times_ms = shared.times_ms
+        rows = rows.take(self._times_ms[rows.rows] >= self._tiers[0].start_ms).within(context)
         hits, last_offset = self._row_filter.matches(rows)
         if last_offset is not None:
             self._stop_at(last_offset)
@@ -169,7 +175,7 @@ class QueryCount:
         self._deadlines_s = None
         for index in hits.one_by_one(wanted):
             line = hits.line(index)
-            time_ms = hits.sort_ms.item(index)
+            time_ms = self._times_ms.item(hits.rows.item(index))
             offset = hits.offsets.item(index)
             last_labels: tuple[str, ...] = ()
             if self._by_signature:
@@ -186,33 +192,35 @@ class QueryCount:
         self, hits: SelectedRows, table: FieldTable, regular: Integers
     ) -> Iterator[GroupedRows]:
         """Group some hits by their cells. Each tier is a count with its own interval."""
+        times_ms = self._times_ms[hits.rows]
         for tier in reversed(self._tiers):
             if not len(regular):
                 return
-            is_in_tier = hits.sort_ms[regular] >= tier.start_ms
+            is_in_tier = times_ms[regular] >= tier.start_ms
             if is_in_tier.any():
                 counting = SearchCounting(
                     fields=self._grouped_names,
                     statistics=self._statistics,
                     interval_ms=tier.width_ms,
                 )
-                yield GroupedRows(table, regular[is_in_tier], hits.sort_ms, counting)
+                yield GroupedRows(table, regular[is_in_tier], times_ms, counting)
                 regular = regular[~is_in_tier]
 
     def _write_groups(self, hits: SelectedRows, table: FieldTable, grouped: GroupedRows) -> None:
         """Add a tally for each group of some hits that were counted by their cells."""
+        times_ms = self._times_ms[hits.rows]
         indexes = grouped.group_indexes
         encoded = [b""] * grouped.group_count
         if self._statistics:
             partials = partials_of(self._plan, table, grouped.rows, indexes, grouped.group_count)
             encoded = [partial.encode() for partial in partials]
-        ordered = grouped.rows[np.lexsort((hits.sort_ms[grouped.rows], indexes))]
+        ordered = grouped.rows[np.lexsort((times_ms[grouped.rows], indexes))]
         counts = np.bincount(indexes)
         ends = counts.cumsum()
-        first_ms = hits.sort_ms[ordered[ends - counts]].tolist()
+        first_ms = times_ms[ordered[ends - counts]].tolist()
         # A group with fewer lines than samples has the lines of other groups before its own.
         newest = ordered.take(ends[:, None] + np.arange(-SAMPLES_MAX, 0), mode="clip")
-        newest_ms = hits.sort_ms[newest].tolist()
+        newest_ms = times_ms[newest].tolist()
         newest_offsets = hits.offsets[newest].tolist()
         add_tally = self.result.tallies.add
         for index, count in enumerate(counts.tolist()):

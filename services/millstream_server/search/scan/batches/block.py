@@ -19,7 +19,13 @@ from millstream_server.sealing.rows.schema import Rows
 from millstream_server.search.scan.block_cache import BlockMemory
 from millstream_server.search.scan.record_block import RecordBlock
 
-_NUMBERS = (schema.OFFSET, schema.SORT_TIME, schema.TIMESTAMP, schema.LEADER_EPOCH)
+_NUMBERS = (
+    schema.OFFSET,
+    schema.SORT_TIME,
+    schema.TIMESTAMP,
+    schema.APPEND_TIME,
+    schema.LEADER_EPOCH,
+)
 # A decoded set of headers, and its origin, take about this many times the size of its bytes.
 _HEADER_GROWTH = 8
 
@@ -79,6 +85,10 @@ class BatchBlock(UnsealedBlock):
     @property
     def times_ms(self) -> Integers:
         return self._columns.numbers[schema.TIMESTAMP]
+
+    @property
+    def append_ms(self) -> Integers:
+        return self._columns.numbers[schema.APPEND_TIME]
 
     @property
     def epochs(self) -> Integers:

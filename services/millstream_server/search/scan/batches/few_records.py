@@ -36,6 +36,7 @@ class CopiedRecord(NamedTuple):
     offset: int
     sort_ms: int
     time_ms: int
+    append_ms: int
     epoch: int
     #: The key, the value and the headers. The deltas are zero.
     fields: Fields
@@ -51,7 +52,7 @@ class FewRecordsBlock(UnsealedBlock):
         super().__init__(len(records), BlockMemory())
         *numbers, self._fields = zip(*records, strict=True)
         columns: list[Integers] = list(np.array(numbers, np.int64))
-        self._offsets, self._sort_ms, self._times_ms, self._epochs = columns
+        self._offsets, self._sort_ms, self._times_ms, self._append_ms, self._epochs = columns
         self.has_headers = any(headers for _, _, _, _, headers in self._fields)
 
     @property
@@ -65,6 +66,10 @@ class FewRecordsBlock(UnsealedBlock):
     @property
     def times_ms(self) -> Integers:
         return self._times_ms
+
+    @property
+    def append_ms(self) -> Integers:
+        return self._append_ms
 
     @property
     def epochs(self) -> Integers:
@@ -103,15 +108,18 @@ def records_at(
     all records for None. ``by_append`` says that the append time is their timestamp. Raises
     ValueError."""
     copy = _from_kafka if header.is_kafka else _from_columns
+    append_ms = header.append_timestamp_ms
     copied = []
     for delta_ms, offset_delta, key, value, headers in copy(payload, header, positions):
         time_ms = header.base_timestamp_ms + delta_ms
         sort_ms = min(time_ms, header.max_timestamp_ms)
         if by_append:
-            time_ms = sort_ms = header.append_timestamp_ms
+            time_ms = sort_ms = append_ms
         offset = header.base_offset + offset_delta
         record = 0, 0, key, value, headers
-        copied.append(CopiedRecord(offset, sort_ms, time_ms, header.leader_epoch, record))
+        copied.append(
+            CopiedRecord(offset, sort_ms, time_ms, append_ms, header.leader_epoch, record)
+        )
     return copied
 
 

@@ -103,6 +103,10 @@ class SealedBlock(RecordBlock):
         return numbers_of(self._array(schema.TIMESTAMP, schema.LEADER_EPOCH))
 
     @cached_property
+    def append_ms(self) -> Integers:
+        return numbers_of(self._array(schema.APPEND_TIME))
+
+    @cached_property
     def epochs(self) -> Integers:
         return numbers_of(self._array(schema.LEADER_EPOCH, schema.TIMESTAMP))
 

@@ -33,11 +33,13 @@ _NOTIFY_S = 0.02
 class StandingCalls:
     """Each leader has its own calls, so a frozen leader delays only its own partitions."""
 
-    def __init__(self, context: SearchContext, progress: StandingProgress, caller: Caller) -> None:
+    def __init__(self, context: SearchContext, progress: StandingProgress, caller: Caller, *, is_urgent: bool) -> None:
+        """Urgent scans run on the workers for alerts, and the others on those for searches."""
+        self._is_urgent = is_urgent
         self._routing = context.routing
         self._now_ms = context.clock.monotonic_ms
         self._progress = progress
-        if progress.is_live:
+        if is_urgent:
             context = replace(context, forward_timeout_ms=_SCAN_TIMEOUT_MS)
         self.leaders = Leaders(replace(context, failover_ms=0), caller)
         self._image = self._routing.image
@@ -171,7 +173,7 @@ class StandingCalls:
         chunk = scan.chunk
         following = []
         try:
-            request = scan.request(is_urgent=progress.is_live)
+            request = scan.request(is_urgent=self._is_urgent)
             if request is not None:
                 response = await self.leaders.search_chunk(chunk.partition.place, request)
                 scan.check(response)

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
+from millstream_server.search.standing.arrivals.ranges import LineSelection
 from millstream_server.search.standing.reading.partitions import (
     NEVER_MS,
     ReadFailure,
@@ -23,7 +24,7 @@ class StandingChunk(Struct, eq=False):
     offsets: range
     #: Only records with these timestamps are wanted.
     times_ms: range
-    #: No wanted record has a later timestamp.
+    #: No wanted record counts at a later time.
     bound_ms: int
     #: Only the windows that end after this time wait for the chunk.
     after_ms: int
@@ -31,6 +32,7 @@ class StandingChunk(Struct, eq=False):
     is_new: bool
     failure: ReadFailure | None = None
     is_archived: bool = False
+    selection: LineSelection = LineSelection()
 
     def concerns(self, start_ms: int, end_ms: int) -> bool:
         """True if a window must wait for this chunk."""
@@ -42,9 +44,8 @@ class PartitionCursor(Struct):
 
     #: The position of the partition in ``Coverage.partitions``.
     index: int
-    #: They have lower offsets and timestamps than these.
+    #: They have lower offsets than this.
     offset: int | None = None
-    until_ms: int = NEVER_MS
     #: They suffice for the windows that end by this time.
     covered_ms: int = NEVER_MS
     #: The number of pending chunks with new records.

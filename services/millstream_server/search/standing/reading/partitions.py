@@ -3,6 +3,7 @@
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.parsers.parser_set import NO_PARSERS
 from millstream_server.search.gather.position import PartitionRange
+from millstream_server.search.standing.arrivals.topic import TopicArrivals
 
 #: Earlier than the end of any window.
 NEVER_MS = -(1 << 62)
@@ -26,7 +27,14 @@ class ReadFailure:
 class StandingPartition:
     """A partition that some standing queries read."""
 
-    def __init__(self, topic: str, topic_id: bytes, number: int) -> None:
+    def __init__(self, topic: str, topic_id: bytes, number: int, arrivals: TopicArrivals) -> None:
+        #: Shared by the partitions of the topic.
+        self.arrivals = arrivals
+        #: The end of the records whose arrivals have been surveyed, or are being surveyed.
+        self.surveyed_offset: int | None = None
+        #: The time of the last round whose records have all been surveyed.
+        self.surveyed_ms = NEVER_MS
+        self.is_surveying = False
         #: The parsers with which all queries have read the partition.
         self.parsers = NO_PARSERS
         self.place = PartitionRange(topic, topic_id, number)

@@ -4,16 +4,28 @@ Reading proceeds in *rounds*. In each round, the leaders report the ends of thei
 the queries read up to there.
 """
 
+from collections import defaultdict
+from collections.abc import Mapping
+
 from millstream_metadata.image import Image, TopicState
+from millstream_metadata.metadata_version import ALERT_OPTIONS_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.text.log_topics import LogTopics
+from millstream_server.search.standing.arrivals.ranges import ArrivalRange, LineSelection
+from millstream_server.search.standing.arrivals.topic import TopicArrivals, TopicArrivalState
 from millstream_server.search.standing.reading.coverage import transaction_message
 from millstream_server.search.standing.reading.partitions import NEVER_MS, StandingPartition
 from millstream_server.search.standing.reading.reader import QueryReader
-from millstream_server.search.standing.reading.scans import SharedScan, next_scans
+from millstream_server.search.standing.reading.scans import (
+    SharedScan,
+    live_chunks,
+    next_scans,
+    whole_chunk,
+)
 from millstream_server.search.standing.reading.series import StandingSeries
+from millstream_server.search.standing.reading.surveys import next_survey
 from millstream_server.search.standing.reading.topics import (
     TopicSelection,
     retention_warnings,
@@ -22,8 +34,8 @@ from millstream_server.search.standing.windows.model import StandingQuery, Windo
 
 QUERY_BYTES_MAX = 64 << 20
 TOTAL_BYTES_MAX = 192 << 20
-# Lines are counted once their timestamps are at most one or two of these periods ahead.
-_FUTURE_MS = 300_000
+# A new evaluator surveys this far before its oldest window, for the backlogs that were still open.
+_RESURVEYED_MS = 5 * 60_000
 
 
 class StandingProgress:
@@ -37,7 +49,12 @@ class StandingProgress:
         self.round_ms = NEVER_MS
         self._log_topics = log_topics
         self._oldest_end_ms = NEVER_MS
-        self._until_ms = NEVER_MS
+        #: For the live queries: what is known about the arrivals of each topic, by its id.
+        self.arrivals: dict[bytes, TopicArrivals] = {}
+        #: For the past: the lines that count in some topics, by their ids.
+        self.selections: Mapping[bytes, LineSelection] = {}
+        # The leaders of an older release cannot survey.
+        self._may_survey = False
         # The image by which each query's topics were selected.
         self._selected: dict[str, Image] = {}
         self._has_removals = False
@@ -63,10 +80,11 @@ class StandingProgress:
         if oldest_end_ms < self._oldest_end_ms or now_ms < self.round_ms:
             for name in self.series:
                 self._reset(name)
-            self.partitions = {}
+            self._keep_partitions(set())
         self.round_ms = now_ms
         self._oldest_end_ms = oldest_end_ms
-        self._until_ms = (now_ms // _FUTURE_MS + 2) * _FUTURE_MS if self.is_live else now_ms
+        for arrivals in self.arrivals.values():
+            arrivals.age(now_ms)
         for reader in self._readers():
             reader.age(oldest_end_ms)
 
@@ -86,7 +104,9 @@ class StandingProgress:
                 series.reset()
                 series.problems = [WindowGap("invalid", str(error))]
         used = {partition for reader in self._readers() for partition in reader.coverage.cursors}
-        self.partitions = {key: each for key, each in self.partitions.items() if each in used}
+        self._keep_partitions(used)
+        self.arrivals = {key: each for key, each in self.arrivals.items() if key in image.topics}
+        self._may_survey = self.is_live and image.metadata_version >= ALERT_OPTIONS_VERSION
         self._has_removals = False
         return [scan for partition in self.partitions.values() for scan in self.extend(partition)]
 
@@ -96,6 +116,7 @@ class StandingProgress:
         """Take a leader's report, and return the scans of the new records."""
         if partition.was_truncated(log):
             self._reset_readers_of(partition)
+            partition.surveyed_offset = None
         partition.update(log, round_ms)
         if log.has_open_transaction and not self.is_live:  # One round cannot tell if it is stuck.
             partition.visible_ms = round_ms
@@ -105,7 +126,33 @@ class StandingProgress:
 
     def extend(self, partition: StandingPartition) -> list[SharedScan]:
         """Return the scans with which the queries reach the reported end of a partition."""
-        return next_scans(partition, self._readers(), self.round_ms, self._until_ms)
+        log = partition.log
+        if log is None:
+            return []
+        if self.is_live:
+            stored = live_chunks(partition, log)
+        else:
+            selection = self.selections.get(partition.place.topic_id, LineSelection())
+            stored = [whole_chunk(partition, log, self.round_ms, selection)]
+        scans = next_scans(stored, self._readers(), self.round_ms)
+        is_read = (
+            self.partitions.get((partition.place.topic_id, partition.place.number)) is partition
+        )
+        if self._may_survey and is_read:
+            scans += next_survey(partition, self._oldest_end_ms - _RESURVEYED_MS)
+        return scans
+
+    def take_backlogs(self) -> list[tuple[bytes, ArrivalRange]]:
+        """Return the backlogs that are due, each with the id of its topic."""
+        surveyed_ms: defaultdict[bytes, list[int]] = defaultdict(list)
+        for (topic_id, _), partition in self.partitions.items():
+            if partition.failure is None:
+                surveyed_ms[topic_id].append(partition.surveyed_ms)
+        return [
+            (topic_id, backlog)
+            for topic_id, times_ms in surveyed_ms.items()
+            for backlog in self.arrivals[topic_id].take_backlogs(min(times_ms))
+        ]
 
     def is_waiting(self, name: str, round_ms: int, patience_ms: int) -> bool:
         """True if reads may still complete the window of a round, or any window of the past."""
@@ -130,6 +177,12 @@ class StandingProgress:
 
     def _readers(self) -> list[QueryReader]:
         return [series.reader for series in self.series.values() if series.reader is not None]
+
+    def _keep_partitions(self, kept: set[StandingPartition]) -> None:
+        for key, partition in list(self.partitions.items()):
+            if partition not in kept:
+                partition.surveyed_offset = None
+                del self.partitions[key]
 
     def _reset(self, name: str) -> None:
         self.series[name].reset()
@@ -171,6 +224,8 @@ class StandingProgress:
     ) -> StandingPartition:
         key = topic.topic_id, number
         if key not in self.partitions:
-            self.partitions[key] = StandingPartition(topic.name, *key)
+            unknown = TopicArrivals(topic.name, TopicArrivalState())
+            arrivals = self.arrivals.setdefault(topic.topic_id, unknown)
+            self.partitions[key] = StandingPartition(topic.name, *key, arrivals)
             self.partitions[key].parsers = selection.parsers_of(topic.name)
         return self.partitions[key]

@@ -7,6 +7,7 @@ Each kind of scan has its own share of the calls, so none can starve another:
   Preferred queries go ahead, because a few queries load much faster than all of them.
 - Slow queries take turns.
 - Archived records are scanned newest first. An outage of the archive blocks only their calls.
+- Surveys run in the order of their arrival.
 """
 
 from collections import Counter
@@ -16,7 +17,7 @@ from itertools import count
 from millstream_server.search.standing.reading.reader import QueryReader
 from millstream_server.search.standing.reading.scans import Kind, SharedScan
 
-_CALLS_MAX: dict[Kind, int] = {"new": 32, "stored": 3, "slow": 1, "archived": 4}
+_CALLS_MAX: dict[Kind, int] = {"new": 32, "stored": 3, "slow": 1, "archived": 4, "survey": 4}
 _Heap = list[tuple[bool, int, int, SharedScan]]
 
 
@@ -34,7 +35,7 @@ class ScanQueue:
         """Add a waiting scan."""
         kind: Kind = "stored" if scan.kind == "preferred" else scan.kind
         heap = self._heaps[kind].setdefault(scan.readers[0] if kind == "slow" else None, [])
-        age = 0 if kind == "new" else -scan.chunk.bound_ms
+        age = 0 if kind in ("new", "survey") else -scan.chunk.bound_ms
         heappush(heap, (scan.kind != "preferred", age, next(self._numbers), scan))
 
     def take_stored(self) -> list[SharedScan]:

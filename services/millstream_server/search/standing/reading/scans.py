@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import product
 from typing import Literal
 
 from msgspec.structs import astuple, replace
@@ -9,8 +10,8 @@ from msgspec.structs import astuple, replace
 from millstream.v1 import errors_pb2
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_protocol.v1.standing_scan_pb2 import StandingCounts
 from millstream_server.search.older_versions.leaders_0_3 import is_old_scan
+from millstream_server.search.standing.arrivals.ranges import AHEAD, FAR_MS, LATE_MS, LineSelection
 from millstream_server.search.standing.reading.coverage import StandingChunk
 from millstream_server.search.standing.reading.partitions import NEVER_MS, StandingPartition
 from millstream_server.search.standing.reading.reader import QueryReader
@@ -27,7 +28,7 @@ _TALLIES_PER_STEP = 200
 _PREFERRED_MS_MAX = 20 * 60_000
 
 #: Determines when a scan runs, as ``scan_queue`` describes.
-Kind = Literal["new", "preferred", "stored", "slow", "archived"]
+Kind = Literal["new", "preferred", "stored", "slow", "archived", "survey"]
 
 
 class SharedScan:
@@ -56,6 +57,9 @@ class SharedScan:
         for reader, probes in zip(self.readers, self._probes, strict=True):
             reader.diagnosis.ask(place.topic, probes)
         asking = [own for own in self._probes if own.queries]
+        standing = chunk.selection.message()
+        standing.queries.extend(reader.request for reader in self.readers)
+        since_ms = min(reader.since_ms for reader in self.readers) - chunk.selection.shift_max_ms
         return pb.SearchSpanRequest(
             topic_id=place.topic_id,
             topic=place.topic,
@@ -63,7 +67,7 @@ class SharedScan:
             start_offset=chunk.offsets.start,
             end_offset=chunk.offsets.stop,
             is_archived=chunk.is_archived,
-            since_ms=max(chunk.times_ms.start, min(reader.since_ms for reader in self.readers)),
+            since_ms=max(chunk.times_ms.start, since_ms),
             until_ms=chunk.times_ms.stop,
             newest_first=True,
             probes=pb.ProbeRequest(
@@ -71,7 +75,7 @@ class SharedScan:
                 hits_only=all(own.hits_only for own in asking),
                 without_sample=all(own.without_sample for own in asking),
             ),
-            standing=StandingCounts(queries=[reader.request for reader in self.readers]),
+            standing=standing,
             is_urgent=is_urgent,
             parsers=chunk.partition.parsers.encoded,
         )
@@ -126,50 +130,72 @@ class SharedScan:
             part = replace(chunk, offsets=range(rest.start_offset, rest.end_offset))
             part.is_archived = rest.is_archived
             if rest.HasField("bound_ms"):
-                part.bound_ms = min(part.bound_ms, rest.bound_ms)
+                part.bound_ms = min(part.bound_ms, rest.bound_ms + chunk.selection.shift_max_ms)
             scans += _scans(part, self.readers, now_ms, is_backlog=is_backlog)
         for reader in self.readers:
             reader.coverage.finish(self.chunk)
         return scans
 
 
+def live_chunks(partition: StandingPartition, log: pb.LogRange) -> list[StandingChunk]:
+    """Return chunks that together count each stored line once. The lines of a clock that is behind
+    have their own chunk, so that the timestamps still rule out most of the log for each chunk."""
+    slow_clocks = partition.arrivals.slow_clocks
+    selection = LineSelection(wrong_clocks=(AHEAD, *slow_clocks), skipped=slow_clocks)
+    whole = whole_chunk(partition, log, FAR_MS, selection)
+    chunks = [whole]
+    for index, clock in enumerate(slow_clocks):
+        # A poll can take some time, and the leader's clock may be ahead of this broker's.
+        last_ms = min(clock.last_arrival_ms, partition.polled_ms + 10 * LATE_MS)
+        chunks.append(
+            replace(
+                whole,
+                times_ms=replace(clock, last_arrival_ms=last_ms).times_ms,
+                bound_ms=last_ms,
+                selection=replace(selection, only=clock, skipped=slow_clocks[:index]),
+            )
+        )
+    return chunks
+
+
+def whole_chunk(
+    partition: StandingPartition, log: pb.LogRange, until_ms: int, selection: LineSelection
+) -> StandingChunk:
+    """Return the chunk of all stored records with a timestamp before ``until_ms``."""
+    return StandingChunk(
+        partition,
+        offsets=range(log.start_offset, log.end_offset),
+        times_ms=range(NEVER_MS, until_ms),
+        bound_ms=min(log.newest_ms, until_ms) if log.HasField("newest_ms") else until_ms,
+        after_ms=NEVER_MS,
+        is_new=False,
+        selection=selection,
+    )
+
+
 def next_scans(
-    partition: StandingPartition, readers: Iterable[QueryReader], now_ms: int, until_ms: int
+    stored: Sequence[StandingChunk], readers: Iterable[QueryReader], now_ms: int
 ) -> list[SharedScan]:
-    """Move the queries' cursors to the reported end of a partition and to the timestamp
-    ``until_ms``, and return the scans of the records that they pass."""
-    log = partition.log
-    if log is None:
-        return []
-    alike: defaultdict[tuple[int | None, int, int], list[QueryReader]] = defaultdict(list)
+    """Move the queries' cursors to the end of a partition, and return the scans of the records that
+    they pass. Each chunk in ``stored`` has all offsets of the partition."""
+    partition = stored[0].partition
+    offsets = stored[0].offsets
+    alike: defaultdict[tuple[int | None, int], list[QueryReader]] = defaultdict(list)
     for reader in readers:
         cursor = reader.coverage.cursors.get(partition)
-        if cursor is not None and cursor.new_chunks < _NEW_CHUNKS_MAX:
-            alike[cursor.offset, cursor.until_ms, cursor.covered_ms].append(reader)
-            cursor.offset = log.end_offset
-            cursor.until_ms = until_ms
+        if cursor is not None and cursor.new_chunks < _NEW_CHUNKS_MAX * len(stored):
+            alike[cursor.offset, cursor.covered_ms].append(reader)
+            cursor.offset = offsets.stop
             cursor.covered_ms = partition.visible_ms
-    bound_ms = min(log.newest_ms, until_ms) if log.HasField("newest_ms") else until_ms
-    stored = range(log.start_offset, log.end_offset)
-    whole = StandingChunk(
-        partition, stored, range(NEVER_MS, until_ms), bound_ms, NEVER_MS, is_new=False
-    )
     scans = []
-    for (offset, earlier_ms, covered_ms), members in alike.items():
+    for ((offset, covered_ms), members), whole in product(alike.items(), stored):
         if offset is None:
             scans += _scans(whole, members, now_ms)
             continue
-        new = replace(whole, offsets=range(offset, stored.stop), after_ms=covered_ms, is_new=True)
-        if offset < stored.start:  # The leader's bound does not cover the deleted records.
-            new.bound_ms = until_ms
-        # Earlier scans have skipped the records whose timestamps were too far in the future.
-        future = replace(
-            whole,
-            offsets=range(stored.start, offset),
-            times_ms=range(earlier_ms, until_ms),
-            after_ms=earlier_ms,
-        )
-        scans += _scans(new, members, now_ms) + _scans(future, members, now_ms)
+        new = replace(whole, offsets=range(offset, offsets.stop), after_ms=covered_ms, is_new=True)
+        if offset < offsets.start:  # The leader's bound does not cover the deleted records.
+            new.bound_ms = FAR_MS
+        scans += _scans(new, members, now_ms)
     return scans
 
 

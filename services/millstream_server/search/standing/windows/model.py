@@ -43,7 +43,8 @@ class StandingQuery(Struct, frozen=True, kw_only=True):
 
 
 class LineRef(NamedTuple):
-    """The timestamp and the place of a line."""
+    """The place of a line, and the time at which it counts. With a wrong clock, that time is its
+    arrival instead of its timestamp."""
 
     time_ms: int
     topic: str

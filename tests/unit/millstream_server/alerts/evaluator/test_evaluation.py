@@ -22,6 +22,7 @@ from millstream.testing import Cluster
 from millstream_server.alerts.decisions import machine, silence
 from millstream_server.alerts.evaluator import backtest, term
 from millstream_server.runtime.text.time_formats import format_timestamp
+from millstream_server.search.standing.arrivals import topic as arrivals
 from tests.fakes.webhook import Webhook
 from tests.waiting import wait_until
 
@@ -95,6 +96,24 @@ def cluster():
 def site(cluster):
     with site_on(cluster) as site:
         yield site
+
+
+def test_late_lines_notify_with_their_true_time_and_show_in_the_health(site, monkeypatch):
+    monkeypatch.setattr(arrivals, "_QUIET_MS", 500)
+    site.create("errors", "level=error", above=1, window_ms=1000)
+    site.create("unseen", kind="new_pattern", window_ms=1000)
+    site.create("unaffected", "level=fatal", above=0, window_ms=1000)
+    burst_ms = now_ms() // 1000 * 1000 - 600_000
+    for time_ms in (burst_ms, burst_ms + 1, burst_ms + 420_000):
+        site.log(time_ms, message="Disk is full")
+    firing = site.received(rule="errors", status="firing")
+    assert f"2 lines in 1s, above 1, at {format_timestamp(burst_ms + 250)}" in firing["summary"]
+    assert len(firing["samples"]) == 2
+    assert site.received(rule="unseen", status="firing")["pattern"] == "Disk is full"
+    site.received(rule="errors", status="resolved")
+    assert "late" in site.admin.describe_alert("unaffected").warnings[0]
+    assert "errors" in site.finding("ALERT_LINES_LATE")
+    assert len(site.webhook.accepted(status="firing")) == 2
 
 
 def test_importing_an_old_file_pages_nobody(site, tmp_path, monkeypatch):

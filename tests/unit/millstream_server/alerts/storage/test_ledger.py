@@ -11,6 +11,7 @@ import pytest
 from millstream_protocol.errors import ServiceError
 from millstream_server.alerts.storage import ledger
 from millstream_server.alerts.storage.history_lines import event_in
+from millstream_server.alerts.storage.ledger import AlertLedger
 from tests.fakes.alert_world import START_MS, Crash, World
 
 pytestmark = pytest.mark.slow
@@ -190,3 +191,15 @@ def test_a_change_of_the_parsers_does_not_affect_a_quiet_rule():
     world.parsers_checksum = 8
     assert world.run(600) == []
     assert world.state() == "OK"
+
+
+def test_the_stored_clocks_and_backlogs_are_restored_and_written_again():
+    stored = (b"checkpoint", (GOLDEN / "checkpoint-1-arrivals.bin").read_bytes())
+    ledger = AlertLedger(5000)
+    ledger.restore([stored])
+    [clock], [backlog] = ledger.arrivals[bytes(16)].clocks, ledger.arrivals[bytes(16)].judged
+    assert (clock.lines.has(5000, 3_600_000), clock.seen_ms) == (True, 2000)
+    assert (backlog.last_arrival_ms, backlog.lag_max_ms) == (20, 80_000)
+    successor = AlertLedger(5000)
+    successor.restore(ledger.take_write().batches[0])
+    assert successor.arrivals == ledger.arrivals

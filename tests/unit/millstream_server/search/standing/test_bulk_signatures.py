@@ -25,7 +25,7 @@ def counts_by_signature(values):
 
 
 def test_signatures_in_bulk_equal_those_of_single_lines(monkeypatch):
-    monkeypatch.setattr(old_lines, "is_old", lambda *_: False)
+    monkeypatch.setattr(old_lines, "stated_age_ms", lambda *_: 0)
     monkeypatch.setattr(query_count.QueryCount, "_is_late", lambda _: False)
     values = [sample.text.encode() for row in FORMATS for sample in row.samples]
     values += [b"", b'{"service": ["a"], "message": "%b"}' % (b"long text " * 99)]

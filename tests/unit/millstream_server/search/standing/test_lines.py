@@ -6,7 +6,7 @@ import pytest
 
 from millstream.record import build_batch
 from millstream_server.runtime.text.time_formats import format_timestamp
-from millstream_server.search.results.standing.old_lines import is_old
+from millstream_server.search.results.standing.old_lines import stated_age_ms
 from tests.fakes.standing_cluster import START_MS, outcome
 from tests.fakes.stored_batches import placed
 from tests.waiting import LIMIT_S
@@ -22,14 +22,6 @@ async def test_a_late_line_changes_only_the_windows_that_hold_it(leaders):
     await leaders.tick(50_000)
     assert series.window(first_ms).groups is first.groups
     assert outcome(series.window(second_ms)) == (1,)
-
-
-async def test_a_line_from_the_future_counts_when_its_time_comes(leaders):
-    leaders.add_partition().append(START_MS + 2 * HOUR_MS - 1, "early")
-    series = leaders.put()
-    assert outcome(series.window(await leaders.tick(HOUR_MS))) == (0,)
-    assert series.reader.buckets.size_bytes == 0
-    assert outcome(series.window(await leaders.tick(HOUR_MS))) == (1,)
 
 
 async def test_imported_lines_do_not_count_whatever_their_records_timestamps(leaders):
@@ -60,7 +52,7 @@ async def test_imported_lines_do_not_count_whatever_their_records_timestamps(lea
 )
 def test_a_line_is_old_only_if_every_reading_of_its_time_is(line, expected):
     noon_ms = int(datetime(2026, 12, 1, 12, tzinfo=UTC).timestamp()) * 1000
-    assert is_old(line.encode(), noon_ms) == expected
+    assert bool(stated_age_ms(line.encode(), noon_ms)) == expected
 
 
 async def test_the_lookback_has_the_last_time_of_a_silent_group(leaders):

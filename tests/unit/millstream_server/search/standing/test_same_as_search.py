@@ -5,9 +5,8 @@ from random import Random
 import pytest
 
 from millstream_server.search.language.values import digest
-from millstream_server.search.results.standing import collector, old_lines, query_count
+from millstream_server.search.results.standing import arrivals, collector, old_lines, query_count
 from millstream_server.search.scan.batches import source as batch_source
-from millstream_server.search.standing.reading import progress
 from millstream_server.search.standing.service import past_series
 from millstream_server.search.standing.windows import grid
 from tests.fakes.kafka_batches import NOW_MS
@@ -31,13 +30,14 @@ def use_small_limits(random, monkeypatch):
     """Make short logs take several steps of each kind."""
     monkeypatch.setattr(grid, "_WINDOW_BUCKETS", random.choice((4, 64)))
     monkeypatch.setattr(grid, "_LOOKBACK_BUCKETS", 4)
-    monkeypatch.setattr(progress, "_FUTURE_MS", random.choice((10_000, 300_000)))
     monkeypatch.setattr(batch_source, "_STRETCH_BYTES", random.choice((16_000, 1 << 20)))
     monkeypatch.setattr(collector, "_RESPONSE_BYTES", random.choice((300, 1 << 20)))
     monkeypatch.setattr(query_count, "_LABELS_MAX", random.choice((24, 4000)))
     monkeypatch.setattr(query_count.QueryCount, "_is_late", lambda *_: random.random() < 0.03)
     # The samples of the log formats have fixed dates, which a search ignores.
-    monkeypatch.setattr(old_lines, "is_old", lambda *_: False)
+    # A search knows only timestamps, whereas a standing query counts wrong clocks on arrival.
+    monkeypatch.setattr(arrivals, "_lags_ms", lambda arrivals_ms, _: 0 * arrivals_ms)
+    monkeypatch.setattr(old_lines, "stated_age_ms", lambda *_: 0)
 
 
 def random_rule(random, records):

@@ -1,0 +1,136 @@
+"""Finds the alerts that a backlog would have fired, had its lines arrived in time.
+
+An agent delivers two hours of lines, with a burst of errors at 03:10. The rule's state machine
+replays these hours twice, with the backlog and without it. If only the first replay fires at 03:10,
+nobody has been notified of that burst, so the rule fires now and names the time. The replays apply
+``for_ms``, and they include the timely lines of other senders, as a live window would have.
+"""
+
+from collections.abc import Iterator
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from millstream_server.alerts.decisions.condition import RuleValues
+from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
+from millstream_server.alerts.decisions.rule import EvaluatedRule
+from millstream_server.alerts.decisions.state import Alert, RuleState
+from millstream_server.logs.patterns.signatures import Signature
+from millstream_server.search.standing.arrivals.ranges import LATE_MS, ArrivalRange
+from millstream_server.search.standing.windows.model import Key
+
+_STEPS_PER_WINDOW = 12
+_WINDOWS_MAX = 10_000
+_FIRINGS_MAX = 20_000
+
+
+class PastFiring(Struct):
+    """The windows in which a group fired during a replay."""
+
+    key: Key
+    since_ms: int
+    until_ms: int
+    #: As of the worst of those windows, whose end is its ``past_ms``.
+    alert: Alert
+
+
+class ReplayOutcome(Struct):
+    """The result of one replay."""
+
+    firings: list[PastFiring] = []
+    signatures: dict[Key, Signature] = {}
+    #: True if some lines could not be read, but may be readable soon.
+    is_unavailable: bool = False
+
+
+class BacklogReplay:
+    """The windows of one rule that a backlog can change."""
+
+    def __init__(self, rule: EvaluatedRule, backlog: ArrivalRange, interval_ms: int) -> None:
+        self._backlog = backlog
+        self._interval_ms = interval_ms
+        self._keep_firing_ms = rule.keep_firing_ms
+        times_ms = backlog.times_ms
+        # A new pattern is one whose first line follows the start.
+        start_ms = times_ms.start - 1 - (rule.for_ms if rule.kind == "threshold" else 0)
+        end_ms = min(times_ms.stop + rule.window_ms + rule.for_ms, backlog.last_arrival_ms)
+        live_ms = rule.step_ms(interval_ms)
+        wanted_ms = min((end_ms - start_ms) // _WINDOWS_MAX, rule.window_ms // _STEPS_PER_WINDOW)
+        self.step_ms = max(1, wanted_ms // live_ms) * live_ms
+        self._rule = replace(rule, updated_ms=start_ms, keep_firing_ms=0, destinations=())
+        self.query = rule.standing_query(self.step_ms)
+        self.first_end_ms = self._machine().oldest_end_ms
+        self.last_end_ms = end_ms - end_ms % self.step_ms
+
+    def run(self, values: RuleValues, outcome: ReplayOutcome) -> Iterator[None]:
+        """Replay the windows into an empty outcome, and yield after each of them."""
+        machine = self._machine()
+        current: dict[Key, PastFiring] = {}
+        for _ in machine.advance(values, self.last_end_ms):
+            machine.events.clear()
+            end_ms = machine.state.evaluated_ms
+            alerts = machine.state.alerts
+            outcome.is_unavailable |= any(gap.kind == "unavailable" for gap in machine.window_gaps)
+            current = {key: firing for key, firing in current.items() if key in alerts}
+            for key, alert in alerts.items():
+                firing = current.get(key)
+                if firing is not None:
+                    firing.until_ms = end_ms
+                    if (alert.value or 0) > (firing.alert.value or 0):
+                        firing.alert = self._as_late(alert, end_ms)
+                elif len(outcome.firings) < _FIRINGS_MAX:
+                    current[key] = PastFiring(key, end_ms, end_ms, self._as_late(alert, end_ms))
+                    outcome.firings.append(current[key])
+                    if key in machine.signatures:
+                        outcome.signatures[key] = machine.signatures[key]
+            yield
+
+    def missed(
+        self, with_backlog: ReplayOutcome, without: ReplayOutcome, live: RuleState
+    ) -> dict[Key, Alert]:
+        """Return the worst firing of each group that neither the timely lines have caused, nor the
+        backlog in the live windows."""
+        known: dict[Key, list[PastFiring]] = {}
+        for firing in without.firings:
+            known.setdefault(firing.key, []).append(firing)
+        alerts: dict[Key, Alert] = {}
+        for firing in with_backlog.firings:
+            is_known = any(self._is_same(firing, other) for other in known.get(firing.key, ()))
+            if is_known or self._is_live(firing, live):
+                continue
+            worst = alerts.setdefault(firing.key, firing.alert)
+            if (firing.alert.value or 0) > (worst.value or 0):
+                alerts[firing.key] = firing.alert
+        return alerts
+
+    def _is_same(self, firing: PastFiring, other: PastFiring) -> bool:
+        """True if two firings of a group would have been one alert. A pattern is new only once."""
+        return self._rule.kind == "new_pattern" or (
+            firing.since_ms <= other.until_ms + self._keep_firing_ms
+            and other.since_ms <= firing.until_ms + self._keep_firing_ms
+        )
+
+    def _is_live(self, firing: PastFiring, live: RuleState) -> bool:
+        """True if the group has just been notified. The live machine judges the last minute again,
+        which fires a threshold without ``for_ms`` at once."""
+        if firing.key in live.alerts:
+            return True
+        if self._rule.for_ms:  # ``covered_ms`` also has the groups that were only pending.
+            return False
+        judged_ms = max(self._backlog.last_arrival_ms - LATE_MS + self.step_ms, live.floor_ms + 1)
+        is_judged = self._rule.kind == "threshold" and firing.until_ms >= judged_ms
+        return is_judged or firing.key in live.covered_ms
+
+    def _as_late(self, alert: Alert, end_ms: int) -> Alert:
+        return Alert(
+            since_ms=end_ms,
+            labels=alert.labels,
+            count=alert.count,
+            value=alert.value,
+            samples=alert.samples,
+            past_ms=end_ms,
+            delay_ms=max(self._backlog.last_arrival_ms - end_ms, self._backlog.lag_min_ms),
+        )
+
+    def _machine(self) -> RuleMachine:
+        return RuleMachine(initial_state(self._rule), self._interval_ms, past_step_ms=self.step_ms)

@@ -1,0 +1,173 @@
+"""Reads the lines of backlogs, and fires the rules that they would have fired.
+
+``decisions.backlogs`` makes the decisions. One shared scan first finds the rules that have a line
+in the backlog at all. No live window waits for these reads.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping
+from typing import NamedTuple
+
+import structlog
+from msgspec.structs import replace
+
+from millstream_server.alerts.decisions.backlogs import BacklogReplay, ReplayOutcome
+from millstream_server.alerts.decisions.state import Alert, RuleState
+from millstream_server.alerts.evaluator.context import AlertContext
+from millstream_server.alerts.evaluator.rule_runner import RuleRunner
+from millstream_server.logs.patterns.signatures import Signature
+from millstream_server.runtime.rpc.access import Access
+from millstream_server.search.standing.arrivals.ranges import ArrivalRange, LineSelection
+from millstream_server.search.standing.arrivals.topic import TopicArrivals
+from millstream_server.search.standing.service import StandingQueries
+from millstream_server.search.standing.windows.model import Key, StandingQuery
+
+_log = structlog.get_logger()
+_SLICE_S = 0.002
+_MINUTE_MS = 60_000
+# A backlog whose lines cannot all be read is retried for this long, and then judged as it is.
+_PATIENCE_MS = 5 * _MINUTE_MS
+
+
+class _Backlog(NamedTuple):
+    topic_id: bytes
+    topic: TopicArrivals
+    lines: ArrivalRange
+
+    def selections(self, *, is_included: bool) -> dict[bytes, LineSelection]:
+        """The lines of a wrong clock have counted on arrival, so no replay includes them."""
+        skipped = self.topic.slow_clocks + (() if is_included else (self.lines,))
+        return {self.topic_id: LineSelection(skipped=skipped)}
+
+
+class _AffectedRule(NamedTuple):
+    runner: RuleRunner
+    access: Access
+    #: For silence: the groups that have lines in the backlog.
+    keys: Collection[Key]
+
+
+class _UnavailableError(Exception):
+    """Some lines cannot be read at present."""
+
+
+class BacklogJudge:
+    """Judges one backlog at a time. Meanwhile, further late lines join those that wait."""
+
+    def __init__(
+        self,
+        context: AlertContext,
+        queries: StandingQueries,
+        runners: Mapping[str, RuleRunner],
+        on_events: Callable[[], None],
+    ) -> None:
+        self._context = context
+        self._queries = queries
+        self._runners = runners
+        self._on_events = on_events
+
+    async def run(self) -> None:
+        """Judge the backlogs that become due, until the task is cancelled."""
+        backlogs: list[_Backlog] = []
+        while True:
+            await asyncio.sleep(self._context.config.interval_ms / 2000)
+            for topic_id, lines in self._queries.take_backlogs():
+                if topic := self._queries.arrivals(topic_id):
+                    backlogs.append(_Backlog(topic_id, topic, lines))
+            for backlog in list(backlogs):
+                try:
+                    await self._judge(backlog)
+                except _UnavailableError:
+                    continue
+                except Exception:  # noqa: BLE001 - a backlog must not stop the live windows
+                    _log.exception("cannot judge late lines", topic=backlog.topic.name)
+                # The alerts and this note share one write, so a failover cannot fire them again.
+                backlog.topic.note_judged(backlog.lines)
+                backlogs.remove(backlog)
+                self._on_events()
+
+    async def _judge(self, backlog: _Backlog) -> None:
+        found = []
+        arrival_ms = backlog.lines.last_arrival_ms
+        for runner, access, keys in await self._affected(backlog):
+            state = runner.machine.state
+            if state.rule.kind == "silence":
+                runner.machine.note_late_lines(keys, arrival_ms)
+            elif state.floor_ms <= arrival_ms:
+                # The live alerts that the backlog has fired may resolve during the replays.
+                live = replace(state, alerts={**state.alerts})
+                found.append((live.rule, *await self._missed(live, access, backlog)))
+        now_ms = self._context.clock.wall_ms()
+        for rule, alerts, signatures in found:
+            current = self._runners.get(rule.rule_id)
+            if current is not None and current.machine.state.rule.updated_ms == rule.updated_ms:
+                current.machine.fire_late(alerts, signatures, now_ms)
+
+    async def _missed(
+        self, live: RuleState, access: Access, backlog: _Backlog
+    ) -> tuple[dict[Key, Alert], dict[Key, Signature]]:
+        """Return the alerts that a rule has missed, and their patterns."""
+        replay = BacklogReplay(live.rule, backlog.lines, self._context.config.interval_ms)
+        with_backlog = await self._replay(replay, access, backlog, is_included=True)
+        if not replay.missed(with_backlog, ReplayOutcome(), live):
+            return {}, {}
+        without = await self._replay(replay, access, backlog, is_included=False)
+        return replay.missed(with_backlog, without, live), with_backlog.signatures
+
+    async def _affected(self, backlog: _Backlog) -> list[_AffectedRule]:
+        """Return the rules that match a line of a backlog."""
+        name = backlog.topic.name
+        candidates = [
+            (runner, runner.access)
+            for runner in self._runners.values()
+            if runner.access is not None and name in runner.readable
+        ]
+        if not candidates:
+            return []
+        times_ms = backlog.lines.times_ms
+        end_ms = times_ms.stop + -times_ms.stop % _MINUTE_MS
+        # The start of a long window is rounded up, so this one has time to spare.
+        window_ms = 2 * (len(times_ms) // _MINUTE_MS + 2) * _MINUTE_MS
+        whole = StandingQuery(topics=(name,), window_ms=window_ms, step_ms=_MINUTE_MS)
+        queries = []
+        for runner, access in candidates:
+            rule = runner.machine.state.rule
+            fields = rule.group_by if rule.kind == "silence" else ()
+            queries.append((replace(whole, query=rule.query, fields=fields), access))
+        selection = LineSelection(only=backlog.lines, skipped=backlog.topic.slow_clocks)
+        found = await self._queries.read_past(
+            queries,
+            range(end_ms, end_ms + 1),
+            {backlog.topic_id: selection},
+        )
+        windows = [series.window(end_ms) for series in found]
+        if any(gap.kind == "unavailable" for window in windows for gap in window.gaps):
+            self._retry_if_recent(backlog)
+        return [
+            _AffectedRule(runner, access, window.groups)
+            for (runner, access), window in zip(candidates, windows, strict=True)
+            if window.groups
+        ]
+
+    async def _replay(
+        self, replay: BacklogReplay, access: Access, backlog: _Backlog, *, is_included: bool
+    ) -> ReplayOutcome:
+        [series] = await self._queries.read_past(
+            [(replay.query, access)],
+            range(replay.first_end_ms, replay.last_end_ms + 1),
+            backlog.selections(is_included=is_included),
+        )
+        outcome = ReplayOutcome()
+        loop = asyncio.get_running_loop()
+        pause_s = loop.time() + _SLICE_S
+        for _ in replay.run(series, outcome):
+            if loop.time() >= pause_s:
+                await asyncio.sleep(0)
+                pause_s = loop.time() + _SLICE_S
+        if outcome.is_unavailable:
+            self._retry_if_recent(backlog)
+        return outcome
+
+    def _retry_if_recent(self, backlog: _Backlog) -> None:
+        if self._context.clock.wall_ms() - backlog.lines.last_arrival_ms < _PATIENCE_MS:
+            raise _UnavailableError

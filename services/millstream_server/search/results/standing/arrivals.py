@@ -1,0 +1,104 @@
+"""Applies the arrivals of lines to a scan: selects rows by them, and reports the untimely rows.
+
+``search.standing.arrivals`` defines the terms, and interprets the reports.
+"""
+
+from collections.abc import Iterable, Iterator
+
+import numpy as np
+
+from millstream_protocol.v1 import standing_scan_pb2 as pb
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.table import Integers
+from millstream_server.search.results.standing.old_lines import stated_age_ms
+from millstream_server.search.scan.record_block import RecordBlock
+from millstream_server.search.scan.selected_rows import SelectedRows
+from millstream_server.search.standing.arrivals.clocks import RUNS_MAX
+from millstream_server.search.standing.arrivals.ranges import FAR_MS, LATE_MS
+from millstream_server.search.standing.arrivals.topic import DELIVERY_GAP_MS
+
+# The lines of a run arrive in one period of this length, and have no larger gap in their lags.
+_PERIOD_MS = 5000
+_RUN_GAP_MS = 30_000
+# Finding the time in the text of a line takes much longer than reading its timestamp.
+_STATED_SAMPLES = 32
+
+
+def counted_times(block: RecordBlock, asked: pb.StandingCounts) -> tuple[Mask, Integers]:
+    """Return the rows of a block that count, and the time at which each row does."""
+    is_counted = np.ones(block.row_count, bool)
+    if not (asked.wrong_clocks or asked.skipped or asked.HasField("only")):
+        return is_counted, block.sort_ms
+    arrivals_ms = block.append_ms
+    lags_ms = _lags_ms(arrivals_ms, block.sort_ms)
+    is_counted &= ~_in_any(asked.skipped, arrivals_ms, lags_ms)
+    if asked.HasField("only"):
+        is_counted &= _in_any([asked.only], arrivals_ms, lags_ms)
+    has_wrong_clock = _in_any(asked.wrong_clocks, arrivals_ms, lags_ms)
+    return is_counted, np.where(has_wrong_clock, arrivals_ms, block.sort_ms)
+
+
+def untimely_runs(rows: SelectedRows) -> Iterator[pb.UntimelyRun]:
+    """Yield the runs of the rows that are not timely, by their timestamps or by their texts."""
+    arrivals_ms = rows.append_ms
+    lags_ms = _lags_ms(arrivals_ms, rows.sort_ms)
+    is_timely = np.abs(lags_ms) <= LATE_MS
+    has_timely_line = np.isin(arrivals_ms, arrivals_ms[is_timely])
+    for is_chosen in (lags_ms > LATE_MS, lags_ms < -LATE_MS):
+        yield from _runs(arrivals_ms[is_chosen], lags_ms[is_chosen], has_timely_line[is_chosen])
+    if not rows.block.is_sealed:  # The sample would decompress all values.
+        yield from _stated_runs(rows.take(is_timely))
+
+
+def _stated_runs(rows: SelectedRows) -> Iterator[pb.UntimelyRun]:
+    sample = rows.take(slice(None, None, 1 + len(rows) // _STATED_SAMPLES))
+    values = [value for _, _, _, value, _ in map(sample.record, range(len(sample)))]
+    ages_ms = np.array(list(map(stated_age_ms, values, sample.sort_ms.tolist())), np.int64)
+    is_old = ages_ms > 0
+    for run in _runs(sample.append_ms[is_old], ages_ms[is_old], ~is_old[is_old]):
+        run.is_stated = True
+        yield run
+
+
+def _runs(
+    arrivals_ms: Integers, lags_ms: Integers, has_timely_line: Mask
+) -> Iterator[pb.UntimelyRun]:
+    """Yield at most ``RUNS_MAX`` runs for each period."""
+    periods = arrivals_ms // _PERIOD_MS
+    order = np.lexsort((lags_ms, periods))
+    for period in (
+        np.split(order, np.flatnonzero(np.diff(periods[order])) + 1) if len(order) else ()
+    ):
+        gaps_ms = np.diff(lags_ms[period])
+        borders = np.flatnonzero(gaps_ms > _RUN_GAP_MS)
+        run_count = len(borders) + 1
+        if run_count > RUNS_MAX:
+            borders = np.flatnonzero(gaps_ms > DELIVERY_GAP_MS)[: RUNS_MAX - 1]
+        for run in np.split(period, borders + 1):
+            yield pb.UntimelyRun(
+                range=pb.ArrivalRange(
+                    first_arrival_ms=int(arrivals_ms[run].min()),
+                    last_arrival_ms=int(arrivals_ms[run].max()),
+                    lag_min_ms=lags_ms.item(run[0]),
+                    lag_max_ms=lags_ms.item(run[-1]),
+                ),
+                count=len(run),
+                run_count=run_count,
+                has_timely_line=bool(has_timely_line[run].any()),
+            )
+
+
+def _lags_ms(arrivals_ms: Integers, times_ms: Integers) -> Integers:
+    """Return the lag of each row. A row without an append time or a timestamp is timely."""
+    lags_ms = arrivals_ms - times_ms.clip(0, FAR_MS)
+    return np.where((arrivals_ms > 0) & (times_ms >= 0), lags_ms, 0)
+
+
+def _in_any(ranges: Iterable[pb.ArrivalRange], arrivals_ms: Integers, lags_ms: Integers) -> Mask:
+    found = np.zeros(len(lags_ms), bool)
+    for each in ranges:
+        has_lag = (each.lag_min_ms <= lags_ms) & (lags_ms <= each.lag_max_ms)
+        found |= (
+            has_lag & (each.first_arrival_ms <= arrivals_ms) & (arrivals_ms <= each.last_arrival_ms)
+        )
+    return found

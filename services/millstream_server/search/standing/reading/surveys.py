@@ -1,0 +1,82 @@
+"""Scans each new record for its arrival, whatever its timestamp is. No I/O.
+
+A *survey* reads only the times of records, so it keeps up with an import, and no window waits for
+it. A partition has one survey at a time, which proceeds from the newest record backwards.
+"""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_protocol.v1.standing_scan_pb2 import StandingCounts
+from millstream_server.search.standing.arrivals.ranges import FAR_MS, LineSelection
+from millstream_server.search.standing.reading.coverage import StandingChunk
+from millstream_server.search.standing.reading.partitions import StandingPartition
+from millstream_server.search.standing.reading.scans import SharedScan, whole_chunk
+
+
+class SurveyScan(SharedScan):
+    """One step of a survey. It has no queries."""
+
+    def __init__(self, chunk: StandingChunk, start_offset: int, since_ms: int) -> None:
+        """The survey continues down to ``start_offset``, or to the arrival ``since_ms``. The
+        chunk's ``after_ms`` is the round in which it began."""
+        super().__init__(chunk, (), "survey")
+        self._start_offset = start_offset
+        self._since_ms = since_ms
+
+    def request(self, *, is_urgent: bool) -> pb.SearchSpanRequest | None:
+        """Return the request, or None if the partition has been truncated or is no longer read."""
+        partition = self.chunk.partition
+        if partition.surveyed_offset is None:
+            partition.is_surveying = False
+            return None
+        return pb.SearchSpanRequest(
+            topic_id=partition.place.topic_id,
+            topic=partition.place.topic,
+            partition=partition.place.number,
+            start_offset=self.chunk.offsets.start,
+            end_offset=self.chunk.offsets.stop,
+            newest_first=True,
+            standing=StandingCounts(survey_since_ms=self._since_ms),
+            is_urgent=is_urgent,
+        )
+
+    def add(self, response: pb.SearchSpanResponse, now_ms: int) -> Iterator[None]:
+        """Pass the untimely lines to their topic."""
+        self.chunk.partition.arrivals.observe(response.standing.runs, now_ms)
+        yield
+
+    def finish(self, response: pb.SearchSpanResponse, now_ms: int) -> list[SharedScan]:
+        """Return the next step, if there is one. Archived records have not arrived recently."""
+        offsets = range(self._start_offset, self.chunk.offsets.start)
+        newest = max(response.remaining, key=lambda rest: rest.end_offset, default=None)
+        if newest is not None:
+            offsets = range(newest.start_offset, newest.end_offset)
+        if (
+            offsets
+            and not response.standing.is_survey_complete
+            and not (newest and newest.is_archived)
+        ):
+            chunk = replace(self.chunk, offsets=offsets, failure=None)
+            return [SurveyScan(chunk, self._start_offset, self._since_ms)]
+        self.chunk.partition.is_surveying = False
+        self.chunk.partition.surveyed_ms = self.chunk.after_ms
+        return []
+
+
+def next_survey(partition: StandingPartition, since_ms: int) -> list[SharedScan]:
+    """Begin to survey the new records of a partition that arrived from ``since_ms`` on."""
+    log = partition.log
+    if log is None or partition.is_surveying:
+        return []
+    offsets = range(max(log.start_offset, partition.surveyed_offset or 0), log.end_offset)
+    partition.surveyed_offset = log.end_offset
+    if not offsets:
+        partition.surveyed_ms = partition.polled_ms
+        return []
+    partition.is_surveying = True
+    whole = whole_chunk(partition, log, FAR_MS, LineSelection())
+    chunk = replace(whole, offsets=offsets, after_ms=partition.polled_ms)
+    return [SurveyScan(chunk, offsets.start, since_ms)]

@@ -1,0 +1,106 @@
+"""A backlog fires the alerts that its lines would have fired in time, and no others."""
+
+import pytest
+
+from millstream_server.alerts.decisions.backlogs import BacklogReplay, ReplayOutcome
+from millstream_server.runtime.text.time_formats import format_timestamp
+from millstream_server.search.standing.arrivals.ranges import ArrivalRange
+from tests.fakes.alert_world import START_MS, STEP_MS, World
+
+ARRIVAL_S = 1000
+
+
+def deliver(world, times_s, *labels):
+    """Let some lines arrive together, and judge them ten seconds later. Return the messages."""
+    for time_s in times_s:
+        world.log(time_s, *labels, late_s=ARRIVAL_S - time_s)
+    world.run(ARRIVAL_S + 10)
+    arrival_ms = START_MS + ARRIVAL_S * 1000
+    backlog = ArrivalRange(
+        first_arrival_ms=arrival_ms,
+        last_arrival_ms=arrival_ms,
+        lag_min_ms=(ARRIVAL_S - max(times_s)) * 1000,
+        lag_max_ms=(ARRIVAL_S - min(times_s)) * 1000,
+    )
+    replay = BacklogReplay(world.rule, backlog, STEP_MS)
+    with_backlog, without = ReplayOutcome(), ReplayOutcome()
+    list(replay.run(world, with_backlog))
+    world.now_ms = arrival_ms - 1
+    list(replay.run(world, without))
+    world.now_ms = arrival_ms + 10_000
+    [machine] = world.ledger.machines.values()
+    alerts = replay.missed(with_backlog, without, machine.state)
+    machine.fire_late(alerts, with_backlog.signatures, world.now_ms)
+    return [event.message for event in machine.events]
+
+
+def at(time_s):
+    return format_timestamp(START_MS + time_s * 1000)
+
+
+def test_a_backlog_fires_once_with_its_worst_window_and_resolves_after_a_failover():
+    world = World(above=2)
+    [message] = deliver(world, [100, 101, 102, 400, 401, 402, 403])
+    assert message == f"4 lines in 30s, above 2, at {at(405)} (the lines arrived 9m57s late)"
+    assert world.run(1020) == [("firing", "group", 1010)]
+    world.fail_over()
+    assert world.run(1200) == [("resolved", "group", 1045)]
+
+
+def test_a_backlog_is_judged_in_its_own_windows_and_not_as_one_burst():
+    assert deliver(World(above=2), range(100, 800, 20)) == []
+
+
+def test_a_backlog_adds_to_the_timely_lines_of_other_senders():
+    world = World(above=2)
+    world.log(100, count=2)
+    assert len(deliver(world, [101])) == 1
+
+
+def test_a_backlog_does_not_repeat_an_alert_of_the_timely_lines():
+    world = World(above=2)
+    world.log(100, count=3)
+    assert deliver(world, [101, 102, 103]) == []
+
+
+def test_a_backlog_that_fires_a_live_window_does_not_fire_again():
+    world = World(above=0)
+    assert deliver(world, [925]) == []
+    assert [sent.status for sent in world.sent].count("firing") == 1
+
+
+@pytest.mark.parametrize(("last_s", "expected"), [(150, 0), (300, 1)])
+def test_a_backlog_must_hold_for_as_long_as_the_rule_demands(last_s, expected):
+    world = World(above=0, for_ms=120_000)
+    assert len(deliver(world, range(100, last_s, 10))) == expected
+
+
+def test_the_alert_of_a_backlog_is_kept_firing():
+    world = World(above=0, keep_firing_ms=100_000)
+    deliver(world, [100])
+    assert world.run(1300) == [("firing", "group", 1010), ("resolved", "group", 1145)]
+
+
+def test_a_new_pattern_in_a_backlog_fires_once():
+    world = World("new_pattern", baseline_ms=3_600_000)
+    [message] = deliver(world, [100], "Disk is full")
+    assert message.startswith(f"A new pattern has 1 line in 30s, at {at(105)}")
+    world.log(1200, "Disk is full")
+    assert [status for status, *_ in world.run(1400)] == ["firing", "resolved"]
+
+
+def test_late_lines_show_that_a_sender_is_not_silent():
+    world = World("silence", window_ms=300_000, group_by=("service",))
+    world.log(1, "shop")
+    world.run(200)
+    [machine] = world.ledger.machines.values()
+    machine.note_late_lines([("shop",), ("unknown",)], world.now_ms)
+    assert world.run(600) == [("firing", "shop", 500)]
+    machine.note_late_lines([("shop",)], world.now_ms)
+    assert world.run(700) == [("resolved", "shop", 605)]
+
+
+def test_a_known_pattern_is_not_new_because_a_clock_is_years_behind():
+    world = World("new_pattern", baseline_ms=3_600_000)
+    world.log(-100, "Disk is full")
+    assert deliver(world, [-100_000_000], "Disk is full") == []

@@ -1,0 +1,147 @@
+"""Wrong clocks count on arrival, backlogs are handed to the rules, and imports only warn."""
+
+import pytest
+
+from millstream_server.runtime.text.time_formats import format_timestamp
+from millstream_server.search.scan.batches import source as batch_source
+from millstream_server.search.standing.service import StandingQueries
+from tests.fakes.standing_cluster import START_MS, STEP_MS, outcome
+from tests.waiting import LIMIT_S, until
+
+MINUTE_MS = 60_000
+HOUR_MS = 60 * MINUTE_MS
+YEAR_MS = 365 * 24 * HOUR_MS
+
+
+class Topic:
+    """One partition, a rule that counts a minute of its lines, and the backlogs so far."""
+
+    def __init__(self, leaders):
+        self.leaders = leaders
+        self.log = leaders.add_partition()
+        self.series = leaders.put()
+        self.backlogs = []
+
+    def send(self, *lags_ms, line="line"):
+        """Send a batch for each lag. They arrive just before the next tick."""
+        for number, lag_ms in enumerate(lags_ms):
+            arrival_ms = self.leaders.now_ms + 3000 + number
+            self.log.append(arrival_ms - lag_ms, line, arrival_ms=arrival_ms)
+
+    async def tick(self, count=1, *lags_ms):
+        """Send some lines before each tick, and return the outcome of the newest window."""
+        for _ in range(count):
+            self.send(*lags_ms)
+            now_ms = await self.leaders.tick()
+            [partition] = self.series.reader.coverage.partitions
+            await until(lambda: partition.surveyed_ms == now_ms)  # noqa: B023
+            for topic_id, backlog in self.leaders.queries.take_backlogs():
+                self.backlogs.append(backlog)
+                self.leaders.queries.arrivals(topic_id).note_judged(backlog)
+        return outcome(self.series.window(now_ms))
+
+    async def fail_over(self):
+        states = self.leaders.queries.arrival_states()
+        await self.leaders.queries.close()
+        self.leaders.queries = StandingQueries(self.leaders.context)
+        self.leaders.queries.restore_arrivals(states)
+        self.series = self.leaders.put()
+
+
+@pytest.fixture
+def topic(leaders):
+    return Topic(leaders)
+
+
+@pytest.mark.parametrize("lag_ms", [90_000, 5 * MINUTE_MS, 2 * HOUR_MS, 30 * YEAR_MS])
+async def test_a_clock_that_is_behind_counts_on_arrival_also_after_a_failover(topic, lag_ms):
+    assert await topic.tick(20, lag_ms, 0) == (24,)
+    assert "behind" in topic.series.warnings[0]
+    assert not topic.series.shows_mistake(topic.series.warnings[0])
+    [first_lines] = topic.backlogs
+    [clock] = topic.series.reader.coverage.partitions[0].arrivals.slow_clocks
+    assert first_lines.first_arrival_ms == START_MS + 3000
+    assert clock.first_arrival_ms - STEP_MS <= first_lines.last_arrival_ms < clock.first_arrival_ms
+    await topic.fail_over()
+    assert await topic.tick(1, lag_ms, 0) == (24,)
+    assert await topic.tick(12) == (0,)
+    assert topic.backlogs == [first_lines]
+
+
+@pytest.mark.parametrize("ahead_ms", [2 * MINUTE_MS, 2 * HOUR_MS, 9000 * YEAR_MS])
+async def test_a_line_from_the_future_counts_on_arrival_and_never_again(topic, leaders, ahead_ms):
+    assert await topic.tick(1, -ahead_ms) == (1,)
+    assert "ahead" in topic.series.warnings[0]
+    lines = topic.series.newest_lines(topic.series.window(leaders.now_ms), ())
+    assert len(await leaders.queries.read_lines(lines, LIMIT_S)) == 1
+    await topic.fail_over()
+    assert await topic.tick() == (1,)
+    leaders.now_ms = START_MS + min(ahead_ms, 2 * HOUR_MS)
+    assert await topic.tick() == (0,)
+
+
+async def test_a_sender_with_few_lines_shows_its_wrong_clock_by_the_second(topic):
+    for expected in (0, 0, 1):
+        assert await topic.tick(1, YEAR_MS) == (expected,)
+        await topic.tick(15)
+    assert len(topic.backlogs) == 1
+
+
+async def test_a_wrong_clock_in_the_text_of_timely_records_counts(topic, leaders):
+    for _ in range(20):
+        topic.send(0, line={"time": format_timestamp(leaders.now_ms - 3 * HOUR_MS)})
+        counted = await topic.tick()
+    assert (counted, topic.backlogs) == ((12,), [])
+
+
+async def test_a_backlog_is_due_once_when_it_has_reached_the_present(topic, leaders, monkeypatch):
+    monkeypatch.setattr(batch_source, "_STRETCH_BYTES", 16)
+    leaders.is_late = lambda: True
+    await topic.tick(1, 3 * HOUR_MS, 2 * HOUR_MS)
+    await topic.tick(4)
+    assert topic.backlogs == []
+    await topic.tick(1, HOUR_MS, 3 * MINUTE_MS)
+    await topic.fail_over()
+    await topic.tick(3)
+    [backlog] = topic.backlogs
+    assert (backlog.lag_min_ms, backlog.lag_max_ms) == (3 * MINUTE_MS, 3 * HOUR_MS)
+    assert topic.series.warnings[0].startswith("4 lines of logs arrived up to 3h late")
+    await topic.fail_over()
+    await topic.tick(3)
+    assert topic.backlogs == [backlog]
+
+
+@pytest.mark.parametrize(
+    ("oldest_ms", "newest_ms"),
+    [(48 * HOUR_MS, 0), (5 * HOUR_MS, HOUR_MS), (YEAR_MS, YEAR_MS - 30 * MINUTE_MS)],
+)
+async def test_an_import_is_neither_a_backlog_nor_a_clock_but_warns(topic, oldest_ms, newest_ms):
+    lags_ms = range(oldest_ms, newest_ms, (newest_ms - oldest_ms) // 200)
+    for start in range(0, len(lags_ms), 20):
+        assert await topic.tick(1, *lags_ms[start : start + 20]) == (0,)
+    await topic.tick(15)
+    assert (topic.backlogs, topic.leaders.queries.arrival_states()) == ([], {})
+    [warning] = topic.series.arrival_warnings
+    assert "look like an import" in warning.text
+    assert warning.is_problem == (oldest_ms < 12 * HOUR_MS)
+
+
+async def test_a_file_that_is_imported_again_and_again_is_no_clock(topic):
+    for tick in range(20):
+        assert await topic.tick(1, YEAR_MS + tick * STEP_MS) == (0,)
+    assert topic.leaders.queries.arrival_states() == {}
+
+
+async def test_a_clock_ends_after_hours_without_lines(topic, leaders):
+    await topic.tick(8, HOUR_MS)
+    leaders.now_ms += 3 * HOUR_MS
+    await topic.tick()
+    assert topic.series.warnings == []
+    assert await topic.tick(1, HOUR_MS) == (0,)
+
+
+async def test_the_leaders_of_an_older_release_get_no_survey(topic, leaders):
+    leaders.image.metadata_version = 12
+    topic.send(3 * MINUTE_MS)
+    await leaders.tick()
+    assert topic.series.reader.coverage.partitions[0].surveyed_offset is None
