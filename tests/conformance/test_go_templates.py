@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from millstream_server.search.logql.templates.limits import Budget, TemplateError
+from millstream_server.search.logql.templates.functions.limits import Budget, TemplateError
+from millstream_server.search.logql.templates.functions.values import LabelMap
 from millstream_server.search.logql.templates.parser import parse_template
 from millstream_server.search.logql.templates.rendering import TemplateInput, render
-from millstream_server.search.logql.templates.values import LabelMap
 from tests.programs import installed
 from tests.waiting import LIMIT_S
 

@@ -12,7 +12,7 @@ from msgspec.json import encode
 import millstream
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
 from millstream_server.search.logql.series import Matrix
-from millstream_server.search.logql.syntax.units import SECOND_NS
+from millstream_server.search.logql.units import SECOND_NS
 from millstream_server.search.results.log_entries import LogEntry
 
 Parts = Iterator[bytes]

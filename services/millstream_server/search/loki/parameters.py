@@ -7,7 +7,7 @@ from urllib.parse import parse_qs
 from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.syntax.parser import parse, parse_log_query
 from millstream_server.search.logql.syntax.tree import LogQuery, Query
-from millstream_server.search.logql.syntax.units import SECOND_NS, parse_duration_ns
+from millstream_server.search.logql.units import SECOND_NS, parse_duration_ns
 
 HOUR_NS = 3600 * SECOND_NS
 BYTES_MAX = 64 * 1024

@@ -16,7 +16,7 @@ from millstream_server.logs.line.streams import DETECTED_LEVEL, EXTRACTED, sanit
 from millstream_server.search.logql.pipeline.parsers import extract_json, extract_logfmt
 from millstream_server.search.logql.pipeline.processed import ERROR, ERROR_DETAILS, ProcessedLine
 from millstream_server.search.logql.syntax import tree
-from millstream_server.search.logql.syntax.units import convert, parse_number
+from millstream_server.search.logql.units import convert, parse_number
 from millstream_server.search.results.log_entries import LogEntry
 
 #: A longer line is not parsed, because that would stall the broker's event loop.

@@ -46,10 +46,10 @@ from millstream_server.search.logql.pipeline.stages import names_read
 from millstream_server.search.logql.pipeline.text_parsers import captured_names
 from millstream_server.search.logql.syntax import tree
 from millstream_server.search.logql.syntax.line_patterns import parse_pattern
-from millstream_server.search.logql.syntax.units import convert
-from millstream_server.search.logql.templates.limits import STEP_COST, WORK_MAX
+from millstream_server.search.logql.templates.functions.limits import STEP_COST, WORK_MAX
 from millstream_server.search.logql.templates.nodes import Label, ParsedTemplate
 from millstream_server.search.logql.templates.parser import parse_template
+from millstream_server.search.logql.units import Unit, convert
 
 # A line whose templates write more is left to `Pipeline.process`, which applies their limits.
 _WRITTEN_PER_LINE_MAX = 1 << 16
@@ -146,7 +146,7 @@ class ProcessedColumns:
             self.get(ERROR)[is_first] = kind
             self.get(ERROR_DETAILS)[is_first] = details
 
-    def numbers(self, name: str, unit: tree.Unit, among: Mask) -> tuple[Floats, Mask]:
+    def numbers(self, name: str, unit: Unit, among: Mask) -> tuple[Floats, Mask]:
         """Convert a label that some lines have. Returns the numbers, and which are valid."""
         texts = self.get(name)[among].tolist()
         found = TextColumn.of(texts).decimals() if unit == "number" else np.full(len(texts), np.nan)

@@ -6,11 +6,11 @@ If a template fails, the line or label keeps its value, and the line gets the la
 from millstream_server.logs.line.formats.text import without_colours
 from millstream_server.search.logql.pipeline.processed import ProcessedLine
 from millstream_server.search.logql.syntax import tree
-from millstream_server.search.logql.templates.limits import Budget, TemplateError
+from millstream_server.search.logql.templates.functions.limits import Budget, TemplateError
+from millstream_server.search.logql.templates.functions.values import LabelMap
 from millstream_server.search.logql.templates.nodes import ParsedTemplate
 from millstream_server.search.logql.templates.parser import parse_template
 from millstream_server.search.logql.templates.rendering import TemplateInput, render
-from millstream_server.search.logql.templates.values import LabelMap
 
 _TEMPLATE_ERROR = "TemplateFormatErr"
 

@@ -14,7 +14,7 @@ from millstream_server.search.logql.syntax.tree import (
     LabelFilter,
     Matcher,
 )
-from millstream_server.search.logql.syntax.units import convert
+from millstream_server.search.logql.units import convert
 
 COMPARISONS: dict[str, Callable[[Any, Any], Any]] = {
     "==": operator.eq,

@@ -9,7 +9,7 @@ from millstream_server.logs.line.streams import (
     Headers,
     is_added_label,
 )
-from millstream_server.search.logql.templates.limits import Budget
+from millstream_server.search.logql.templates.functions.limits import Budget
 
 ERROR = "__error__"
 ERROR_DETAILS = "__error_details__"

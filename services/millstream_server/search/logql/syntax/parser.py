@@ -12,7 +12,7 @@ from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.syntax import stages, tree
 from millstream_server.search.logql.syntax.printer import format_query
 from millstream_server.search.logql.syntax.tokens import Token, Tokens
-from millstream_server.search.logql.syntax.units import parse_duration_ns, parse_number
+from millstream_server.search.logql.units import parse_duration_ns, parse_number
 
 _COMPARISONS = get_args(tree.ComparisonOperator)
 _LEVELS = (("or",), ("and", "unless"), _COMPARISONS, ("+", "-"), ("*", "/", "%"), ("^",))

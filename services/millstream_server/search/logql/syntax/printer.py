@@ -4,7 +4,7 @@ import json
 from fractions import Fraction
 
 from millstream_server.search.logql.syntax import tree
-from millstream_server.search.logql.syntax.units import DURATION_UNITS, SECOND_NS
+from millstream_server.search.logql.units import DURATION_UNITS, SECOND_NS
 
 
 def format_query(query: tree.Query) -> str:

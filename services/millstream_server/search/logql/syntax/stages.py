@@ -4,17 +4,18 @@ import re
 from typing import Literal, cast, get_args
 
 from millstream_server.search.logql.regexes import CapturingRegex, capturing_regex_for, regex_for
+from millstream_server.search.logql.strings import unquote
 from millstream_server.search.logql.syntax import tree
 from millstream_server.search.logql.syntax.addresses import parse_address_range
 from millstream_server.search.logql.syntax.line_patterns import LinePattern, parse_pattern
-from millstream_server.search.logql.syntax.tokens import Tokens, unquote
-from millstream_server.search.logql.syntax.units import convert
+from millstream_server.search.logql.syntax.tokens import Tokens
 from millstream_server.search.logql.templates.parser import parse_template
+from millstream_server.search.logql.units import Unit, convert
 
 _MATCH_OPERATORS = get_args(tree.MatchOperator)
 _LINE_OPERATORS = get_args(tree.LineOperator)
 _LABEL_OPERATORS = tuple(dict.fromkeys(_MATCH_OPERATORS + get_args(tree.ComparisonOperator)))
-_CONVERSIONS: dict[str, tree.Unit] = {
+_CONVERSIONS: dict[str, Unit] = {
     "duration": "duration",
     "duration_seconds": "duration",
     "bytes": "bytes",
@@ -70,7 +71,7 @@ def read_unwrap(tokens: Tokens) -> tree.Unwrap | None:
         return None
     tokens.expect("|")
     tokens.expect("unwrap")
-    unit: tree.Unit = "number"
+    unit: Unit = "number"
     if tokens.peek(1).text == "(":
         unit = _CONVERSIONS[tokens.expect(*_CONVERSIONS)]
         with tokens.parentheses():
@@ -318,7 +319,7 @@ def _predicate(tokens: Tokens) -> tree.LabelFilter:
     tokens.expect(*_LABEL_OPERATORS)
     comparison = cast(tree.ComparisonOperator, "==" if operator == "=" else operator)
     text = tokens.signed(f"a number, duration or size after `{operator}` (compare text with `=`)")
-    for unit in get_args(tree.Unit):
+    for unit in get_args(Unit):
         value = convert(text, unit)
         if value is not None:
             return tree.Comparison(name, comparison, value, unit)

@@ -7,6 +7,7 @@ from typing import NamedTuple, TypeVar
 
 from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.regexes import REGEXES_MAX, regex_for
+from millstream_server.search.logql.strings import unquote
 
 CHARACTERS_MAX = 65_536
 TOKENS_MAX = 2000
@@ -34,8 +35,6 @@ _ADVICE = {
     "$": "a variable was not replaced; define it in Grafana, or write its value",
     ".": "a label's name cannot contain a dot; write an underscore instead",
 }
-_ESCAPE = re.compile(rb"(?s)\\(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U00[0-9a-fA-F]{6}|[0-3][0-7]{2}|.)")
-_ESCAPED = dict(zip(b'abfnrtv\\"', b'\a\b\f\n\r\t\v\\"', strict=True))
 
 T = TypeVar("T")
 
@@ -172,24 +171,3 @@ class Tokens:
         token = self.peek()
         if advice := unsupported.get(token.word):
             raise self.error(f"`{token.word}` is not supported; {advice}", token)
-
-
-def unquote(literal: str) -> str:
-    """Return the value of a Go string in double quotes or backticks. Raises ValueError."""
-    try:
-        content = literal[1:-1].encode()
-        return (content if literal[0] == "`" else _ESCAPE.sub(_unescape, content)).decode()
-    except UnicodeError:
-        raise ValueError("the string is not valid UTF-8") from None
-
-
-def _unescape(found: re.Match[bytes]) -> bytes:
-    code = found[1]
-    if code[0] in _ESCAPED:
-        return bytes([_ESCAPED[code[0]]])
-    if len(code) == 1:
-        escape = found[0].decode(errors="replace")
-        raise ValueError(f"invalid escape {escape}; double the backslash, or use backticks")
-    if code[0] in b"uU":
-        return found[0].decode("unicode_escape").encode()
-    return bytes([int(code[1:], 16) if code.startswith(b"x") else int(code, 8)])

@@ -6,13 +6,13 @@ from typing import Literal
 
 import msgspec
 
+from millstream_server.search.logql.units import Unit
+
 MatchOperator = Literal["=", "!=", "=~", "!~"]
 LineOperator = Literal["|=", "!=", "|~", "!~", "|>", "!>"]
 ComparisonOperator = Literal["==", "!=", ">", ">=", "<", "<="]
 SetOperator = Literal["and", "or", "unless"]
 BinaryOperator = Literal["+", "-", "*", "/", "%", "^", ComparisonOperator, SetOperator]
-Unit = Literal["number", "duration", "bytes"]
-"""How a label's text is converted to a number. Durations are in seconds."""
 RangeFunction = Literal[
     "count_over_time",
     "bytes_over_time",

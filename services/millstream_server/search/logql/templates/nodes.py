@@ -6,7 +6,7 @@ from typing import Literal
 
 import msgspec
 
-from millstream_server.search.logql.templates.values import Value
+from millstream_server.search.logql.templates.functions.values import Value
 
 #: The slot of the variable ``$``, which holds the labels.
 ROOT_SLOT = 0

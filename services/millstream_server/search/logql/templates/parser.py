@@ -10,12 +10,12 @@ from contextlib import contextmanager
 from functools import lru_cache
 from typing import Literal, cast
 
-from millstream_server.search.logql.syntax.tokens import unquote
-from millstream_server.search.logql.syntax.units import parse_number
+from millstream_server.search.logql.strings import unquote
 from millstream_server.search.logql.templates import nodes
 from millstream_server.search.logql.templates.functions.table import ARITIES, WITH_REGEX
+from millstream_server.search.logql.templates.functions.values import Value
 from millstream_server.search.logql.templates.tokens import TemplateToken, template_tokens
-from millstream_server.search.logql.templates.values import Value
+from millstream_server.search.logql.units import parse_number
 
 #: This bounds the depth of the tree, which is evaluated by recursion.
 _DEPTH_MAX = 40

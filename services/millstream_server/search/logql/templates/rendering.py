@@ -5,15 +5,15 @@ from typing import NamedTuple
 
 from millstream_server.search.logql.templates import nodes
 from millstream_server.search.logql.templates.functions.dates import TIME_PROPERTIES
+from millstream_server.search.logql.templates.functions.limits import Budget, TemplateError
 from millstream_server.search.logql.templates.functions.table import (
     FUNCTIONS,
     LINE,
     SHORT_CIRCUITS,
     TIMESTAMP,
 )
-from millstream_server.search.logql.templates.limits import Budget, TemplateError
-from millstream_server.search.logql.templates.times import Time, format_time
-from millstream_server.search.logql.templates.values import (
+from millstream_server.search.logql.templates.functions.times import Time, format_time
+from millstream_server.search.logql.templates.functions.values import (
     LabelMap,
     Value,
     member_of,

@@ -17,7 +17,7 @@ from millstream_server.search.logql.pipeline.processed import ERROR, ERROR_DETAI
 from millstream_server.search.logql.pipeline.stages import names_read
 from millstream_server.search.logql.series import Labels
 from millstream_server.search.logql.syntax.tree import Grouping, Keep, LogQuery
-from millstream_server.search.logql.syntax.units import convert
+from millstream_server.search.logql.units import convert
 from millstream_server.search.results.samples.bulk_samples import BulkSamples, SampleGroup
 from millstream_server.search.results.samples.functions import (
     STATE_BYTES,

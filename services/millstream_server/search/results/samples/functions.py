@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from millstream_server.search.logql.syntax.parser import parse
 from millstream_server.search.logql.syntax.tree import RangeAggregation
-from millstream_server.search.logql.syntax.units import SECOND_NS
+from millstream_server.search.logql.units import SECOND_NS
 from millstream_server.search.results.samples.quantiles import RankedValues
 
 # The number of values, their mean, and the sum of their squared deviations.

@@ -9,7 +9,7 @@ from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.syntax import tree
 from millstream_server.search.logql.syntax.parser import parse, parse_log_query
 from millstream_server.search.logql.syntax.printer import format_query
-from millstream_server.search.logql.syntax.units import convert
+from millstream_server.search.logql.units import convert
 from tests.logql.queries import QueryGenerator
 
 SELECTOR = (tree.Matcher("a", "=", "b"),)

@@ -1,1 +1,2 @@
-"""The functions of templates: Go's own, and those in Loki's documentation. ``table`` names them."""
+"""The functions of templates, with their values and limits. ``table`` names the functions, which
+are Go's own and those in Loki's documentation."""

@@ -5,10 +5,15 @@ from collections.abc import Callable
 from datetime import UTC, tzinfo
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from millstream_server.search.logql.syntax.units import SECOND_NS
-from millstream_server.search.logql.templates.limits import STEP_COST, Budget
-from millstream_server.search.logql.templates.times import ZERO_TIME, Time, format_time, parse_time
-from millstream_server.search.logql.templates.values import Value
+from millstream_server.search.logql.templates.functions.limits import STEP_COST, Budget
+from millstream_server.search.logql.templates.functions.times import (
+    ZERO_TIME,
+    Time,
+    format_time,
+    parse_time,
+)
+from millstream_server.search.logql.templates.functions.values import Value
+from millstream_server.search.logql.units import SECOND_NS
 
 #: The number of digits determines the unit of a Unix time.
 _NANOS_BY_DIGITS = {5: 86_400 * SECOND_NS, 10: SECOND_NS, 13: 10**6, 16: 1000, 19: 1}

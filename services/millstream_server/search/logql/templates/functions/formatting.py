@@ -4,8 +4,8 @@ import math
 import re
 from collections.abc import Iterator
 
-from millstream_server.search.logql.templates.limits import Budget, check_length, joined
-from millstream_server.search.logql.templates.values import Value, text_of, type_name
+from millstream_server.search.logql.templates.functions.limits import Budget, check_length, joined
+from millstream_server.search.logql.templates.functions.values import Value, text_of, type_name
 
 _DIRECTIVE = re.compile(
     r"%(?P<flags>[-+ 0#]*)(?P<width>[0-9]{0,7})(?:\.(?P<precision>[0-9]{0,7}))?(?P<verb>.?)",

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from decimal import Decimal
 from functools import reduce
 
-from millstream_server.search.logql.syntax.units import convert, parse_number
-from millstream_server.search.logql.templates.values import Value
+from millstream_server.search.logql.templates.functions.values import Value
+from millstream_server.search.logql.units import convert, parse_number
 
 _WHOLE_PART = re.compile(r"([-+]?[0-9]{1,19})(?:\.[0-9]*)?")
 _QUOTED_LENGTH_MAX = 40

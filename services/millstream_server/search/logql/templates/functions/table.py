@@ -14,9 +14,9 @@ from millstream_server.search.logql.templates.functions import (
     numbers,
     texts,
 )
-from millstream_server.search.logql.templates.limits import Budget, TemplateError
-from millstream_server.search.logql.templates.times import Time
-from millstream_server.search.logql.templates.values import Value, type_name
+from millstream_server.search.logql.templates.functions.limits import Budget, TemplateError
+from millstream_server.search.logql.templates.functions.times import Time
+from millstream_server.search.logql.templates.functions.values import Value, type_name
 
 LINE = "__line__"
 TIMESTAMP = "__timestamp__"

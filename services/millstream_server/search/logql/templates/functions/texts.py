@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from urllib.parse import quote_plus, unquote_plus
 
 from millstream_server.search.logql.regexes import Groups, capturing_regex_for
-from millstream_server.search.logql.templates.limits import Budget, check_length, joined
+from millstream_server.search.logql.templates.functions.limits import Budget, check_length, joined
 
 _WORD_START = re.compile(r"(?<!\w)\w")
 _INVALID_ESCAPE = re.compile("%(?![0-9A-Fa-f]{2})")

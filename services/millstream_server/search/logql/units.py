@@ -2,8 +2,10 @@
 
 import math
 import re
+from typing import Literal
 
-from millstream_server.search.logql.syntax.tree import Unit
+Unit = Literal["number", "duration", "bytes"]
+"""How a label's text is converted to a number. Durations are in seconds."""
 
 SECOND_NS = 10**9
 _DAY_NS = 86_400 * SECOND_NS

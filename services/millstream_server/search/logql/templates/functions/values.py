@@ -4,7 +4,7 @@ import math
 from decimal import Decimal
 from typing import Any
 
-from millstream_server.search.logql.templates.times import Time, format_time
+from millstream_server.search.logql.templates.functions.times import Time, format_time
 
 #: Lists and dictionaries come from ``fromJson``, and None is Go's ``nil``.
 Value = str | int | float | bool | Time | list[Any] | dict[str, Any] | None

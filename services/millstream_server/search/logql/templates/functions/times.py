@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from millstream_server.search.logql.syntax.units import SECOND_NS
+from millstream_server.search.logql.units import SECOND_NS
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MONTHS = (
