@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import asdict, fields
+from typing import Any
 
 from millstream._admin.alerts import messages, methods
 from millstream._admin.alerts.types import (
@@ -18,6 +19,7 @@ from millstream._admin.alerts.types import (
 from millstream._admin.catalog_calls import Feature, call_for
 from millstream._admin.operation import Operation
 from millstream._admin.quorum import describe_quorum
+from millstream._client.methods import Method
 from millstream._errors import (
     InvalidRequestError,
     PermissionDeniedError,
@@ -29,8 +31,8 @@ from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1 import saved_search_service_pb2 as saved
 
 _ALERTS = Feature("alerts and saved searches", "0.3.0")
-_OPTIONS = Feature("the delays and reminders of rules", "0.4.0")
-_NEWER_DESTINATIONS = Feature("these kinds of destination", "0.4.0")
+# How a broker of version 0.4.0 rejects a change that has a newer field.
+_UNKNOWN_FIELD = "does not know field"
 # The metadata versions that have alerts, but no derived fields.
 _WITHOUT_DERIVED_FIELDS = range(7, 11)
 
@@ -49,18 +51,11 @@ async def apply_alerts(
     """Create and replace rules and destinations atomically, and return the outcome for each."""
     rule_messages = list(map(messages.rule_message, rules))
     await _check_derived_fields(operation, rule_messages)
-    destination_messages = list(map(messages.destination_message, destinations))
-    feature = _ALERTS
-    if any(map(_has_options, rule_messages)):
-        feature = _OPTIONS
-    elif any(each.kind > pb.ALERT_DESTINATION_KIND_ALERTMANAGER for each in destination_messages):
-        feature = _NEWER_DESTINATIONS
-    response = await call_for(
-        feature,
+    response = await _apply(
         operation,
         methods.CREATE if create_only else methods.APPLY,
         rules=rule_messages,
-        destinations=destination_messages,
+        destinations=list(map(messages.destination_message, destinations)),
         source=source,
         prune=prune,
         take_ownership=take_ownership,
@@ -92,8 +87,8 @@ async def test_alert(
     else:
         message = messages.rule_message(rule)
         await _check_derived_fields(operation, [message])
-        if _has_options(message):
-            await _check_options_are_understood(operation, message)
+        if message.for_ms or message.keep_firing_ms:
+            await _check_delays_are_understood(operation, message)
         subject = {"rule": message}
     period = {"since": time_text("since", since), "until": time_text("until", until)}
     return messages.backtest_of(
@@ -189,11 +184,25 @@ async def _check_derived_fields(operation: Operation, rules: Iterable[pb.AlertRu
         )
 
 
-def _has_options(rule: pb.AlertRule) -> bool:
-    return bool(rule.for_ms or rule.keep_firing_ms or rule.remind_ms)
+async def _apply(
+    operation: Operation,
+    method: Method[pb.ApplyAlertsRequest, pb.ApplyAlertsResponse],
+    /,
+    **values: Any,
+) -> pb.ApplyAlertsResponse:
+    """Send a change. An older broker names a field that it lacks only by its number."""
+    try:
+        return await call_for(_ALERTS, operation, method, **values)
+    except UnsupportedError as error:
+        if _UNKNOWN_FIELD not in error.message:
+            raise
+        raise UnsupportedError(
+            "delays, reminders, e-mail and templates need brokers that are newer than version "
+            f"0.4.0 ({error.message})"
+        ) from None
 
 
-async def _check_options_are_understood(operation: Operation, rule: pb.AlertRule) -> None:
+async def _check_delays_are_understood(operation: Operation, rule: pb.AlertRule) -> None:
     """Raise UnsupportedError if a broker could test the rule without its delays.
 
     A broker of version 0.4.0 ignores unknown fields in a test, but rejects them in a change. A
@@ -205,4 +214,4 @@ async def _check_options_are_understood(operation: Operation, rule: pb.AlertRule
     draft.ClearField("destinations")
     # The test itself reports the rule's mistakes.
     with suppress(InvalidRequestError, PermissionDeniedError):
-        await call_for(_OPTIONS, operation, methods.APPLY, rules=[draft], validate_only=True)
+        await _apply(operation, methods.APPLY, rules=[draft], validate_only=True)
