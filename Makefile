@@ -81,7 +81,7 @@ test: $(call named,test,suite) ## Run the test suite, one package, or the fast N
 sim: setup ## Simulate a cluster under faults: SEEDS FIRST_SEED MINUTES JOBS REPLICAS RESUME
 	@$(BIN)/python -m tools.campaigns.simulation.sim
 
-faults: setup ## Inject faults into a cluster: MINUTES SEED FAULTS RATE TRANSACTIONS ARCHIVE ALERTS EDN FOLDER
+faults: setup ## Inject faults into a cluster: MINUTES SEED FAULTS RATE TRANSACTIONS ARCHIVE EDN FOLDER
 	@$(BIN)/python -m tools.campaigns.faults
 
 mutants: setup ## Plant bugs for the simulation to find: SEEDS QUIET_SEEDS FIRST_SEED JOBS ONLY RESUME
