@@ -84,7 +84,7 @@ def processed_columns(
 ) -> "ProcessedColumns | None":
     """Run the stages after the selector and the line filters, for the labels that the stages and
     the caller read. Returns None if the pipeline can only run line by line."""
-    names = {*reads, ERROR, ERROR_DETAILS}.union(*map(names_read, pipeline.stages))
+    names = {*reads, ERROR}.union(*map(names_read, pipeline.stages))
     has_renamed = any(name.endswith(streams.EXTRACTED) for name in names)
     if has_renamed or not _runs_on_columns(pipeline):
         return None
@@ -144,7 +144,8 @@ class ProcessedColumns:
         if rows.any():
             is_first = rows & ~mask_of(self.get(ERROR))
             self.get(ERROR)[is_first] = kind
-            self.get(ERROR_DETAILS)[is_first] = details
+            if ERROR_DETAILS in self._names:
+                self.get(ERROR_DETAILS)[is_first] = details
 
     def numbers(self, name: str, unit: Unit, among: Mask) -> tuple[Floats, Mask]:
         """Convert a label that some lines have. Returns the numbers, and which are valid."""
@@ -287,7 +288,8 @@ class ProcessedColumns:
 
     def _drop(self, stage: tree.Drop) -> None:
         selected = {name: self._selected(stage, name) for name in self._names}
-        selected[ERROR_DETAILS] |= selected[ERROR]
+        if ERROR_DETAILS in selected:
+            selected[ERROR_DETAILS] |= selected[ERROR]
         for name, rows in selected.items():
             self.get(name)[rows] = ""
 

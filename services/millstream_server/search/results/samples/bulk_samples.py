@@ -47,7 +47,7 @@ class SampleGroup(NamedTuple):
 
 
 class BulkSamples:
-    """The samples in some rows that match the pipeline."""
+    """The samples in some rows that match the selector and the line filters of a pipeline."""
 
     def __init__(
         self,
@@ -131,7 +131,7 @@ class BulkSamples:
         has_parser = any(isinstance(stage, tree.Parser) for stage in pipeline.stages)
         if self._grouping.without and has_parser:  # Every member of a line is then a label.
             return None
-        reads = set() if self._grouping.without else set(self._grouping.names)
+        reads = {ERROR_DETAILS} if self._grouping.without else set(self._grouping.names)
         if node.unwrap:
             reads.update([node.unwrap.name], *map(names_read, node.unwrap.filters))
         return processed_columns(pipeline, self._lines, reads)

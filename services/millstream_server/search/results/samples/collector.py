@@ -1,6 +1,7 @@
 """Reduces the lines that match in one scan to the states of a range aggregation. No I/O."""
 
 from functools import lru_cache, partial
+from itertools import takewhile
 
 import numpy as np
 
@@ -14,9 +15,10 @@ from millstream_server.search.language.terms import Term
 from millstream_server.search.logql.pipeline.label_filters import filter_for
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.logql.pipeline.processed import ERROR, ERROR_DETAILS, ProcessedLine
+from millstream_server.search.logql.pipeline.required_literals import required_by
 from millstream_server.search.logql.pipeline.stages import names_read
 from millstream_server.search.logql.series import Labels
-from millstream_server.search.logql.syntax.tree import Grouping, Keep, LogQuery
+from millstream_server.search.logql.syntax.tree import Grouping, Keep, LogQuery, Parser
 from millstream_server.search.logql.units import convert
 from millstream_server.search.results.samples.bulk_samples import BulkSamples, SampleGroup
 from millstream_server.search.results.samples.functions import (
@@ -153,6 +155,10 @@ class _SampleCollector(PerLineCollector):
 class _BulkSampleCollector(_SampleCollector):
     """Passes most lines through the pipeline in bulk."""
 
+    def __init__(self, request: pb.SearchSpanRequest, pipeline: Pipeline) -> None:
+        super().__init__(request, pipeline)
+        self.term = _preselection(pipeline)
+
     def add_rows(self, rows: SelectedRows) -> int:
         """Add the nearest rows, as far as the states have space, and return their number."""
         if len(rows) <= HANDFUL:
@@ -259,6 +265,18 @@ def _narrowed(
         # summaries can count.
         fields.discard(LEVEL.name)
     return Pipeline(query, reads.union(grouping.names), fields)
+
+
+@lru_cache(maxsize=64)
+def _preselection(pipeline: Pipeline) -> Pipeline:
+    """Return the filter for a scan whose collector runs the whole pipeline. It ends before the
+    first parser, so that no line is parsed twice, unless a later filter requires a literal: the
+    prefilter then spares most lines from being parsed at all."""
+    early = list(takewhile(lambda stage: not isinstance(stage, Parser), pipeline.stages))
+    query = LogQuery(pipeline.query.matchers, (*pipeline.line_filters, *early))
+    if early == pipeline.stages or len(required_by(query)) < len(pipeline.required()):
+        return pipeline
+    return Pipeline(query, reads=(), parser_fields=pipeline.parser_labels)
 
 
 def _kept_names(pipeline: Pipeline) -> list[str]:

@@ -176,6 +176,7 @@ async def test_unwrapped_values_are_reduced_in_overlapping_windows(call, referen
         (["n=1", "n=4"], "sum by (n) (sum_over_time(%s | logfmt | unwrap n [1h]))", 5),
         (["{}", "text"], "sum by (app) (count_over_time(%s | json | drop __error__ [1h]))", 2),
         (["{}", "a", "b"], 'count_over_time(%s | json | __error__="JSONParserErr" [1h])', 2),
+        (["n=1", "n=2"] * 30, 'sum by () (count_over_time(%s | logfmt != "2" | n > 0 [1h]))', 30),
         (["a", "b"], "sum by (__error__) (count_over_time(%s | json [1h]))", 2),
         (["n=x", "n=1"], 'count_over_time(%s | logfmt | n > 5 | __error__!="" [1h])', 1),
         (["a"] * 60, 'bytes_over_time(%s | line_format "é{{.app}}" [1h])', 180),
