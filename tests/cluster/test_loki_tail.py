@@ -68,6 +68,23 @@ def store(address, labels, *values):
     assert push(address, as_json((labels, values)))[0] == 204
 
 
+def test_stored_and_new_lines_are_formatted_and_then_filtered(node):
+    stages = '| pattern "<verb> <code>" | line_format "{{.code}}/{{lower .verb}}" |= "0/get"'
+    upload(node.address, "web", ["GET 200", "PUT 200"])
+    with tail(node.address, f'{{service_name="web"}} {stages}') as client:
+        upload(node.address, "web", ["GET 404", "GET 500"])
+        assert receive(client, 2) == ["200/get", "500/get"]
+
+
+def test_each_piece_of_a_long_line_is_formatted(node):
+    store(node.address, {"app": "long"}, (time.time_ns(), "x" * 2_500_000))
+    query = '{app="long"} | regexp "^(?P<all>.+)$" | line_format "{{len .all}}"'
+    streams = get(node.address, "query_range", query=query + "| drop all").result("streams")
+    sizes = [int(line) for _, values in streams for _, line in values]
+    assert len(sizes) > 1
+    assert sum(sizes) == 2_500_000
+
+
 def test_the_newest_stored_lines_precede_new_lines_in_order_across_streams(node):
     upload(node.address, "shop", ["INFO paid 1", "INFO paid 2", "ERROR paid 3", "INFO paid 4"])
     with tail(node.address, '{service_name="shop"} |= "paid"', limit=3) as client:

@@ -130,6 +130,25 @@ async def test_prefilter_and_columns_lose_no_line_that_the_pipeline_accepts(log_
             assert len((await ask(context, text)).entries) == expected > 0, text
 
 
+@pytest.mark.parametrize(
+    ("stages", "expected"),
+    [
+        ('| decolorize |= "timeout"', "code=timeout"),
+        ('| decolorize | logfmt | code="timeout"', "code=timeout"),
+        ('|= "out" | line_format "{{.app}}ping" |= "shopping"', "shopping"),
+        ('|= "out" | line_format "a={{.app}}ping" | logfmt | a="shopping"', "a=shopping"),
+        ('|= "out" | line_format "{{upper .app}}" |~ "SHOP" |> "<_>HOP" != "out"', "SHOP"),
+    ],
+)
+async def test_a_filter_finds_a_text_that_only_the_rewritten_line_has(
+    log_of, context_of, stages, expected
+):
+    values = [b"code=time\x1b[31mout", b"code=none"] * 100
+    log = log_of([(at, NOW_MS, None, value, STREAM.headers(at)) for at, value in enumerate(values)])
+    found = await ask(context_of(log), ALL + stages)
+    assert [entry.line for entry in found.entries] == [expected] * 100
+
+
 @pytest.mark.parametrize(("limit", "warnings"), [(1, 0), (2, 1), (3, 0)])
 async def test_a_limit_between_lines_of_one_time_gives_a_warning(context_of, limit, warnings):
     found = await ask(context_of(UnsealedLog(batches(pushed(1, 2, 2)))), limit=limit)

@@ -104,6 +104,7 @@ def test_equivalent_spellings_have_the_same_tree(text, equivalent):
     ("text", "construct"),
     [
         ("S | distinct a", "`distinct`"),
+        ('S | line_format "{{ .a | sha1sum }}"', "`sha1sum`"),
         ("rate_counter(S | unwrap c [1m])", "`rate_counter`"),
         ("approx_topk(1, R)", "`approx_topk`"),
         ("R / on (a) group_left R", "`group_left`"),
@@ -132,6 +133,14 @@ INVALID = {
     'S | json c="d[*]"': "invalid JSON path",
     "S | logfmt --fast": "found '--fast'",
     "S | label_format c=d, c=e": "twice",
+    'S | line_format "{{ .a "': "no closing `}}`",
+    'S | line_format "{{ trunc 1 }}"': "`trunc` cannot take 1 arguments",
+    'S | line_format "{{ $a }}"': "`$a` is not defined",
+    'S | line_format "{{ count .a .b }}"': "must be a string in quotes",
+    'S | line_format "{{ count `(` .b }}"': "invalid regular expression",
+    'S | line_format "{{ .a' + " | lower" * 50 + ' }}"': "nest more than 40 deep",
+    'S | line_format "' + "{{ if 1 }}" * 500 + '"': "nest more than 40 deep",
+    'S | label_format a="{{ template `b` }}"': "the action `template` is not supported",
     'S | pattern "<_> c"': "needs a named capture",
     'S | pattern "<c><d>"': "directly follows <c>",
     'S | pattern "<c> <c>"': "captured twice",
@@ -180,6 +189,11 @@ INVALID = {
 def test_the_error_for_an_invalid_query_explains_the_problem(text):
     with pytest.raises(LogQLError, match=re.escape(INVALID[text])):
         parsed(text)
+
+
+def test_a_rule_set_can_have_hundreds_of_regular_expressions():
+    filters = (rf"!~ `(?i)job {number} (failed|timed out) after \d+ms`" for number in range(256))
+    assert len(parsed("S" + "".join(filters)).stages) == 256
 
 
 def test_a_caller_can_allow_an_empty_selector_and_exclude_metric_queries():
