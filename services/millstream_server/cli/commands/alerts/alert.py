@@ -80,8 +80,8 @@ def create(
     The rule searches with your permissions. Only an administrator may pass a URL, which creates or
     reuses a destination. Other users name a destination with `--to`. For example:
 
-        millstream alert create errors @logs level=error --above 10 \\
-            --for 2m --keep-firing 10m --slack URL
+        millstream alert create errors @logs level=error --above 10 --slack URL
+        millstream alert create busy @logs --above 9000 --for 2m --keep-firing 10m
         millstream alert create slow @logs --stats 'p95(ms)' --above 500
         millstream alert create quiet @logs --silence --by service --to oncall
         millstream alert create new-errors @logs --new-pattern --to oncall

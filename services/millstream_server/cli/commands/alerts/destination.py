@@ -66,10 +66,7 @@ def create(
 
         millstream alert destination create oncall --slack @slack.url
         millstream alert destination create pager --pagerduty @pagerduty.key
-        millstream alert destination create mail --email @smtp.url \\
-            --recipient ops@example.com --sender alerts@example.com
-        millstream alert destination create own --template URL \\
-            --body '{"text": "{{summary}}"}' --header Authorization=@token
+        millstream alert destination create own --template URL --body @body.json
     """
     destinations = given.destinations(name)
     if len(destinations) != 1:

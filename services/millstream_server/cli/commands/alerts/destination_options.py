@@ -64,8 +64,8 @@ _SETTINGS = {
     "body_template": _Setting(
         "--body",
         "TEXT",
-        "The body of `--template`, with placeholders such as `{{summary}}`. `@FILE` reads it from "
-        "a file.",
+        "The body of `--template`, with names such as `summary` in double braces. `@FILE` reads it "
+        "from a file.",
         _body_of,
     ),
     "content_type": _Setting(
