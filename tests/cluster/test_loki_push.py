@@ -3,7 +3,9 @@
 import gzip
 import json
 import time
+from contextlib import closing
 from datetime import UTC, datetime
+from http.client import HTTPConnection
 
 import pytest
 
@@ -12,6 +14,7 @@ from millstream.testing import Cluster
 from millstream_server.logs.ingestion.line_service import BODY_BYTES_MAX
 from tests.cluster.loki_pushes import PROTOBUF, as_json, as_protobuf, push
 from tests.cluster.loki_queries import get
+from tests.waiting import wait_until
 
 NOW_MS = int(time.time() * 1000)
 NOW = NOW_MS * 10**6
@@ -118,6 +121,15 @@ def test_a_retry_is_stored_once_even_if_it_is_compressed_again(address):
         compressed = gzip.compress(body, mtime=mtime)
         assert push(address, compressed, {"Content-Encoding": "gzip"}) == (204, "")
     assert [hit.value for hit in hits(address, "app=retried")] == [b"a", b"b"]
+
+
+def test_a_push_whose_sender_has_disconnected_is_not_duplicated_by_its_retry(address):
+    body = as_json(({"app": "impatient"}, [(NOW + n, str(n)) for n in range(10_000)]))
+    with closing(HTTPConnection(address)) as connection:
+        connection.request("POST", "/loki/api/v1/push", body, {"Content-Type": "application/json"})
+        wait_until(lambda: hits(address, "app=impatient 0"), "the first line")
+    assert push(address, body) == (204, "")
+    assert len(hits(address, "app=impatient")) == 10_000
 
 
 def test_an_empty_push_succeeds(address):

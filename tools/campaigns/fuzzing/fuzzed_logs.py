@@ -9,7 +9,8 @@ from millstream.record import compression
 from millstream_protocol.errors import ServiceError
 from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX
 from millstream_server.logs.entries.reader import EntryReader
-from millstream_server.logs.ingestion.loki.decoding import decode, decode_if_quick
+from millstream_server.logs.ingestion.loki.decoding import decode, decode_export, decode_if_quick
+from millstream_server.logs.ingestion.loki.push import LokiPush
 from millstream_server.logs.ingestion.syslog.framing import NotSyslogError, SyslogFramer
 from millstream_server.logs.ingestion.syslog.messages import (
     AHEAD_MS_MAX,
@@ -18,7 +19,7 @@ from millstream_server.logs.ingestion.syslog.messages import (
 )
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.line.streams import PushedStream, pushed_nanos
-from tests.cluster.loki_pushes import as_json, as_protobuf
+from tests.cluster.loki_pushes import as_json, as_otlp, as_protobuf
 from tests.log_formats import SAMPLES
 
 # The limit is small, so that inputs of a few kilobytes reach it.
@@ -47,6 +48,9 @@ PUSH_SEEDS = [
     compression.decompress(compression.SNAPPY, as_protobuf(_STREAM), _BYTES_MAX),
     zlib.compress(as_json(_STREAM), wbits=-15),
     b'{"streams":[{"labels":"{}","entries":[{"ts":"2026-01-02T03:04:05.6+01:00","line":"a"}]}]}',
+    as_otlp(
+        {"service.name": "a"}, {"severityNumber": 9, "body": [1.5], "attributes": {"b": {"c": 1}}}
+    ),
 ]
 FORMAT_SEEDS = [sample.text.encode() for sample in SAMPLES]
 
@@ -101,13 +105,22 @@ def check_push(data: bytes) -> None:
             error.message.encode()
             assert quick is None
             continue
-        assert bool(push.rejected) == bool(push.first_problem.encode())
-        for stream in push.streams:
-            pushed = PushedStream(dict(stream.labels.pairs))
-            for entry in stream.columns.entries():
-                timestamp_ms, nanos = divmod(entry.time_ns, 10**6)
-                assert 0 <= timestamp_ms <= TIMESTAMP_MS_MAX
-                assert pushed_nanos(pushed.headers(nanos, entry.metadata)) == nanos
+        _check_storable(push)
+    for is_json in (True, False):
+        with suppress(ServiceError):
+            _check_storable(
+                decode_export(data, is_json=is_json, encoding="", now_ns=_NOW_MS * 10**6)
+            )
+
+
+def _check_storable(push: LokiPush) -> None:
+    assert bool(push.rejected) == bool(push.first_problem.encode())
+    for stream in push.streams:
+        pushed = PushedStream(dict(stream.labels.pairs))
+        for entry in stream.columns.entries():
+            timestamp_ms, nanos = divmod(entry.time_ns, 10**6)
+            assert 0 <= timestamp_ms <= TIMESTAMP_MS_MAX
+            assert pushed_nanos(pushed.headers(nanos, entry.metadata)) == nanos
 
 
 def check_entries(data: bytes) -> None:

@@ -60,7 +60,7 @@ async def store_push(
     if isinstance(request, PushRequest) and request.is_otlp:
         now_ns = retries.store.clock.wall_ms() * NANOS_PER_MS
         decode_body = partial(decode_export, is_json=is_json, encoding=encoding, now_ns=now_ns)
-        push = await decoder.request(decode_body, body, slow=bool(encoding))
+        push = await decoder.request(decode_body, body, slow=True)
     elif (push := decode_if_quick(body, is_json=is_json, encoding=encoding)) is None:
         decode_body = partial(decode, is_json=is_json, encoding=encoding)
         push = await decoder.request(decode_body, body, slow=True)

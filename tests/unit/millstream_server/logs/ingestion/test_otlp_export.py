@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -244,6 +245,15 @@ async def test_a_topic_that_cannot_be_found_or_created_yet_is_unavailable(
     broker = await start_broker(config=with_config(auto_create_topics=step == "execute"))
     setattr(broker.view, step, fail)
     assert await failure(broker, logs(line("1"))) == ("UNAVAILABLE", f"{reason}: not now")
+
+
+async def test_the_retry_of_an_export_is_counted_and_not_stored(broker):
+    await broker.lead(TOPIC)
+    first, second = (logs(line(one, time_unix_nano=time.time_ns())) for one in "ab")
+    for request in (first, first, second):
+        assert not (await export(broker, request)).ListFields()
+    assert await messages(broker, 2) == ["a", "b"]
+    assert broker.registry.get_sample_value("millstream_otlp_duplicate_exports_total") == 1
 
 
 async def test_ids_of_only_zeros_are_omitted(broker):
