@@ -1,8 +1,9 @@
 """Measures the CPU time that one hundred rules add to a broker and the workers that scan.
 
 The node receives 1,000 lines a second in batches of five, and seals them. Its topics already have
-more lines than a window holds, so the rules begin with the same load as after a failover.
-The sealing worker does not depend on the rules, and merges files in bursts, so it is shown apart.
+more lines than a window holds, and at the end it restarts, so that the rules load their windows as
+after a failover. The sealing worker does not depend on the rules, and merges files in bursts,
+so it is shown apart.
 """
 
 import time
@@ -43,6 +44,7 @@ _TIMEOUT_S = 300
 _SECONDS = integer("SECONDS", 20)
 # A larger backlog is left from the stored lines.
 _BACKLOG_BYTES = 8 << 20
+_RECONNECT_AT_ONCE = [(f"grpc.{kind}_reconnect_backoff_ms", 100) for kind in ("initial", "max")]
 _DECIDED = (pb.ALERT_STATE_OK, pb.ALERT_STATE_FIRING)
 
 
@@ -54,10 +56,11 @@ def measure(report: Report) -> None:
         with (
             # By default, all topics would be sealed during one measurement and none in the next.
             running_node(log_seal_ms=1000 * _SECONDS, **settings) as node,
-            grpc.insecure_channel(node.address) as channel,
+            grpc.insecure_channel(node.address, _RECONNECT_AT_ONCE) as channel,
         ):
             with _receiving_lines(node):
                 added = _measure_rules(report, column, node, channel, rules)
+                _measure_loading(report, column, node, channel)
             if settings:
                 report.at_most(f"processors for 100 rules, {column}", added, _PROCESSORS_MAX)
             # The searches take much longer than the rules, so the runs share them.
@@ -73,17 +76,12 @@ def _measure_rules(
 ) -> float:
     (without, _), before_mb = _processors(node), _megabytes(node)
     report.add("processors without rules", without, column=column)
-    begin_s, begin_cpu_s = time.monotonic(), _cpu_s(node)
     AlertServiceStub(channel).ApplyAlerts(pb.ApplyAlertsRequest(rules=rules), timeout=_TIMEOUT_S)
+    begin_s = time.monotonic()
     [name] = [rule.name for rule in rules if rule.query == FIRING_QUERY]
     wait_until(lambda: _statuses(channel)[name].firing, "an alert", 0.25, _TIMEOUT_S)
-    report.add("until a rule that is due fires, s", time.monotonic() - begin_s, column=column)
-    wait_until(lambda: _are_loaded(channel), "the rules' windows", 0.25, _TIMEOUT_S)
-    took_s, cpu_s = time.monotonic() - begin_s, _cpu_s(node) - begin_cpu_s
-    report.at_most(
-        f"until all rules have loaded their windows, {column}, s", took_s, _LOADING_S_MAX
-    )
-    report.add("CPU time of the rules until then, s", cpu_s - without * took_s, column=column)
+    report.add("until a new rule that is due fires, s", time.monotonic() - begin_s, column=column)
+    _statuses_from_now(channel)
     time.sleep(_SPARE_EXIT_S)
     total, with_sealing = _processors(node)
     report.add("processors with 100 rules", total, column=column)
@@ -91,6 +89,19 @@ def _measure_rules(
     report.add("processors with 100 rules and the sealing worker", with_sealing, column=column)
     report.add("added memory, MB", _megabytes(node) - before_mb, column=column)
     return total - without
+
+
+def _measure_loading(
+    report: Report, column: str, node: EmbeddedNode, channel: grpc.Channel
+) -> None:
+    """Restart the node, so that an evaluator without windows or workers takes over the rules."""
+    node.stop()
+    node.start()
+    begin_s, begin_cpu_s = time.monotonic(), _cpu_s(node)
+    wait_until(lambda: _are_loaded(channel), "the rules' windows", 0.25, _TIMEOUT_S)
+    took_s = time.monotonic() - begin_s
+    report.at_most(f"loading 100 rules after a restart, {column}, s", took_s, _LOADING_S_MAX)
+    report.add("CPU time of the node until then, s", _cpu_s(node) - begin_cpu_s, column=column)
 
 
 @contextmanager
@@ -153,14 +164,15 @@ def _megabytes(node: EmbeddedNode) -> float:
 
 
 def _statuses(channel: grpc.Channel) -> dict[str, pb.AlertStatus]:
-    listed = AlertServiceStub(channel).ListAlerts(pb.ListAlertsRequest(), timeout=_TIMEOUT_S)
+    stub = AlertServiceStub(channel)
+    listed = stub.ListAlerts(pb.ListAlertsRequest(), timeout=_TIMEOUT_S, wait_for_ready=True)
     return {alert.rule.name: alert.status for alert in listed.alerts}
 
 
 def _are_loaded(channel: grpc.Channel) -> bool:
     """True once every rule has decided a complete window."""
     statuses = _statuses(channel).values()
-    return all(status.state in _DECIDED and status.evaluated_ms for status in statuses)
+    return all(status.evaluated_ms and not status.error for status in statuses)
 
 
 def _statuses_from_now(channel: grpc.Channel) -> dict[str, pb.AlertStatus]:

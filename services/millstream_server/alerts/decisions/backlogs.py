@@ -43,6 +43,16 @@ class ReplayOutcome(Struct):
     is_unavailable: bool = False
 
 
+def may_matter(backlog: ArrivalRange, live: RuleMachine) -> bool:
+    """False if a backlog arrived before a rule began, or if the live windows have judged all of it,
+    as they do after an outage of the cluster. Any line shows that its sender is not silent."""
+    state = live.state
+    if state.rule.kind == "silence":
+        return True
+    is_judged = backlog.times_ms.start >= max(live.oldest_end_ms, state.floor_ms)
+    return backlog.last_arrival_ms >= state.floor_ms and not is_judged
+
+
 class BacklogReplay:
     """The windows of one rule that a backlog can change."""
 

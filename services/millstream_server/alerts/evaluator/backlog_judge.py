@@ -11,7 +11,7 @@ from typing import NamedTuple
 import structlog
 from msgspec.structs import replace
 
-from millstream_server.alerts.decisions.backlogs import BacklogReplay, ReplayOutcome
+from millstream_server.alerts.decisions.backlogs import BacklogReplay, ReplayOutcome, may_matter
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.evaluator.rule_runner import RuleRunner
@@ -93,7 +93,7 @@ class BacklogJudge:
             state = runner.machine.state
             if state.rule.kind == "silence":
                 runner.machine.note_late_lines(keys, arrival_ms)
-            elif state.floor_ms <= arrival_ms:
+            else:
                 # The live alerts that the backlog has fired may resolve during the replays.
                 live = replace(state, alerts={**state.alerts})
                 found.append((live.rule, *await self._missed(live, access, backlog)))
@@ -120,7 +120,9 @@ class BacklogJudge:
         candidates = [
             (runner, runner.access)
             for runner in self._runners.values()
-            if runner.access is not None and name in runner.readable
+            if runner.access is not None
+            and name in runner.readable
+            and may_matter(backlog.lines, runner.machine)
         ]
         if not candidates:
             return []

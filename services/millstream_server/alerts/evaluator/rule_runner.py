@@ -21,7 +21,6 @@ from millstream_server.search.standing.windows.model import WindowGap
 _log = structlog.get_logger()
 # After this time, a rule is judged on the lines that have been read.
 _READ_S = 3.0
-_READ_STEPS = 6
 _RELOOK_MS = 200
 
 
@@ -111,9 +110,8 @@ class RuleRunner:
         return self._queries.put(rule.rule_id, rule.standing_query(self.machine.step_ms), caller)
 
     async def _evaluate(self, series: StandingSeries, now_ms: int) -> None:
-        for _ in range(_READ_STEPS):
-            if await self._queries.settled(self.machine.state.rule.rule_id, _READ_S / _READ_STEPS):
-                break
+        # Preferring a rule splits the shared scans, which pays only if they take long.
+        if not await self._queries.settled(self.machine.state.rule.rule_id, _READ_S):
             self._prefer_if_due(series, now_ms)
         await self._decide(series, now_ms)
         # Older windows and baselines load last, and need not wait for the next tick.

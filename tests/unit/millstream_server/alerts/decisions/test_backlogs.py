@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.alerts.decisions.backlogs import BacklogReplay, ReplayOutcome
+from millstream_server.alerts.decisions.backlogs import BacklogReplay, ReplayOutcome, may_matter
 from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.search.standing.arrivals.ranges import ArrivalRange
 from tests.fakes.alert_world import START_MS, STEP_MS, World
@@ -87,6 +87,25 @@ def test_a_new_pattern_in_a_backlog_fires_once():
     assert message.startswith(f"A new pattern has 1 line in 30s, at {at(105)}")
     world.log(1200, "Disk is full")
     assert [status for status, *_ in world.run(1400)] == ["firing", "resolved"]
+
+
+@pytest.mark.parametrize(
+    ("arrival_s", "outage_s", "expected"), [(-5, 0, False), (400, 0, True), (400, 300, False)]
+)
+def test_no_replay_is_needed_before_a_rule_began_or_after_an_outage(arrival_s, outage_s, expected):
+    world = World(above=0)
+    world.run(400 - outage_s)
+    world.fail_over(outage_s)
+    world.run(410)
+    arrival_ms = START_MS + arrival_s * 1000
+    backlog = ArrivalRange(
+        first_arrival_ms=arrival_ms,
+        last_arrival_ms=arrival_ms,
+        lag_min_ms=61_000,
+        lag_max_ms=250_000,
+    )
+    [machine] = world.ledger.machines.values()
+    assert may_matter(backlog, machine) == expected
 
 
 def test_late_lines_show_that_a_sender_is_not_silent():
