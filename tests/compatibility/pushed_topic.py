@@ -3,12 +3,14 @@
 Version 0.4.0 forwards them with `Publish`, and later versions with `Produce`.
 """
 
+import re
 import time
-from itertools import chain, count
+from itertools import chain, count, product
 
 from millstream import Admin, Consumer, NewTopic, TopicPartition
 from millstream_server.local_cluster import LocalCluster
 from tests.cluster.loki_pushes import as_json, push
+from tests.cluster.loki_queries import get
 from tests.waiting import wait_until
 
 _TOPIC = "logs.forwarded"
@@ -42,6 +44,23 @@ class PushedTopic:
         assert {partition for partition, _, _ in stored[0]} == set(range(_PARTITIONS))
         assert len(stored[0]) == len(_APPS)
         assert stored[1:] == stored[:-1]
+        self._check_new_stages()
+
+    def _check_new_stages(self) -> None:
+        """A query with a stage that 0.4.0 lacks is complete, or its error names the reason."""
+        lines = f'{{topic="{_TOPIC}"}} |= "push 0"'
+        queries = (
+            f'sum(count_over_time({lines} | pattern "<verb> <_>" | verb="push" [1h]))',
+            f'sum(rate({lines} | unwrap id | id = ip("::1") or id = 7 [1h])) * 3600 / 7',
+            f"sum(rate({lines} | unwrap id {'| id=~`7`' * 33} [1h])) * 3600 / 7",
+        )
+        for node, query in product(self._cluster.plan.with_role("broker"), queries):
+            reply = get(node.address, "query", query=query)
+            if reply.status == 200:
+                [(_, (_, value))] = reply.result("vector")
+                assert round(float(value)) == len(_APPS)
+            else:
+                assert re.search("is not supported|more than 32 regular", reply.text), reply.text
 
     def _stored_by(self, address: str) -> list[tuple[int, int, object]]:
         """Push a line of each stream, and return the partition, time and headers of each record."""

@@ -26,6 +26,7 @@ from millstream_server.search.logql.vectors.aggregations import (
 )
 from millstream_server.search.logql.vectors.operators import combine, combine_scalars
 from millstream_server.search.logql.vectors.relabeling import replace_label
+from millstream_server.search.older_versions.logql_0_4 import scanned_query_of
 from millstream_server.search.results.samples.merge import SampleTotals
 
 #: The labels that the enclosing ``by`` and ``on`` clauses name, or that ``label_replace`` reads.
@@ -131,7 +132,8 @@ async def _range_samples(
     if not times_ns:
         return matrix
     totals = SampleTotals(node, times_ns, summed, outer)
-    failures = await run_aggregation(context, node.query, totals.windows.times_ms, totals)
+    query = scanned_query_of(node)
+    failures = await run_aggregation(context, query, totals.windows.times_ms, totals)
     if failures:
         raise ServiceError(
             Reason.UNAVAILABLE,
