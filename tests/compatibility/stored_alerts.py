@@ -1,5 +1,7 @@
 """Stores alert rules with a state and a history, and a saved search, and reads them back."""
 
+from functools import partial
+
 from millstream import Admin, AlertDestination, AlertRule, SavedSearch
 from tests.waiting import wait_until
 
@@ -10,13 +12,42 @@ _RULES = [
 ]
 # No rule uses it, so nothing is ever sent.
 _DESTINATION = AlertDestination("oncall", "slack", "https://hooks.invalid/secret")
+# Only snapshots from metadata version 13 have these.
+_DELAYED_RULE = AlertRule(
+    "waiting",
+    _TOPIC,
+    kind="silence",
+    window_ms=1000,
+    for_ms=1000,
+    keep_firing_ms=60_000,
+    remind_ms=3_600_000,
+)
+_NEWER_DESTINATIONS = [
+    AlertDestination(
+        "mail",
+        "email",
+        "smtps://u:p@mail.invalid",
+        sender="a@example.com",
+        recipients=["b@example.com"],
+    ),
+    AlertDestination(
+        "tickets",
+        "template",
+        "https://hooks.invalid",
+        body_template="{{title}}",
+        content_type="text/plain",
+        headers={"X-Key": "secret"},
+    ),
+]
 _SEARCH = SavedSearch("Kept ü", "@logs", "level>=error", since="1h", view="tab=chart")
 
 
 def store_rules(address):
     with Admin(bootstrap_servers=address) as admin:
         admin.create_topics([_TOPIC])
-        admin.apply_alerts(_RULES, [_DESTINATION], source="kept")
+        admin.apply_alerts(
+            [*_RULES, _DELAYED_RULE], [_DESTINATION, *_NEWER_DESTINATIONS], source="kept"
+        )
 
 
 def store_alerts(address, stored):
@@ -24,17 +55,26 @@ def store_alerts(address, stored):
     with Admin(bootstrap_servers=address) as admin:
         admin.save_search(_SEARCH)
         wait_until(lambda: admin.list_alert_history("quiet"))
-        stored["alerts"] = {"fired_ms": wait_until(lambda: _fired_ms(admin))}
+        stored["alerts"] = {
+            "fired_ms": wait_until(lambda: _fired_ms(admin, "quiet")),
+            "delayed_fired_ms": wait_until(lambda: _fired_ms(admin, _DELAYED_RULE.name)),
+        }
 
 
 def check_alerts(address, stored):
+    rules, destinations, fired_ms = [*_RULES], [_DESTINATION], {"quiet": stored["fired_ms"]}
+    if "delayed_fired_ms" in stored:
+        rules.append(_DELAYED_RULE)
+        destinations += _NEWER_DESTINATIONS
+        fired_ms[_DELAYED_RULE.name] = stored["delayed_fired_ms"]
     with Admin(bootstrap_servers=address) as admin:
-        assert [alert.rule for alert in admin.list_alerts()] == _RULES
-        [change] = admin.apply_alerts([], [_DESTINATION], validate_only=True)
-        assert change.action == "unchanged"
+        assert [alert.rule for alert in admin.list_alerts()] == rules
+        changes = admin.apply_alerts([], destinations, validate_only=True)
+        assert [change.action for change in changes] == ["unchanged"] * len(destinations)
         assert admin.list_saved_searches() == [_SEARCH]
-        assert wait_until(lambda: _fired_ms(admin)) == stored["fired_ms"]
+        for name, times_ms in fired_ms.items():
+            assert wait_until(partial(_fired_ms, admin, name)) == times_ms
 
 
-def _fired_ms(admin):
-    return [firing.since_ms for firing in admin.describe_alert("quiet").firing]
+def _fired_ms(admin, name):
+    return [firing.since_ms for firing in admin.describe_alert(name).firing]
