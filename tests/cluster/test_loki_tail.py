@@ -85,6 +85,13 @@ def test_each_piece_of_a_long_line_is_formatted(node):
     assert sum(sizes) == 2_500_000
 
 
+def test_the_longest_output_of_a_template_is_returned(node):
+    store(node.address, {"app": "wide"}, (time.time_ns(), "\N{GRINNING FACE}"))
+    query = '{app="wide"} | line_format "{{repeat 2097152 __line__}}"'
+    [(_, [(_, line)])] = get(node.address, "query_range", query=query).result("streams")
+    assert len(line) == 2097152
+
+
 def test_the_newest_stored_lines_precede_new_lines_in_order_across_streams(node):
     upload(node.address, "shop", ["INFO paid 1", "INFO paid 2", "ERROR paid 3", "INFO paid 4"])
     with tail(node.address, '{service_name="shop"} |= "paid"', limit=3) as client:

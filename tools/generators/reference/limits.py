@@ -47,6 +47,7 @@ from millstream_server.search.logql.calls.detected_fields import LINE_LENGTH_MAX
 from millstream_server.search.logql.calls.lines import _RESULT_MIB_MAX, SAMPLE_MIB_MAX
 from millstream_server.search.logql.regexes import REGEXES_MAX
 from millstream_server.search.logql.syntax.tokens import (
+    _GROUPS_MAX,
     _INSTRUCTIONS_MAX,
     _LARGE_REGEXES_MAX,
     TOKENS_MAX,
@@ -123,7 +124,7 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 {head}
 | Live views per broker | Three quarters of `search.max.concurrent` |
 | A query in LogQL | {_size(parameters.BYTES_MAX)} with its parameters, and {TOKENS_MAX:,} tokens |
-| Regular expressions in a query | {REGEXES_MAX}. If there are more than {_LARGE_REGEXES_MAX}, they can have {_INSTRUCTIONS_MAX:,} of RE2's instructions in total. |
+| Regular expressions in a query | {REGEXES_MAX}, with {_GROUPS_MAX} capturing groups. If there are more than {_LARGE_REGEXES_MAX}, they can have {_INSTRUCTIONS_MAX:,} of RE2's instructions in total. |
 | Templates, for each line | {OUTPUT_MAX:,} characters of output, and about {WORK_MAX // STEP_COST // 1000 * 1000:,} steps |
 | Lines in a result | {parameters.LIMIT_MAX:,}, and {_RESULT_MIB_MAX} MiB |
 | Points of a range aggregation | {parameters._STEPS_MAX:,} in each series, and {_POINTS_MAX:,} in total |

@@ -28,6 +28,7 @@ class CapturingRegex:
     def __init__(self, text: str) -> None:
         """Raises ValueError if RE2 rejects the pattern."""
         self._compiled = compile_regex(text, captures=True)
+        self.group_count: int = self._compiled.groups
         #: The number of each named group.
         self.numbers: dict[str, int] = {
             name.decode(): number for name, number in self._compiled.groupindex.items()

@@ -101,9 +101,11 @@ def check_capturing_regex(tokens: Tokens, text: str) -> CapturingRegex:
     """Validate and return a regular expression in the last token, whose groups are used."""
     tokens.count_regex(text)
     try:
-        return capturing_regex_for(text)
+        regex = capturing_regex_for(text)
     except ValueError as error:  # The groups need additional memory.
         raise tokens.error(f"invalid regular expression (RE2 syntax): {error}") from None
+    tokens.count_groups(regex.group_count)
+    return regex
 
 
 def _matches_empty(matcher: tree.Matcher) -> bool:

@@ -17,6 +17,8 @@ _OPERATORS_MAX = 64
 #: the time to compile and to run them. An expression has about one instruction for each character.
 _LARGE_REGEXES_MAX = 32
 _INSTRUCTIONS_MAX = 100_000
+#: Groups can be nested, so that each of them captures a whole line.
+_GROUPS_MAX = 500
 _DEPTH_MAX = 80
 _TOKEN = re.compile(
     r"""\s+ | \#[^\n]*
@@ -63,6 +65,7 @@ class Tokens:
         self._index = 0
         self._depth = 0
         self._operator_count = 0
+        self._group_count = 0
         self._regex_sizes: list[int] = []
         for found in _TOKEN.finditer(text):
             if found.lastgroup:
@@ -152,6 +155,12 @@ class Tokens:
                 f"the first {len(sizes)} regular expressions are too large together; "
                 "use fewer Unicode classes and counted repetitions"
             )
+
+    def count_groups(self, count: int) -> None:
+        """Count the capturing groups of a regular expression, whose number is limited."""
+        self._group_count += count
+        if self._group_count > _GROUPS_MAX:
+            raise self.error(f"more than {_GROUPS_MAX} capturing groups; write some as (?:...)")
 
     def error(self, problem: str, token: Token | None = None) -> LogQLError:
         """Return an error at a token, by default the last consumed one."""

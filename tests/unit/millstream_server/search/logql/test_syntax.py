@@ -145,6 +145,7 @@ INVALID = {
     'S | pattern "<c><d>"': "directly follows <c>",
     'S | pattern "<c> <c>"': "captured twice",
     'S |> "<c> d"': "write <_> instead of <c>",
+    "S" + ('| regexp "(?P<c>.)' + "()" * 300 + '"') * 2: "500 capturing groups",
     'S | regexp "(c)"': "needs a named group",
     'S | regexp "(?P<1c>.)"': "not a label's name",
     'S |~ ip("::1")': "with `|=` or `!=`",
