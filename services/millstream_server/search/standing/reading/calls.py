@@ -33,7 +33,9 @@ _NOTIFY_S = 0.02
 class StandingCalls:
     """Each leader has its own calls, so a frozen leader delays only its own partitions."""
 
-    def __init__(self, context: SearchContext, progress: StandingProgress, caller: Caller, *, is_urgent: bool) -> None:
+    def __init__(
+        self, context: SearchContext, progress: StandingProgress, caller: Caller, *, is_urgent: bool
+    ) -> None:
         """Urgent scans run on the workers for alerts, and the others on those for searches."""
         self._is_urgent = is_urgent
         self._routing = context.routing
