@@ -214,18 +214,23 @@ class RuleMachine:
                     WindowGap("behind", "the broker's clock is behind its last window"), now_ms
                 )
             return
-        earlier = yield from self._windows(values, self.oldest_end_ms, ends[0])
+        oldest_end_ms = self.oldest_end_ms
+        # These windows are computed only for a decision, because missing lines would change them.
+        earlier: list[QueryWindow] | None = None
         gaps: Sequence[WindowGap] = ()
         for end_ms in ends:
             gaps = unprepared = yield from self._condition.prepare(values, end_ms)
             if not unprepared:
+                if earlier is None and not self._must_wait(self._window(values, end_ms).gaps):
+                    earlier = yield from self._windows(values, oldest_end_ms, ends[0])
                 window = self._window(values, end_ms)
                 gaps = window.gaps
-            if not self._past_step_ms and any(gap.kind in _TEMPORARY for gap in gaps):
+            if self._must_wait(gaps):
                 if not unprepared:
                     yield from self._look_ahead(values, ends[-1], gaps)
                 break
             if not unprepared:
+                assert earlier is not None
                 gaps = (*gaps, *self._decide(values, window, earlier))
                 earlier = []
                 self.has_decided = True
@@ -268,6 +273,9 @@ class RuleMachine:
         self.state.evaluated_ms = now_ms
         self._note_gap(gap, now_ms)
         self.announcer.remind(now_ms, None)
+
+    def _must_wait(self, gaps: Sequence[WindowGap]) -> bool:
+        return not self._past_step_ms and any(gap.kind in _TEMPORARY for gap in gaps)
 
     def _remind(self, values: RuleValues, end_ms: int) -> None:
         newest_window = cache(partial(values.window, end_ms))

@@ -22,6 +22,8 @@ _log = structlog.get_logger()
 # After this time, a rule is judged on the lines that have been read.
 _READ_S = 3.0
 _RELOOK_MS = 200
+# Each look at a window that is still loading adds up all its buckets again.
+_PREFERENCE_MS = 1000
 
 
 class RuleRunner:
@@ -44,6 +46,7 @@ class RuleRunner:
         self.readable: set[str] = set()
         self._image: Image | None = None
         self._has_logged_error = False
+        self._next_preference_ms = 0
 
     @property
     def access(self) -> Access | None:
@@ -114,9 +117,11 @@ class RuleRunner:
         if not await self._queries.settled(self.machine.state.rule.rule_id, _READ_S):
             self._prefer_if_due(series, now_ms)
         await self._decide(series, now_ms)
-        # Older windows and baselines load last, and need not wait for the next tick.
+        # Older windows and baselines load last, and need not wait for the next tick. The rule has
+        # missed the ticks that came while it was waiting above.
         interval_ms = self._context.config.interval_ms
-        last_ms = now_ms - now_ms % interval_ms + interval_ms - 2 * _RELOOK_MS
+        wall_ms = self._context.clock.wall_ms()
+        last_ms = wall_ms - wall_ms % interval_ms + interval_ms - 2 * _RELOOK_MS
         while self._is_loading() and now_ms <= self._context.clock.wall_ms() < last_ms:
             self._prefer_if_due(series, now_ms)
             await asyncio.sleep(_RELOOK_MS / 1000)
@@ -126,12 +131,18 @@ class RuleRunner:
 
     def _prefer_if_due(self, series: StandingSeries, now_ms: int) -> None:
         """Let the rule load before the others, unless it is a threshold that seems to stay OK."""
+        monotonic_ms = self._context.clock.monotonic_ms()
+        if monotonic_ms < self._next_preference_ms:
+            return
+        self._next_preference_ms = monotonic_ms + _PREFERENCE_MS
         state = self.machine.state
-        rule = self.machine.state.rule
+        if state.alerts or state.rule.kind != "threshold" or self._is_above(series, now_ms):
+            self._queries.prefer(state.rule.rule_id)
+
+    def _is_above(self, series: StandingSeries, now_ms: int) -> bool:
+        threshold = self.machine.state.rule.above
         groups = series.window(now_ms - now_ms % self.machine.step_ms).groups.values()
-        is_above = any(group.value is not None and group.value > rule.above for group in groups)
-        if is_above or state.alerts or rule.kind != "threshold":
-            self._queries.prefer(rule.rule_id)
+        return any(group.value is not None and group.value > threshold for group in groups)
 
     def _is_loading(self) -> bool:
         return self.machine.gap is not None and self.machine.gap.kind == "loading"

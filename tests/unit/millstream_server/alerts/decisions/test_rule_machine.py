@@ -6,6 +6,7 @@ import pytest
 
 from millstream_server.alerts.decisions.announcer import ANNOUNCED_MAX
 from millstream_server.alerts.storage.history_lines import event_in
+from millstream_server.search.standing.windows.model import WindowGap
 from tests.fakes.alert_world import World
 
 
@@ -15,6 +16,18 @@ def firing():
     world.log(1, count=5)
     assert world.run(10) == [("firing", "group", 5)]
     return world
+
+
+def test_a_rule_that_is_loading_computes_only_the_window_that_it_waits_for(monkeypatch):
+    world = World()
+    ends_ms = set()
+    window = world.window
+    monkeypatch.setattr(world, "window", lambda end_ms: ends_ms.add(end_ms) or window(end_ms))
+    world.gaps = (WindowGap("loading", "the lines are being read"),)
+    world.log(1, count=5)
+    assert (world.run(10), len(ends_ms)) == ([], 1)
+    world.gaps = ()
+    assert world.run(15) == [("firing", "group", 5)]
 
 
 def test_only_an_alert_that_outlasts_its_mute_notifies():
