@@ -12,6 +12,8 @@ _ALERT_NICENESS = 2
 _ALERT_WORKERS_MAX = 2
 # A scan of this many records takes about as long as starting a process.
 _LARGE_SCAN_RECORDS = 5000
+# So do a few scans for this many queries, however short they are. A backlog has many such scans.
+_LARGE_SCAN_QUERIES = 32
 _SPARE_IDLE_S = 20
 
 
@@ -32,7 +34,7 @@ class Workers:
     async def run(self, task: pb.ScanTask) -> pb.ScanResult:
         """Scan a chunk. Raises ServiceError."""
         request = task.request
-        is_large = request.end_offset - request.start_offset >= _LARGE_SCAN_RECORDS
+        is_large = _is_large(request)
         pool = self._alerts if request.is_urgent else self._searches
         if request.is_urgent and is_large and self._is_spare_less_busy():
             pool = self._spare
@@ -56,3 +58,9 @@ class Workers:
         await self._searches.close()
         await self._alerts.close()
         await self._spare.close()
+
+
+def _is_large(request: pb.SearchSpanRequest) -> bool:
+    if request.standing.is_backlog and len(request.standing.queries) >= _LARGE_SCAN_QUERIES:
+        return True
+    return request.end_offset - request.start_offset >= _LARGE_SCAN_RECORDS

@@ -29,8 +29,11 @@ class StandingCounts(_message.Message):
     ONLY_FIELD_NUMBER: _builtins.int
     SKIPPED_FIELD_NUMBER: _builtins.int
     SURVEY_SINCE_MS_FIELD_NUMBER: _builtins.int
+    IS_BACKLOG_FIELD_NUMBER: _builtins.int
     survey_since_ms: _builtins.int
     """If set, the scan has no queries, and reports the untimely lines that arrived from this time on."""
+    is_backlog: _builtins.bool
+    """The scan is one of many that read stored records, instead of the new records of one tick."""
     @_builtins.property
     def queries(self) -> _containers.RepeatedCompositeFieldContainer[Global___StandingCount]:
         """The queries."""
@@ -55,10 +58,11 @@ class StandingCounts(_message.Message):
         only: Global___ArrivalRange | None = ...,
         skipped: _abc.Iterable[Global___ArrivalRange] | None = ...,
         survey_since_ms: _builtins.int | None = ...,
+        is_backlog: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_survey_since_ms", b"_survey_since_ms", "only", b"only", "survey_since_ms", b"survey_since_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_survey_since_ms", b"_survey_since_ms", "only", b"only", "queries", b"queries", "skipped", b"skipped", "survey_since_ms", b"survey_since_ms", "wrong_clocks", b"wrong_clocks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_survey_since_ms", b"_survey_since_ms", "is_backlog", b"is_backlog", "only", b"only", "queries", b"queries", "skipped", b"skipped", "survey_since_ms", b"survey_since_ms", "wrong_clocks", b"wrong_clocks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__survey_since_ms: _TypeAlias = _typing.Literal["survey_since_ms"]  # noqa: Y015
     _WhichOneofArgType__survey_since_ms: _TypeAlias = _typing.Literal["_survey_since_ms", b"_survey_since_ms"]  # noqa: Y015
@@ -255,6 +259,7 @@ class StandingResult(_message.Message):
     IS_SLOW_FIELD_NUMBER: _builtins.int
     LOSS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    COLUMNS_FIELD_NUMBER: _builtins.int
     stop_offset: _builtins.int
     """If set, this query has counted only the scanned records from this offset on."""
     is_slow: _builtins.bool
@@ -263,11 +268,15 @@ class StandingResult(_message.Message):
     """Why some lines can never be counted. Empty on success."""
     @_builtins.property
     def tallies(self) -> _containers.RepeatedCompositeFieldContainer[Global___StandingTally]:
-        """The matching lines. A group may have several entries for one bucket."""
+        """Replaces `columns` in the untyped messages of versions up to 0.4.0."""
 
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Sentences about lines that were not counted as usual."""
+
+    @_builtins.property
+    def columns(self) -> Global___TallyColumns:
+        """The matching lines. A group may have several tallies for one bucket."""
 
     def __init__(
         self,
@@ -277,10 +286,11 @@ class StandingResult(_message.Message):
         is_slow: _builtins.bool = ...,
         loss: _builtins.str = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        columns: Global___TallyColumns | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_stop_offset", b"_stop_offset", "stop_offset", b"stop_offset"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_stop_offset", b"_stop_offset", "columns", b"columns", "stop_offset", b"stop_offset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_stop_offset", b"_stop_offset", "is_slow", b"is_slow", "loss", b"loss", "stop_offset", b"stop_offset", "tallies", b"tallies", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_stop_offset", b"_stop_offset", "columns", b"columns", "is_slow", b"is_slow", "loss", b"loss", "stop_offset", b"stop_offset", "tallies", b"tallies", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__stop_offset: _TypeAlias = _typing.Literal["stop_offset"]  # noqa: Y015
     _WhichOneofArgType__stop_offset: _TypeAlias = _typing.Literal["_stop_offset", b"_stop_offset"]  # noqa: Y015
@@ -289,8 +299,70 @@ class StandingResult(_message.Message):
 Global___StandingResult: _TypeAlias = StandingResult  # noqa: Y015
 
 @_typing.final
+class TallyColumns(_message.Message):
+    """Many tallies, each with some lines of one group in one time bucket. Columns are several times as
+    fast to write and to read as a message for each tally.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LABELS_FIELD_NUMBER: _builtins.int
+    COUNTS_FIELD_NUMBER: _builtins.int
+    FIRST_MS_FIELD_NUMBER: _builtins.int
+    PARTIALS_FIELD_NUMBER: _builtins.int
+    NEWEST_COUNTS_FIELD_NUMBER: _builtins.int
+    NEWEST_MS_FIELD_NUMBER: _builtins.int
+    NEWEST_OFFSETS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def labels(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The labels of one tally after another, as `SearchCount.values`. All have equally many."""
+
+    @_builtins.property
+    def counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The number of lines of each tally."""
+
+    @_builtins.property
+    def first_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The smallest timestamp of each tally."""
+
+    @_builtins.property
+    def partials(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """The encoded partial result of each tally, which is empty without a statistic."""
+
+    @_builtins.property
+    def newest_counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The number of entries that each tally has in the next two columns."""
+
+    @_builtins.property
+    def newest_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The timestamps of the newest few lines of one tally after another, the newest last."""
+
+    @_builtins.property
+    def newest_offsets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The offsets of those lines."""
+
+    def __init__(
+        self,
+        *,
+        labels: _abc.Iterable[_builtins.str] | None = ...,
+        counts: _abc.Iterable[_builtins.int] | None = ...,
+        first_ms: _abc.Iterable[_builtins.int] | None = ...,
+        partials: _abc.Iterable[_builtins.bytes] | None = ...,
+        newest_counts: _abc.Iterable[_builtins.int] | None = ...,
+        newest_ms: _abc.Iterable[_builtins.int] | None = ...,
+        newest_offsets: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "first_ms", b"first_ms", "labels", b"labels", "newest_counts", b"newest_counts", "newest_ms", b"newest_ms", "newest_offsets", b"newest_offsets", "partials", b"partials"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TallyColumns: _TypeAlias = TallyColumns  # noqa: Y015
+
+@_typing.final
 class StandingTally(_message.Message):
-    """Some lines of one group in one time bucket."""
+    """One tally of `TallyColumns`."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

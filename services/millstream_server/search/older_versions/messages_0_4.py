@@ -14,6 +14,7 @@ without a kind.
 """
 
 from collections.abc import Awaitable, Callable
+from copy import copy
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from google.protobuf.message import Message
@@ -22,8 +23,14 @@ from msgspec import msgpack
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_protocol.v1.standing_scan_pb2 import StandingResult
 from millstream_protocol.v1.untyped_search_span_pb2 import UntypedSpanRequest, UntypedSpanResponse
 from millstream_server.search.scan.messages import SCAN_VERSION
+from millstream_server.search.standing.windows.tally_columns import (
+    append_tally,
+    labels_by_tally,
+    newest_by_tally,
+)
 
 if TYPE_CHECKING:
     from millstream_server.search.results.samples.functions import Reducer
@@ -170,7 +177,7 @@ def _untyped_response(
         case "signatures":
             untyped.signatures.extend(response.signatures.counts)
         case "standing":
-            untyped.standing.extend(response.standing.results)
+            untyped.standing.extend(map(_with_tallies, response.standing.results))
         case "samples":
             untyped.samples = _packed_samples(response.samples, _reducer_of(request))
         case "streams":
@@ -196,7 +203,7 @@ def _typed_response(
     elif untyped.signatures:
         response.signatures.counts.extend(untyped.signatures)
     elif untyped.standing:
-        response.standing.results.extend(untyped.standing)
+        response.standing.results.extend(map(_with_columns, untyped.standing))
     elif untyped.samples:
         _unpack_samples(untyped.samples, _reducer_of(request), response.samples)
     elif untyped.streams:
@@ -278,4 +285,47 @@ def _common_fields(message: Message, form: type[_Message]) -> _Message:
     """Return the other form of a message, with only the fields that both forms have."""
     result = _recast(message, form)
     result.DiscardUnknownFields()
+    return result
+
+
+def _with_tallies(typed: StandingResult) -> StandingResult:
+    """Return a result that has a message for each tally instead of columns."""
+    result = copy(typed)
+    result.ClearField("columns")
+    columns = typed.columns
+    tallies = zip(
+        labels_by_tally(columns),
+        columns.counts,
+        columns.first_ms,
+        columns.partials,
+        newest_by_tally(columns, columns.newest_ms),
+        newest_by_tally(columns, columns.newest_offsets),
+        strict=True,
+    )
+    for labels, count, first_ms, partial, newest_ms, newest_offsets in tallies:
+        result.tallies.add(
+            labels=labels,
+            count=count,
+            first_ms=first_ms,
+            partial=partial,
+            newest_ms=newest_ms,
+            newest_offsets=newest_offsets,
+        )
+    return result
+
+
+def _with_columns(untyped: StandingResult) -> StandingResult:
+    """Undo ``_with_tallies``."""
+    result = copy(untyped)
+    result.ClearField("tallies")
+    for tally in untyped.tallies:
+        append_tally(
+            result.columns,
+            labels=tally.labels,
+            count=tally.count,
+            first_ms=tally.first_ms,
+            partial=tally.partial,
+            newest_ms=tally.newest_ms,
+            newest_offsets=tally.newest_offsets,
+        )
     return result

@@ -107,8 +107,7 @@ class StandingCollector(LineCollector):
                 continue
             size_bytes -= result.ByteSize()
             try:
-                if block.may_match(count.filter):
-                    count.add(rows, shared)
+                count.add(rows, shared)
             except (OSError, UnreadableError, NotCachedError):
                 raise
             except Exception as error:  # noqa: BLE001 (one query must not stop all other alerts)

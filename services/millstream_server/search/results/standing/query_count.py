@@ -11,7 +11,8 @@ import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
-from itertools import groupby
+from itertools import chain, groupby
+from typing import NamedTuple
 
 import numpy as np
 
@@ -41,6 +42,7 @@ from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.search.standing.arrivals.ranges import ArrivalRange
 from millstream_server.search.standing.windows.grid import Tier, bucket_of
 from millstream_server.search.standing.windows.model import SAMPLES_MAX
+from millstream_server.search.standing.windows.tally_columns import append_tally
 from millstream_server.search.statistics.columns import partials_of
 from millstream_server.search.statistics.partial import plan_for
 
@@ -59,6 +61,15 @@ _field = lru_cache(maxsize=2048)(field_named)
 _Places = defaultdict[Group, list[tuple[int, int]]]
 
 
+class _Hits(NamedTuple):
+    """The rows of a block that count for a filter."""
+
+    rows: Integers
+    has_old_lines: bool
+    #: If the time ran out, the offset of the last row that was examined.
+    last_offset: int | None
+
+
 class SharedWork:
     """What one query finds out about the rows of a block, and the others reuse."""
 
@@ -66,6 +77,8 @@ class SharedWork:
         #: The time at which each row of the block counts.
         self.times_ms = times_ms
         self.old_lines = OldLines(len(times_ms), wrong_clocks)
+        #: By their filter and their earliest time, because many rules differ only in their groups.
+        self.hits: dict[tuple[ScanFilter, int], _Hits] = {}
         self._signatures: dict[int, Signature] = {}
 
     def signature(self, offset: int, line: ParsedLine) -> Signature:
@@ -113,28 +126,34 @@ class QueryCount:
         self._deadlines_s = None
         context = rows.context.for_side_work(self._is_late)
         self._times_ms = shared.times_ms
-        rows = rows.take(self._times_ms[rows.rows] >= self._tiers[0].start_ms).within(context)
-        hits, last_offset = self._row_filter.matches(rows)
-        if last_offset is not None:
-            self._stop_at(last_offset)
-        hits = self._recent(hits, shared.old_lines) if len(hits) else hits
-        if len(hits):
-            self._count(hits, shared)
+        key = self.filter, self._tiers[0].start_ms
+        found = shared.hits.get(key) or self._find_hits(rows.within(context), shared.old_lines)
+        if found.last_offset is not None:
+            self._stop_at(found.last_offset)
+        elif context.too_deep_offset is None:  # Each query must meet such a line itself.
+            shared.hits[key] = found
+        if found.has_old_lines:
+            self._warn(
+                f"Some lines of {self._topic} do not count, because their own time is more than "
+                f"{AGE_MINUTES_MAX} minutes before their record's timestamp. Unless they were "
+                "imported, check the clock and the time zone of their source."
+            )
+        if len(found.rows):
+            self._count(SelectedRows(rows.block, found.rows, context), shared)
         if context.too_deep_offset is not None:
             self._warn(
                 f"Some lines of {self._topic} were searched as plain text, because they are nested "
                 f"more than {DEPTH_MAX:,} levels deep."
             )
 
-    def _recent(self, hits: SelectedRows, old_lines: OldLines) -> SelectedRows:
-        is_old = old_lines.among(hits)
-        if is_old.any():
-            self._warn(
-                f"Some lines of {self._topic} do not count, because their own time is more than "
-                f"{AGE_MINUTES_MAX} minutes before their record's timestamp. Unless they were "
-                "imported, check the clock and the time zone of their source."
-            )
-        return hits.take(~is_old)
+    def _find_hits(self, rows: SelectedRows, old_lines: OldLines) -> _Hits:
+        rows = rows.take(self._times_ms[rows.rows] >= self._tiers[0].start_ms)
+        # The index can only save work on the rows that the stored fields leave open.
+        if self._row_filter.is_open(rows).any() and not rows.block.may_match(self.filter):
+            return _Hits(rows.rows[:0], has_old_lines=False, last_offset=None)
+        matches, last_offset = self._row_filter.matches(rows)
+        is_old = old_lines.among(matches)
+        return _Hits(matches.rows[~is_old], bool(is_old.any()), last_offset)
 
     def _count(self, hits: SelectedRows, shared: SharedWork) -> None:
         """Count the hits of a block, and add their tallies to the result."""
@@ -217,22 +236,18 @@ class QueryCount:
         ordered = grouped.rows[np.lexsort((times_ms[grouped.rows], indexes))]
         counts = np.bincount(indexes)
         ends = counts.cumsum()
-        first_ms = times_ms[ordered[ends - counts]].tolist()
-        # A group with fewer lines than samples has the lines of other groups before its own.
-        newest = ordered.take(ends[:, None] + np.arange(-SAMPLES_MAX, 0), mode="clip")
-        newest_ms = times_ms[newest].tolist()
-        newest_offsets = hits.offsets[newest].tolist()
-        add_tally = self.result.tallies.add
-        for index, count in enumerate(counts.tolist()):
-            _, labels = grouped.groups[index]
-            add_tally(
-                labels=labels,
-                count=count,
-                first_ms=first_ms[index],
-                newest_ms=newest_ms[index][-count:],
-                newest_offsets=newest_offsets[index][-count:],
-                partial=encoded[index],
-            )
+        starts = ends - counts
+        # The last positions of each group, which are fewer for a group with few lines.
+        positions = ends[:, None] + np.arange(-SAMPLES_MAX, 0)
+        newest = ordered[positions[positions >= starts[:, None]]]
+        columns = self.result.columns
+        columns.labels.extend(chain.from_iterable(zip(*grouped.labels, strict=True)))
+        columns.counts.extend(counts.tolist())
+        columns.first_ms.extend(times_ms[ordered[starts]].tolist())
+        columns.partials.extend(encoded)
+        columns.newest_counts.extend(np.minimum(counts, SAMPLES_MAX).tolist())
+        columns.newest_ms.extend(times_ms[newest].tolist())
+        columns.newest_offsets.extend(hits.offsets[newest].tolist())
 
     def _write_lines(self, counter: GroupCounter, places: _Places) -> None:
         """Add a tally for each group of the lines that were counted one by one."""
@@ -242,7 +257,8 @@ class QueryCount:
             _, labels = group
             times_ms, offsets = zip(*sorted(places[group]), strict=True)
             partial = counter.partials.get(group)
-            self.result.tallies.add(
+            append_tally(
+                self.result.columns,
                 labels=labels,
                 count=count,
                 first_ms=times_ms[0],

@@ -102,16 +102,16 @@ class GroupedRows:
     def groups(self) -> list[Group]:
         """The bucket and the labels of each group. Different cells can have the same label, so a
         group may occur more than once."""
-        values = zip(*self._labels, strict=True) if self._labels else repeat((), self.group_count)
+        values = zip(*self.labels, strict=True) if self.labels else repeat((), self.group_count)
         return list(zip(self._bucket_starts_ms(), values, strict=True))
 
     @property
     def label_length_max(self) -> int:
         """The length of the longest label."""
-        return max((max(map(len, labels), default=0) for labels in self._labels), default=0)
+        return max((max(map(len, labels), default=0) for labels in self.labels), default=0)
 
     @cached_property
-    def _labels(self) -> list[list[str]]:
+    def labels(self) -> list[list[str]]:
         """The label of each group, for each field."""
         return [
             _labels_at(cells, self._examples, exact=field.startswith(LABEL_OR_METADATA_PREFIX))

@@ -90,6 +90,11 @@ class Coverage:
         if self._loss is not None and self._loss[1] < oldest_start_ms:
             self._loss = None
 
+    @property
+    def is_reading_stored(self) -> bool:
+        """True while chunks of stored records are pending, other than those that fail."""
+        return any(not chunk.is_new and chunk.failure is None for chunk in self.pending)
+
     def is_waiting(self, start_ms: int, end_ms: int, round_ms: int, patience_ms: int) -> bool:
         """True if a window waits for a read that has not been failing for ``patience_ms``."""
 

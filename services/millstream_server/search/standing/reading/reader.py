@@ -1,6 +1,6 @@
 """Everything that one query has read. No I/O."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator
 from functools import lru_cache
 from zlib import crc32
 
@@ -16,10 +16,13 @@ from millstream_server.search.standing.windows.buckets import TimeBuckets
 from millstream_server.search.standing.windows.grid import BucketGrid
 from millstream_server.search.standing.windows.model import Key, StandingQuery
 from millstream_server.search.standing.windows.tallies import GroupTally, packed
+from millstream_server.search.standing.windows.tally_columns import labels_by_tally, newest_by_tally
 from millstream_server.search.statistics.partial import StatisticsPlan
 from millstream_server.search.statistics.usage import total_usage, usage_warnings
 
 _WARNINGS_MAX = 8
+# The broker adds this many tallies in about two milliseconds.
+_TALLIES_PER_STEP = 300
 
 
 class QueryReader:
@@ -65,23 +68,36 @@ class QueryReader:
         self.coverage.age(start_ms)
         self._warnings = {text: ms for text, ms in self._warnings.items() if ms >= start_ms}
 
-    def add(self, partition: StandingPartition, tallies: Sequence[pb.StandingTally]) -> None:
-        """Add the lines that a scan has counted."""
-        index = self.coverage.cursors[partition].index
+    def add(self, partition: StandingPartition, columns: pb.TallyColumns) -> Iterator[None]:
+        """Add the lines that a scan has counted. Yields after each short step."""
         plan = self._plan
         by_signature = self._query.by_signature
-        for tally in tallies:
-            # A slice copies a repeated field several times as fast as an iteration.
-            labels, key = _identified(tuple(tally.labels[:]), by_signature)
-            newest = packed(tally.newest_ms[:], index, tally.newest_offsets[:])
-            partial = None if plan is None else plan.decode(tally.partial)
-            self.buckets.add(key, GroupTally(labels, tally.count, tally.first_ms, newest, partial))
+        index = self.coverage.cursors[partition].index
+        # A slice copies a repeated field several times as fast as an iteration.
+        samples = packed(columns.newest_ms[:], index, columns.newest_offsets[:])
+        tallies = zip(
+            labels_by_tally(columns),
+            columns.counts[:],
+            columns.first_ms[:],
+            newest_by_tally(columns, samples),
+            columns.partials[:],
+            strict=True,
+        )
+        for number, (spelled, count, first_ms, newest, encoded) in enumerate(tallies):
+            labels, key = _identified(spelled, by_signature)
+            partial = None if plan is None else plan.decode(encoded)
+            self.buckets.add(key, GroupTally(labels, count, first_ms, newest, partial))
+            if not number % _TALLIES_PER_STEP:
+                yield
 
     def warnings(self) -> list[str]:
         """Return the warnings that a search would give, and those of the scans."""
         self.diagnosis.conclude(is_complete=False, is_following=True)
         warnings = [*self.diagnosis.warnings, *self._warnings]
-        if self._plan and (values := [partial.inputs[0] for partial in self.buckets.partials()]):
+        # While stored lines arrive, each call would have to add up all buckets again.
+        if self._plan is None or self.coverage.is_reading_stored:
+            return warnings
+        if values := [partial.inputs[0] for partial in self.buckets.partials()]:
             warnings += usage_warnings(
                 self._plan, [total_usage(values)], self.diagnosis.explained_fields
             )

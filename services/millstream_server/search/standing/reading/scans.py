@@ -22,8 +22,6 @@ _QUERIES_PER_SCAN = 256
 _SLOW_MS = 60_000
 # If more new records than this need several scans, those scans wait with the stored records.
 _BACKLOG_RECORDS = 20_000
-# The broker adds this many tallies in about two milliseconds.
-_TALLIES_PER_STEP = 200
 # A query that reaches further back is not preferred, because the others would wait too long.
 _PREFERRED_MS_MAX = 20 * 60_000
 
@@ -59,6 +57,7 @@ class SharedScan:
         asking = [own for own in self._probes if own.queries]
         standing = chunk.selection.message()
         standing.queries.extend(reader.request for reader in self.readers)
+        standing.is_backlog = self.kind in ("preferred", "stored")
         since_ms = min(reader.since_ms for reader in self.readers) - chunk.selection.shift_max_ms
         return pb.SearchSpanRequest(
             topic_id=place.topic_id,
@@ -106,9 +105,8 @@ class SharedScan:
             reader.diagnosis.take(chunk.partition.place.topic, self._probes[index], response)
             for warning in result.warnings:
                 reader.warn(warning, last_ms)
-            for at in range(0, len(result.tallies), _TALLIES_PER_STEP):
-                reader.add(chunk.partition, result.tallies[at : at + _TALLIES_PER_STEP])
-                yield
+            if result.HasField("columns"):
+                yield from reader.add(chunk.partition, result.columns)
 
     def finish(self, response: pb.SearchSpanResponse, now_ms: int) -> list["SharedScan"]:
         """Replace this scan with the scans of the records that it has left over."""

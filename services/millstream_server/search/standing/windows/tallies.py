@@ -1,6 +1,6 @@
 """The mergeable results of a standing query for one period."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from msgspec import Struct
@@ -24,13 +24,12 @@ class SampledLine(NamedTuple):
     offset: int
 
 
-def packed(times_ms: Sequence[int], partition_index: int, offsets: Sequence[int]) -> list[int]:
-    """Return a number for each sample, which sorts like it and needs a third of its memory."""
+def packed(times_ms: Iterable[int], partition_index: int, offsets: Iterable[int]) -> Iterator[int]:
+    """Yield a number for each sample, which sorts like it and needs a third of its memory."""
     partition = partition_index << _OFFSET_BITS
-    return [
-        time_ms << _PARTITION_BITS + _OFFSET_BITS | partition | offsets[index]
-        for index, time_ms in enumerate(times_ms)
-    ]
+    time_shift = _PARTITION_BITS + _OFFSET_BITS
+    for time_ms, offset in zip(times_ms, offsets, strict=True):
+        yield time_ms << time_shift | partition | offset
 
 
 def unpacked(sample: int) -> SampledLine:

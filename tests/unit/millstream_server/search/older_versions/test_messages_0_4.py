@@ -33,6 +33,8 @@ def as_0_4_reads(form, data):
     content = MessageToDict(message)
     for name in {"samples", "streams"} & content.keys():
         content[name] = msgpack.decode(getattr(message, name))
+    if form is UntypedSpanRequest and message.standing:
+        del content["untilMs"]  # An old broker read lines from the future in later scans.
     if form is UntypedSpanResponse:
         content["standing"] = list(map(merged_tallies, message.standing))
         content["remaining"] = joined_rest(message.remaining)

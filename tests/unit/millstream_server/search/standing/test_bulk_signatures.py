@@ -8,6 +8,7 @@ from millstream_server.search.results.standing import old_lines, query_count
 from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.scan import scan
+from millstream_server.search.standing.windows.tally_columns import labels_by_tally
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.stored_batches import framed, stored_batch
 
@@ -19,8 +20,8 @@ def counts_by_signature(values):
     response = scan(BatchSource(framed(stored_batch(records))), request, bool)
     [result] = response.standing.results
     counts = Counter()
-    for tally in result.tallies:
-        counts[tuple(tally.labels)] += tally.count
+    for labels, count in zip(labels_by_tally(result.columns), result.columns.counts, strict=True):
+        counts[labels] += count
     return counts
 
 

@@ -7,6 +7,7 @@ import pytest
 from millstream_server.search.results.standing import collector, query_count
 from millstream_server.search.results.standing.query_count import QueryCount
 from millstream_server.search.scan.batches import source as batch_source
+from millstream_server.search.scan.row_filter import RowFilter
 from millstream_server.search.standing.reading import progress, scans
 from millstream_server.search.standing.windows.grid import BucketGrid, bucket_of
 from millstream_server.search.standing.windows.model import StandingQuery
@@ -36,6 +37,50 @@ async def test_each_record_is_scanned_once_for_all_queries_even_after_an_electio
         for each in leaders.requests
     ]
     assert scanned == [(0, 2, 3), (2, 4, 3), (4, 6, 3)]
+
+
+async def test_queries_with_the_same_filter_share_its_hits(leaders, monkeypatch):
+    evaluations = []
+    matches = RowFilter.matches
+
+    def noted_matches(row_filter, rows):
+        evaluations.append(len(rows))
+        return matches(row_filter, rows)
+
+    monkeypatch.setattr(RowFilter, "matches", noted_matches)
+    leaders.add_partition().append(START_MS, "disk host=a", "disk host=b", "other host=a")
+    total = leaders.put("total", query="disk")
+    by_host = leaders.put("by host", query="disk", fields=("host",))
+    now_ms = await leaders.tick()
+    assert outcome(total.window(now_ms)) == (2,)
+    assert sorted(group.labels for group in by_host.window(now_ms).groups.values()) == [
+        ("a",),
+        ("b",),
+    ]
+    assert evaluations == [3]
+
+
+async def test_only_the_scans_of_stored_records_are_marked_as_a_backlog(leaders):
+    log = leaders.add_partition()
+    leaders.put()
+    for _ in range(2):
+        log.append(leaders.now_ms, "line")
+        await leaders.tick()
+    assert [request.standing.is_backlog for request in leaders.requests] == [True, False]
+
+
+async def test_a_statistic_reports_skipped_values_once_its_stored_lines_are_read(leaders):
+    for number in range(2):
+        leaders.add_partition().append(START_MS, {"took": "long"}, {"took": number})
+    series = leaders.put(statistic="avg(took)")
+    leaders.holds = lambda request: request is not leaders.requests[0]
+    now_ms = await leaders.tick(waits_for=[])
+    await until(lambda: outcome(series.window(now_ms)) == (2, "loading"))
+    assert series.warnings == []
+    leaders.holds = lambda request: False
+    await leaders.tick()
+    [warning] = series.warnings
+    assert "skipped 2 of 4 values" in warning
 
 
 async def test_short_windows_are_complete_while_long_ones_are_loading(leaders, monkeypatch):
