@@ -176,3 +176,18 @@ def test_a_retry_is_recognized_if_every_record_has_a_time(address, path, second_
     for _ in range(2):
         assert export(address, service, *records, path=path) == (200, {})
     assert len(found(address, f"service={service}")) == count
+
+
+@pytest.mark.parametrize("path", [PATH, "/v1/logs"])
+@pytest.mark.parametrize("copies", [1, 20])
+@pytest.mark.parametrize(("later_ns", "stored"), [(0, 2), (1, 1), (10**6, 1)])
+def test_equal_exports_with_one_whole_millisecond_are_all_stored(
+    address, path, copies, later_ns, stored
+):
+    service = f"loop{len(path)}x{copies}x{later_ns}"
+    whole_ns = NOW - NOW % 10**6
+    records = [{"body": "a", "timeUnixNano": str(whole_ns + ns)} for ns in (0, later_ns)] * copies
+    for _ in range(2):
+        assert export(address, service, *records, path=path) == (200, {})
+    query = f"service={service}"
+    assert len(found(address, query)) == stored * len(records)

@@ -123,6 +123,18 @@ def test_a_retry_is_stored_once_even_if_it_is_compressed_again(address):
     assert [hit.value for hit in hits(address, "app=retried")] == [b"a", b"b"]
 
 
+def test_equal_lines_that_a_logger_pushes_within_one_millisecond_are_all_stored(address):
+    body = as_json(({"app": "looping"}, [(NOW - NOW % 10**6, "retrying")]))
+    assert [push(address, body) for _ in range(3)] == [(204, "")] * 3
+    assert len(hits(address, "app=looping")) == 3
+
+
+def test_an_entry_in_the_older_format_without_a_time_is_explained_in_that_format(address):
+    body = json.dumps({"streams": [{"labels": '{a="b"}', "entries": [{"line": "x"}]}]})
+    status, text = push(address, body, path="/api/prom/push")
+    assert (status, 'needs the strings "ts" and "line"' in text) == (400, True)
+
+
 def test_a_push_whose_sender_has_disconnected_is_not_duplicated_by_its_retry(address):
     body = as_json(({"app": "impatient"}, [(NOW + n, str(n)) for n in range(10_000)]))
     with closing(HTTPConnection(address)) as connection:

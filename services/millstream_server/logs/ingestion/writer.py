@@ -66,11 +66,11 @@ _RECORD_FRAMING_BYTES = 20
 _HEADER_FRAMING_BYTES = 12
 
 
-def _unavailable(error: ServiceError) -> ServiceError:
+def _unavailable(error: ServiceError, failed_step: str = "") -> ServiceError:
     """Convert a temporary error to UNAVAILABLE, the status that makes a sender retry."""
-    return ServiceError(
-        Reason.UNAVAILABLE, f"{error.reason}: {error.message}", retry_after_ms=error.retry_after_ms
-    )
+    cause = f"{failed_step}: {error.message}" if failed_step else error.message
+    message = f"{error.reason}: {cause}; retry the request"
+    return ServiceError(Reason.UNAVAILABLE, message, retry_after_ms=error.retry_after_ms)
 
 
 def _size_error(topic: TopicSettings, record_bytes: int) -> ServiceError | None:
@@ -342,7 +342,8 @@ class LineWriter:
             return
         except ServiceError as error:
             if error.indeterminate or error.reason not in _PERMANENT_FOR_A_RECORD:
-                raise _unavailable(error) from None
+                step = f"the leader of partition {topic}:{partition} has not acknowledged the lines"
+                raise _unavailable(error, step) from None
             if len(records.values) == 1:
                 self.reject(1, ServiceError(error.reason, f"{error.message} (topic {topic})"))
                 return

@@ -131,6 +131,11 @@ def _entry(push: LokiPush, value: Any) -> PushEntry:
             return PushEntry(checked_time(int(time)), _encoded(line), metadata)
         case {"ts": str(time), "line": str(line)}:
             return PushEntry(checked_time(_of_rfc_3339(time)), _encoded(line))
+        case dict():
+            raise ValueError(
+                'an entry in the older format needs the strings "ts" and "line", as in '
+                '{"ts": "2026-01-31T12:00:00Z", "line": "LINE"}'
+            )
     raise ValueError('an entry must be ["NANOSECONDS", "LINE"], optionally with a metadata object')
 
 

@@ -79,6 +79,7 @@ async def _write_push(
 ) -> PushStreamsResponse:
     if push.rejected or push.lines_without_time:
         attempt.exclude()
+    attempt.is_ambiguous = _has_one_whole_millisecond(push.streams)
     line_count = 0
     for stream in push.streams:
         line_count += await _write(writer, topic, stream)
@@ -95,6 +96,16 @@ async def _write_push(
         stored=line_count - writer.rejected,
         rejected=push.rejected + writer.rejected,
         first_error="; ".join(filter(None, messages)),
+    )
+
+
+def _has_one_whole_millisecond(streams: list[PushStream]) -> bool:
+    """Return True if all entries have the same time, and that is a whole millisecond."""
+    if not streams:
+        return False
+    first_ns = streams[0].columns.times_ns[0]
+    return first_ns % NANOS_PER_MS == 0 and all(
+        stream.columns.times_ns.count(first_ns) == len(stream.columns) for stream in streams
     )
 
 

@@ -7,8 +7,8 @@ written one by one.
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from itertools import accumulate, chain, compress, count, repeat
-from operator import floordiv, lt
+from itertools import accumulate, chain, repeat
+from operator import floordiv, mod
 
 from google.protobuf.message import DecodeError
 from msgspec import Struct
@@ -53,6 +53,8 @@ class ConvertedRecords(Struct):
 
     #: For each ``ScopeRecords``, its lines and their timestamps in milliseconds.
     scopes: list[tuple[list[bytes], list[int | None]]] = []
+    #: True if the time of any record is not a whole millisecond.
+    has_fine_time: bool = False
     #: The number of invalid records, and the reason for the first.
     rejected: int = 0
     first_problem: str = ""
@@ -165,23 +167,23 @@ def _timestamps_ms(columns: RecordColumns, result: ConvertedRecords) -> list[int
     times_ns = times_or_observed_ns(columns)
     if not any(times_ns):
         return [None] * len(columns.bodies)
-    timestamps_ms: list[int | None] = list(map(floordiv, times_ns, repeat(_NS_PER_MS)))
     if min(times_ns) >= _TIME_NS_MIN:
-        return timestamps_ms
+        result.has_fine_time |= any(map(mod, times_ns, repeat(_NS_PER_MS)))
+        return list(map(floordiv, times_ns, repeat(_NS_PER_MS)))
     all_observed_ns = columns.observed_time_unix_nano or [0] * len(times_ns)
-    for index in compress(count(), map(lt, times_ns, repeat(_TIME_NS_MIN))):
-        timestamps_ms[index] = _timestamp_ms(times_ns[index], all_observed_ns[index], result)
-    return timestamps_ms
+    return list(map(_timestamp_ms, times_ns, all_observed_ns, repeat(result)))
 
 
 def _timestamp_ms(time_ns: int, observed_ns: int, result: ConvertedRecords) -> int | None:
     time_ns = time_ns or observed_ns
-    if time_ns >= _TIME_NS_MIN:
-        return time_ns // _NS_PER_MS
-    if time_ns:
+    if 0 < time_ns < _TIME_NS_MIN:
         # No search of recent lines would find the line, and retention would delete it.
         result.warnings.add(_UNIT_WARNING)
-    return observed_ns // _NS_PER_MS if observed_ns >= _TIME_NS_MIN else None
+        time_ns = observed_ns
+    if time_ns < _TIME_NS_MIN:
+        return None
+    result.has_fine_time |= time_ns % _NS_PER_MS != 0
+    return time_ns // _NS_PER_MS
 
 
 def _each_valid(

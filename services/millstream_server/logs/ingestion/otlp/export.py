@@ -123,12 +123,16 @@ class _RunningExport(Struct):
     _piece_bytes: int = 0
     _warnings: set[str] = set()
     _unknown_field: str = ""
+    _has_fine_time: bool = False
+    # The timestamps so far. It stops growing once it shows that the export is not ambiguous.
+    _timestamps_ms: set[int | None] = set()
 
     async def run(self) -> otlp.ExportLogsServiceResponse:
         """Store the records. Raises ServiceError."""
         writer = self._writer
         await self._add_runs(runs_if_small(self._request) or await self._scanned_runs())
         await self._write_piece()
+        self._attempt.is_ambiguous = len(self._timestamps_ms) == 1 and not self._has_fine_time
         await writer.finish()
         response = otlp.ExportLogsServiceResponse()
         # Without rejected records, OTLP treats the message as a warning.
@@ -212,6 +216,7 @@ class _RunningExport(Struct):
         self._piece_bytes = 0
         self._warnings |= converted.warnings
         self._unknown_field = self._unknown_field or converted.unknown_field
+        self._has_fine_time |= converted.has_fine_time
         if converted.rejected:
             writer.reject(
                 converted.rejected, ServiceError(Reason.INVALID_REQUEST, converted.first_problem)
@@ -219,6 +224,8 @@ class _RunningExport(Struct):
         for target, (lines, timestamps_ms) in zip(targets, converted.scopes, strict=True):
             if None in timestamps_ms:
                 self._attempt.exclude()
+            if not self._has_fine_time and len(self._timestamps_ms) <= 1:
+                self._timestamps_ms.update(timestamps_ms)
             await writer.add_all(target, lines, timestamps_ms)
 
     async def _convert_piece(self) -> ConvertedRecords:

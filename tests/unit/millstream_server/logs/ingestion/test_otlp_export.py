@@ -244,7 +244,10 @@ async def test_a_topic_that_cannot_be_found_or_created_yet_is_unavailable(
 
     broker = await start_broker(config=with_config(auto_create_topics=step == "execute"))
     setattr(broker.view, step, fail)
-    assert await failure(broker, logs(line("1"))) == ("UNAVAILABLE", f"{reason}: not now")
+    assert await failure(broker, logs(line("1"))) == (
+        "UNAVAILABLE",
+        f"{reason}: not now; retry the request",
+    )
 
 
 async def test_the_retry_of_an_export_is_counted_and_not_stored(broker):

@@ -8,6 +8,7 @@ import pytest
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.logs.ingestion import stored_requests
+from millstream_server.logs.ingestion.lost_responses import LOSSES_MAX, LostResponses
 from millstream_server.logs.ingestion.retries import RetryFilter
 from millstream_server.logs.ingestion.stored_requests import REMEMBERED_MS, StoredRequests
 from millstream_server.logs.ingestion.writer import LineSource, LineStore
@@ -50,8 +51,9 @@ class Broker:
             raise self.errors.pop()
         return 0
 
-    async def send(self, text=b"a", user="ann", topic="logs", has_times=True):
+    async def send(self, text=b"a", user="ann", topic="logs", has_times=True, is_ambiguous=False):
         async def write(writer, attempt):
+            attempt.is_ambiguous = is_ambiguous
             if not has_times:
                 attempt.exclude()
             target = await writer.target(LineSource(topic, None, None))
@@ -135,6 +137,53 @@ async def test_equal_requests_without_times_neither_wait_nor_are_skipped():
     assert broker.lines == [b"a"] * 3
     broker.is_replicating.set()
     assert [*await asyncio.gather(*calls), await broker.send(has_times=False)] == ["stored"] * 4
+
+
+async def test_equal_ambiguous_requests_neither_wait_nor_are_skipped():
+    broker = Broker()
+    calls = await broker.begin(3, is_ambiguous=True)
+    assert broker.lines == [b"a"] * 3
+    broker.is_replicating.set()
+    assert [*await asyncio.gather(*calls), await broker.send(is_ambiguous=True)] == ["stored"] * 4
+
+
+async def test_each_lost_response_excuses_one_ambiguous_retry():
+    broker = Broker()
+    for call in await broker.begin(2, is_ambiguous=True):
+        call.cancel()
+    calls = await broker.begin(3, is_ambiguous=True)
+    broker.is_replicating.set()
+    assert await asyncio.gather(*calls) == [None, None, "stored"]
+    assert broker.lines == [b"a"] * 3
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+async def test_an_ambiguous_request_that_times_out_repeatedly_is_stored_once(has_failed):
+    broker = Broker()
+    broker.errors += [ServiceError(Reason.UNAVAILABLE, "no leader")] * has_failed
+    for _ in range(3):
+        [call] = await broker.begin(1, is_ambiguous=True)
+        call.cancel()
+    [retry] = await broker.begin(1, is_ambiguous=True)
+    broker.is_replicating.set()
+    assert (await retry, broker.lines) == (None, [b"a"])
+    assert await broker.send(is_ambiguous=True) == "stored"
+
+
+async def test_a_temporary_error_names_the_partition_and_advises_a_retry():
+    broker = Broker()
+    broker.errors.append(ServiceError(Reason.UNAVAILABLE, "Connect call failed"))
+    with pytest.raises(ServiceError, match=r"logs:0 .* Connect call failed; retry the request"):
+        await broker.send()
+
+
+def test_old_losses_and_the_oldest_of_too_many_are_forgotten():
+    losses = LostResponses()
+    for number in range(LOSSES_MAX + 1):
+        losses.add(b"%d" % number, number, 0)
+    assert b"0" not in losses
+    assert (losses.take(b"1", REMEMBERED_MS - 1), losses.take(b"2", REMEMBERED_MS)) == (1, None)
+    assert b"1" not in losses
 
 
 @pytest.mark.parametrize("is_busy", [False, True])
