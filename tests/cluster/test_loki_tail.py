@@ -156,6 +156,16 @@ def test_a_rejected_handshake_has_a_status_and_a_reason(node, query, headers, st
     assert text in body
 
 
+def test_the_brokers_own_origin_is_accepted_unless_dns_rebinding_could_forge_it(node):
+    host, port = node.address.split(":")
+    with tail(node.address, '{a="b"}', {"Origin": f"http://{node.address}"}) as client:
+        assert client.ping().wait(LIMIT_S)
+    assert rejection(node.address, '{a="b"}', {"Origin": f"http://{host}:1"})[0] == 403
+    rebound = {"Host": f"foreign.example:{port}", "Origin": f"http://foreign.example:{port}"}
+    reply = get(node.address, "tail", rebound, query='{a="b"}')
+    assert (reply.status, "cors.allowed.origins" in reply.text) == (403, True)
+
+
 def test_closing_the_websocket_frees_the_search(node):
     for _ in range(2 * SEARCHES_MAX):
         with tail(node.address, '{a="b"}') as client:

@@ -215,6 +215,7 @@ class Ports:
         needs_login = listener.policy.authentication_mode == "required"
         queries = loki_routes.routes_of(
             partial(reject_foreign_page, origins=origins, needs_login=needs_login),
+            origins.is_own_origin,
             self._is_ready,
             self._refused.note_connection,
         )

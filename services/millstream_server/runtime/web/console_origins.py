@@ -30,8 +30,10 @@ class ConsoleOrigins(Struct, frozen=True):
     def may_call(self, origin: str, authority: str) -> bool:
         """True if a request with this origin was sent by the console. A listed origin is accepted
         with any authority, because a proxy may replace that."""
-        if origin in self.listed:
-            return True
+        return origin in self.listed or self.is_own_origin(origin, authority)
+
+    def is_own_origin(self, origin: str, authority: str) -> bool:
+        """True if an origin is that of the port itself, at a host that no other site controls."""
         return origin == f"{self.scheme}://{authority}" and self._is_own(authority)
 
     def may_load(self, authority: str) -> bool:

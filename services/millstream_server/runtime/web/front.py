@@ -166,7 +166,7 @@ class WebFront:
         )
         try:
             if b"origin" in dict(request.fields):
-                context.fields = self._admit(request)
+                context.fields = self._admit(request, route)
             if list_bytes(request.fields) > HEADER_LIST_BYTES_MAX:
                 message = f"the request headers exceed {HEADER_LIST_BYTES_MAX} bytes"
                 raise HttpError(431, Reason.REQUEST_TOO_LARGE, message)
@@ -179,21 +179,25 @@ class WebFront:
             body = b"" if request.method == b"HEAD" else Status.of(rejection.error).connect_error()
             respond_whole(exchange, rejection.http_status, context.fields, JSON, body)
 
-    def _admit(self, request: HttpRequest) -> Fields:
+    def _admit(self, request: HttpRequest, route: HttpRoute[WebContext]) -> Fields:
         """Check the origin, and return the headers for every response to this caller. The port's
         own origin is checked too, because any page can obtain it by DNS rebinding. Only
-        ``ConsoleOrigins`` makes exceptions, and those need no CORS headers."""
+        the console and routes make exceptions, and those need no CORS headers."""
         origins = [value for name, value in request.fields if name == b"origin"]
         for origin in origins:
             if origin not in self._origins:
-                self._check_is_console(origin.decode("latin-1"), request)
+                self._check_is_exception(origin.decode("latin-1"), authority_of(request), route)
         return cors.response_fields(origins[0]) if origins[0] in self._origins else []
 
-    def _check_is_console(self, origin: str, request: HttpRequest) -> None:
+    def _check_is_exception(
+        self, origin: str, authority: str, route: HttpRoute[WebContext]
+    ) -> None:
+        if route.accepts_origin is not None and route.accepts_origin(origin, authority):
+            return
         message = f"the origin {origin!r} is not in cors.allowed.origins"
         if self._console is None:
             raise HttpError(403, Reason.PERMISSION_DENIED, message)
-        if not self._console.origins.may_call(origin, authority_of(request)):
+        if not self._console.origins.may_call(origin, authority):
             raise HttpError(403, Reason.PERMISSION_DENIED, f"{message} or console.origins")
 
 

@@ -29,6 +29,8 @@ class HttpRoute(Struct, Generic[_Context], frozen=True):
     handlers: Mapping[bytes, Callable[[_Context], Awaitable[None]]]
     #: Sends and reports an error, if the route's protocol does not use the port's format for it.
     reject: Callable[[_Context, HttpError], None] | None = None
+    #: Accepts an origin that the port would reject, given the request's authority.
+    accepts_origin: Callable[[str, str], bool] | None = None
 
 
 class RouteTable(Generic[_Context]):

@@ -19,7 +19,10 @@ _NOT_FOUND = (
 
 
 def routes_of(
-    check_sender: Callable[[HttpRequest], None], is_ready: Callable[[], bool], on_refused: OnRefused
+    check_sender: Callable[[HttpRequest], None],
+    is_own_origin: Callable[[str, str], bool],
+    is_ready: Callable[[], bool],
+    on_refused: OnRefused,
 ) -> list[HttpRoute[WebContext]]:
     """Return the routes of a listener. ``check_sender`` raises HttpError for a foreign web page."""
 
@@ -48,7 +51,8 @@ def routes_of(
     wrong = dict.fromkeys((b"POST", b"PUT", b"DELETE"), _reject_method)
     return [
         HttpRoute("/ready", {b"GET": ready, b"HEAD": ready}),
-        HttpRoute(f"{PREFIX}tail", {**wrong, b"GET": tail}, reject),
+        # Some WebSocket libraries send the server's own address as their origin.
+        HttpRoute(f"{PREFIX}tail", {**wrong, b"GET": tail}, reject, accepts_origin=is_own_origin),
         HttpRoute(_is_query, {**wrong, b"GET": query, b"POST": query}, reject),
         HttpRoute(_is_other, dict.fromkeys((b"GET", *wrong), _explain_path), reject),
     ]
