@@ -91,7 +91,7 @@ def test_a_volume_that_omits_series_has_a_warning(drilldown):
         ),
         (
             {"query": '{pod!="a", app=~".+"}', "targetLabels": "pod, trace"},
-            [({"pod": "b"}, len("".join(PAID[6:]))), ({}, CACHE_BYTES)],
+            [({"pod": "b"}, len("".join(PAID[6:])))],
         ),
         (
             {"query": ALL, "aggregateBy": "labels", "targetLabels": "pod,app"},
@@ -105,6 +105,7 @@ def test_a_volume_that_omits_series_has_a_warning(drilldown):
             ],
         ),
         ({"query": '{app="missing"}'}, []),
+        ({"query": ALL, "targetLabels": "missing"}, []),
     ],
 )
 def test_both_volume_routes_aggregate_alike(drilldown, parameters, expected):
@@ -117,6 +118,14 @@ def test_a_volume_over_time_has_the_bytes_of_each_step(drilldown):
     reply = drilldown("index/volume_range", query='{app="cache"}', step=20)
     samples = [[T + 20, str(len(CACHED[0] + CACHED[1]))], [T + 40, str(len(CACHED[2]))]]
     assert reply.result("matrix") == [({"app": "cache"}, samples)]
+
+
+@pytest.mark.parametrize("step", [7, 20, 3600])
+@pytest.mark.parametrize(("start", "end", "count"), [(11, 21, 1), (2, 22, 2), (12, 21, 0)])
+def test_a_volume_over_time_counts_only_from_start_to_end(drilldown, start, end, count, step):
+    parameters = {"query": '{app="cache"}', "start": T + start, "end": T + end, "step": step}
+    series = drilldown("index/volume_range", **parameters).result("matrix")
+    assert sum(int(size) for _, values in series for _, size in values) == count * len(CACHED[0])
 
 
 def test_detected_labels_have_their_number_of_values(drilldown):

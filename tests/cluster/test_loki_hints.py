@@ -37,6 +37,18 @@ def address():
             ({"job": "own", "host": "vm1"}, [(NOW, own)]),
         )
         assert push(address, streams)[0] == 204
+        newer = [(NOW + 1 + number, "{}") for number in range(60)]
+        buried = as_json(
+            ({"job": "buried", "hostname": "vm1"}, [(NOW, own), *newer]),
+            ({"job": "buried", "topic": "orders"}, [(NOW, "text")]),
+            ({"job": "plain", "hostname": "vm1"}, newer),
+            ({"job": "payload"}, [(NOW, '{"topic":"pay"}')]),
+        )
+        assert push(address, buried)[0] == 204
+        records = [record | {"timeUnixNano": str(time_ns)} for time_ns, _ in newer]
+        for namespace in ("prod", "moved"):
+            moved = as_otlp({"service.name": "shop2", "k8s.namespace.name": namespace}, *records)
+            assert push(address, moved, path="/otlp/v1/logs")[0] == 200
         visit = as_json(({"hostname": "vm1"}, [(NOW, "visit site sales")]))
         assert push(address, visit, {"X-Scope-OrgID": "parsed"})[0] == 204
         with Admin(bootstrap_servers=address) as admin:
@@ -52,7 +64,7 @@ def address():
 
 def warnings_of(address, query, headers=None):
     if query.startswith("{"):
-        reply = get(address, "query_range", headers, query=query, start=NOW - 10**9)
+        reply = get(address, "query_range", headers, query=query, start=NOW - 10**9, limit=1000)
     else:
         reply = get(address, "query", headers, query=query, time=NOW + 10**9)
     return reply.json.get("warnings", [])
@@ -68,6 +80,13 @@ def warnings_of(address, query, headers=None):
         f'{SHOP} | json | state="failed"',
         f'{SHOP} |= `"state":"failed"`',
         f"sum(sum_over_time({SHOP} | unwrap took [5m]))",
+        f'sum(count_over_time({SHOP} | severity_text="ERROR" [5m])) or vector(0)',
+        f"sum by (severity_text) (count_over_time({SHOP} [5m]))",
+        f"sum by (tool_name) (count_over_time({SHOP} [5m]))",
+        f'{SHOP} | line_format "{{{{.severity_text}}}}"',
+        f'{SHOP} | tool_name!="Read"',
+        'sum(count_over_time({k8s_namespace_name="prod"}[5m]))',
+        '{service_name=~"shop.*"} | severity_text="ERROR"',
     ],
 )
 def test_a_query_for_lokis_form_of_otlp_logs_names_lokis_path(address, query):
@@ -92,6 +111,16 @@ def test_a_tenant_whose_otlp_logs_are_in_another_topic_is_warned(address):
         ('{job="metadata"} | service_name="a"', "service_name_extracted"),
         ('{job="metadata"} | topic="sales"', "topic_extracted"),
         ('{topic="orders"}', "exported_topic"),
+        ('{job="labels", topic!="orders"}', "exported_topic"),
+        ('{job="buried", topic!~"ord.*"}', "exported_topic"),
+        ('sum(rate({job="labels", topic="orders"}[5m])) or vector(0)', "exported_topic"),
+        ('absent_over_time({job="labels", topic="orders"}[5m])', "exported_topic"),
+        ('sum by (topic) (rate({job="buried"}[5m]))', "exported_topic"),
+        ('{job="labels"} | line_format "{{.topic}}"', "exported_topic"),
+        ('{job="payload"} | json | label_format t=topic', "topic_extracted"),
+        ('{job="buried"} | json host="service" | host="c"', "host_extracted"),
+        ('{job="buried"} | json | host="site"', "host_extracted"),
+        ('sum by (host) (rate({job="buried"} | json | __error__="" [5m]))', "host_extracted"),
         ('sum by (topic) (rate({job="labels"}[5m]))', "exported_topic"),
         ('{service_name="shipped"} | json | service_name="a"', "service_name_extracted"),
     ],
@@ -107,6 +136,13 @@ def test_a_query_by_an_added_label_names_the_lines_own_label(address, query, nam
         '{k8s_namespace_name="test"}',
         '{app="none"} | tool_name="Read"',
         '{topic="none"}',
+        '{job="labels", topic="logs"}',
+        '{job="labels", topic!="none"}',
+        '{job="plain"} | json | host="site"',
+        '{k8s_namespace_name="moved"} | tool_name="Read"',
+        '{service_name=~"shop2"} | tool_name="Read"',
+        f"sum by (k8s_namespace_name, unknown) (rate({SHOP} [5m]))",
+        f"sum by (level, detected_level) (rate({SHOP} [5m]))",
         f'{SHOP} |= "absent"',
         f'{SHOP} | unknown="x"',
         f'{SHOP} | k8s_namespace_name="test"',
@@ -166,3 +202,34 @@ def test_the_native_search_finds_a_lines_own_value(address, job, name):
 def test_logql_finds_a_lines_own_value_beside_an_added_header(address, job, name):
     query = f'{{job="{job}"}} | json | {name}="{OWN[name]}"'
     assert len(get(address, "query_range", query=query, start=NOW).lines) == 1
+
+
+@pytest.mark.parametrize(
+    "route", ["series", "labels", "index/stats", "index/volume", "index/volume_range"]
+)
+def test_a_list_whose_selector_means_a_pushed_topic_is_warned(address, route):
+    selector = '{job="labels", topic="orders"}'
+    [warning] = get(address, route, query=selector, match=selector, start=NOW).json["warnings"]
+    assert warning.endswith("use exported_topic.")
+
+
+@pytest.mark.parametrize(
+    ("stages", "line"),
+    [
+        ('| json | line_format "{{.topic}}"', "pay"),
+        ('| json | topic="pay" | label_format t="{{.topic}}" | line_format "{{.t}}"', "pay"),
+        ('| json topic="topic" | topic="pay"', '{"topic":"pay"}'),
+        ('| json topic | topic_extracted="pay"', '{"topic":"pay"}'),
+        ('| json | line_format "{{.topic}} {{.topic_extracted}}"', "logs pay"),
+        ('| line_format "{{.topic}}"', "logs"),
+    ],
+)
+def test_a_template_or_a_named_extraction_gets_the_lines_own_topic(address, stages, line):
+    reply = get(address, "query_range", query=f'{{job="payload"}} {stages}', start=NOW)
+    assert (reply.lines, reply.json.get("warnings")) == ([line], None)
+
+
+def test_a_sum_by_an_extracted_topic_uses_the_lines_own(address):
+    query = 'sum by (topic) (count_over_time({job="payload"} | json topic [5m]))'
+    [(labels, _)] = get(address, "query", query=query, time=NOW + 10**9).result("vector")
+    assert (labels, warnings_of(address, query)) == ({"topic": "pay"}, [])

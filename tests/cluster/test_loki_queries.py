@@ -193,7 +193,7 @@ def test_the_tenant_fake_pushes_to_the_default_topic_and_queries_all_tenants(add
     ("route", "query", "warns"),
     [
         ("query_range", '{a="b"} | json | topic="orders"', True),
-        ("query_range", '{a="b"} | logfmt topic | c="d" or topic > 1', True),
+        ("query_range", '{a="b"} | logfmt | c="d" or topic > 1', True),
         ("query_range", 'sum by (topic) (rate({a="b"} | json [1m])) > 1', True),
         ("query", 'max_over_time({a="b"} | json | unwrap c [1m]) by (topic)', True),
         ("query", 'max_over_time({a="b"} | json | unwrap c | topic="d" [1m])', True),

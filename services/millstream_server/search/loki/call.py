@@ -14,7 +14,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.search.gather.scope import ENTRIES_MAX
 from millstream_server.search.logql.calls import lists
-from millstream_server.search.logql.calls.checks import check_queries
+from millstream_server.search.logql.calls.checks import check_queries, check_selectors
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.lines import query_lines
 from millstream_server.search.logql.calls.probing import probed_warnings
@@ -58,7 +58,7 @@ async def query_loki(
             parameters = Parameters(
                 request.parameters, now_ns, categorized=request.categorize_labels
             )
-            context = QueryContext(searches, caller, _tenants_of(request.tenants))
+            context = QueryContext(searches, caller, _tenants_of(request.tenants), now_ns)
             if is_tail:
                 from millstream_server.search.loki.tail import tail_messages
 
@@ -107,7 +107,7 @@ async def _query_range(context: QueryContext, parameters: Parameters) -> Parts:
     steps_ns = parameters.steps_ns()
     warnings = await check_queries(context, query)
     series = await evaluate(context, query, steps_ns)
-    warnings += await probed_warnings(context, query, steps_ns, is_empty=series == {})
+    warnings += await probed_warnings(context, query, steps_ns)
     warnings += context.policy_notes
     if not isinstance(series, dict):
         series = {(): dict.fromkeys(steps_ns, series)}
@@ -121,10 +121,14 @@ async def _lines(context: QueryContext, query: LogQuery, parameters: Parameters)
     limit = parameters.limit()
     categorized = parameters.categorized
     warnings = await check_queries(context, query)
+    backward = parameters.is_backward()
     lines = await query_lines(
-        context, query, times.start, times.stop, limit=limit, backward=parameters.is_backward()
+        context, query, times.start, times.stop, limit=limit, backward=backward
     )
-    warnings += await probed_warnings(context, query, times, is_empty=not lines.entries)
+    if len(lines.entries) == limit:  # No line beyond the last one could be a part of the result.
+        last_ns = lines.entries[-1].time_ns
+        times = range(last_ns, times.stop) if backward else range(times.start, last_ns + 1)
+    warnings += await probed_warnings(context, query, times)
     streams = encoding.streams(lines.entries, categorized=categorized)
     data = encoding.result(b"streams", streams, categorized=categorized)
     return encoding.wrapped(data, warnings + lines.warnings + context.policy_notes)
@@ -138,7 +142,7 @@ async def _query(context: QueryContext, parameters: Parameters) -> Parts:
     warnings = await check_queries(context, query)
     steps_ns = range(time_ns, time_ns + 1)
     series = await evaluate(context, query, steps_ns)
-    warnings += await probed_warnings(context, query, steps_ns, is_empty=series == {})
+    warnings += await probed_warnings(context, query, steps_ns)
     warnings += context.policy_notes
     if not isinstance(series, dict):
         return encoding.wrapped(encoding.result(b"scalar", [encoding.sample(time_ns, series)]))
@@ -148,21 +152,22 @@ async def _query(context: QueryContext, parameters: Parameters) -> Parts:
 async def _labels(context: QueryContext, parameters: Parameters) -> Parts:
     selector = parameters.selectors("query")[0]
     times = parameters.times_ns(_LIST_LENGTH_NS)
-    warnings = await check_queries(context, selector)
+    warnings = await check_selectors(context, times, selector)
     return _list(warnings, *await lists.label_names(context, selector, times))
 
 
 async def _label_values(name: str, context: QueryContext, parameters: Parameters) -> Parts:
     selector = parameters.selectors("query")[0]
     times = parameters.times_ns(_LIST_LENGTH_NS)
-    warnings = await check_queries(context, selector)
+    warnings = await check_selectors(context, times, selector)
     return _list(warnings, *await lists.label_values(context, name, selector, times))
 
 
 async def _series(context: QueryContext, parameters: Parameters) -> Parts:
     selectors = parameters.selectors("match[]", "match")
-    warnings = await check_queries(context, *selectors)
-    return _list(warnings, *await lists.series(context, selectors, parameters.times_ns()))
+    times = parameters.times_ns()
+    warnings = await check_selectors(context, times, *selectors)
+    return _list(warnings, *await lists.series(context, selectors, times))
 
 
 def _list(
@@ -173,8 +178,9 @@ def _list(
 
 async def _index_stats(context: QueryContext, parameters: Parameters) -> Parts:
     selector = parameters.selectors("query")[0]
-    warnings = await check_queries(context, selector)
-    stats, failures = await lists.index_stats(context, selector, parameters.times_ns())
+    times = parameters.times_ns()
+    warnings = await check_selectors(context, times, selector)
+    stats, failures = await lists.index_stats(context, selector, times)
     warnings += failures
     return iter([encode(asdict(stats) | ({"warnings": warnings} if warnings else {}))])
 

@@ -10,7 +10,7 @@ from msgspec.json import encode
 
 from millstream_server.logs.line.streams import DETECTED_LEVEL, SERVICE_LABELS
 from millstream_server.search.logql.calls import lists
-from millstream_server.search.logql.calls.checks import check_queries
+from millstream_server.search.logql.calls.checks import check_selectors
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.detected_fields import DetectedField, FieldDetector
 from millstream_server.search.logql.calls.lines import sample_lines
@@ -48,7 +48,7 @@ async def volume(context: QueryContext, parameters: Parameters) -> Parts:
     """Serve ``index/volume``."""
     query = _volume_query(parameters)
     times = parameters.times_ns()
-    warnings = await check_queries(context, query.selector)
+    warnings = await check_selectors(context, times, query.selector)
     series, omissions = await total_volumes(context, query, times)
     data = encoding.result(b"vector", encoding.vector(series, times.stop))
     return encoding.wrapped(data, warnings + omissions + context.policy_notes)
@@ -57,9 +57,10 @@ async def volume(context: QueryContext, parameters: Parameters) -> Parts:
 async def volume_range(context: QueryContext, parameters: Parameters) -> Parts:
     """Serve ``index/volume_range``."""
     query = _volume_query(parameters)
+    times = parameters.times_ns()
     steps_ns = parameters.steps_ns()
-    warnings = await check_queries(context, query.selector)
-    series, omissions = await volumes_over_time(context, query, steps_ns)
+    warnings = await check_selectors(context, times, query.selector)
+    series, omissions = await volumes_over_time(context, query, times, steps_ns)
     data = encoding.result(b"matrix", encoding.matrix(series))
     return encoding.wrapped(data, warnings + omissions + context.policy_notes)
 
@@ -68,7 +69,7 @@ async def detected_labels(context: QueryContext, parameters: Parameters) -> Part
     """Serve ``detected_labels``. Drilldown expects ``detected_level`` among the fields."""
     selector = parameters.selectors("query")[0]
     times = parameters.times_ns()
-    warnings = await check_queries(context, selector)
+    warnings = await check_selectors(context, times, selector)
     counts, failures = await lists.label_cardinalities(context, selector, times)
     labels = (
         encode({"label": name, "cardinality": counts[name]})
@@ -94,7 +95,7 @@ async def detected_field_values(name: str, context: QueryContext, parameters: Pa
         # Drilldown offers these values in its filter for levels. A sample would miss a rare error.
         query = parameters.log_query()
         times = parameters.times_ns()
-        warnings = await check_queries(context, query)
+        warnings = await check_selectors(context, times, query)
         values, failures = await lists.label_values(context, name, query, times)
         warnings += failures
     else:
@@ -111,7 +112,7 @@ async def patterns(context: QueryContext, parameters: Parameters) -> Parts:
     selector = parameters.bare_selector()
     times = parameters.times_ns()
     step_ns = parameters.duration_ns("step", 0)
-    warnings = await check_queries(context, selector)
+    warnings = await check_selectors(context, times, selector)
     found, omissions = await list_line_patterns(context, selector, times, step_ns)
     data = encoding.array(encode(pattern._asdict()) for pattern in found)
     return encoding.wrapped(data, warnings + omissions + context.policy_notes)
@@ -138,7 +139,7 @@ async def _detect(
     query = parameters.log_query()
     times = parameters.times_ns()
     line_limit = parameters.limit("line_limit", _DEFAULT_LINE_LIMIT)
-    warnings = await check_queries(context, query)
+    warnings = await check_selectors(context, times, query)
     lines = await sample_lines(context, query, times, limit=line_limit)
     for entry in lines.entries:
         detector.add(entry)

@@ -6,14 +6,16 @@ from itertools import chain
 from millstream_server.logs.line.streams import EXTRACTED, TOPIC
 from millstream_server.runtime.rpc.access import topics
 from millstream_server.search.logql.calls.context import QueryContext
+from millstream_server.search.logql.calls.probing import pushed_topic_warnings
 from millstream_server.search.logql.calls.searching import topic_selection
 from millstream_server.search.logql.pipeline.stages import may_change
+from millstream_server.search.logql.rewrites.own_topic import with_own_topic
 from millstream_server.search.logql.syntax import tree
 from millstream_server.search.logql.syntax.selections import selections_in
 
 _HIDDEN_FIELD = (
-    f"The label {TOPIC} is the Millstream topic that stores a line. To filter or group by a parsed "
-    f"field with that name, use {TOPIC}{EXTRACTED}."
+    f"The label {TOPIC} is the Millstream topic that stores a line. For a parsed field with that "
+    f"name, use {TOPIC}{EXTRACTED}."
 )
 
 
@@ -23,7 +25,7 @@ async def check_queries(context: QueryContext, *queries: tree.Query) -> list[str
     caller = context.caller
     warnings = []
     await caller.access.check(topics(context.tenant_topics))
-    for selection in chain.from_iterable(map(selections_in, queries)):
+    for selection in chain.from_iterable(map(selections_in, map(with_own_topic, queries))):
         query = selection.query
         named = [
             matcher.value
@@ -40,19 +42,29 @@ async def check_queries(context: QueryContext, *queries: tree.Query) -> list[str
     return list(dict.fromkeys(warnings))
 
 
+async def check_selectors(
+    context: QueryContext, times_ns: range, *selectors: tree.LogQuery
+) -> list[str]:
+    """Like ``check_queries``, for the routes that run no other probes."""
+    warnings = await check_queries(context, *selectors)
+    return warnings + await pushed_topic_warnings(context, times_ns, *selectors)
+
+
 def _uses_hidden_field(stages: Iterable[tree.Stage], is_grouped: bool) -> bool:
     """True if the stored label ``topic`` is used after a parser that may find such a field."""
     is_parsed = False
     for stage in stages:
+        if is_parsed and _filters_or_renames_topic(stage):
+            return True
         if may_change(stage, TOPIC, is_present=True):
             return False
-        if is_parsed and _filters_topic(stage):
-            return True
         is_parsed |= may_change(stage, TOPIC, is_present=False)
     return is_parsed and is_grouped
 
 
-def _filters_topic(stage: tree.Stage) -> bool:
+def _filters_or_renames_topic(stage: tree.Stage) -> bool:
+    if isinstance(stage, tree.LabelFormat):
+        return any(source == TOPIC for _, source in stage.assignments)
     if isinstance(stage, tree.Junction):
-        return any(map(_filters_topic, stage.filters))
+        return any(map(_filters_or_renames_topic, stage.filters))
     return isinstance(stage, tree.Matcher | tree.Comparison) and stage.name == TOPIC

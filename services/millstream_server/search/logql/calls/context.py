@@ -1,9 +1,16 @@
 """The caller of a LogQL query, and the searches that run it."""
 
+from typing import TypeVar
+
 from msgspec import Struct, field
 
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.search.logql.rewrites.runnable import runnable
+from millstream_server.search.logql.rewrites.tenant_label import TENANT_PREFIX
+from millstream_server.search.logql.syntax.tree import Matcher, Query
 from millstream_server.search.service import Searches
+
+_Query = TypeVar("_Query", bound=Query)
 
 
 class QueryContext(Struct, frozen=True):
@@ -13,11 +20,24 @@ class QueryContext(Struct, frozen=True):
     caller: Caller
     #: If there are any, the query covers only the topic ``logs.NAME`` of each tenant.
     tenants: tuple[str, ...] = ()
+    #: The time of the request, which is ``now`` in templates.
+    now_ns: int = 0
     #: The searches add a sentence for each policy that may have removed their lines. Unlike a
     #: failed partition, such a policy does not make a metric query fail.
     policy_notes: list[str] = field(default_factory=list)
+    #: The selectors for which the query has found lines.
+    matched_selectors: set[tuple[Matcher, ...]] = field(default_factory=set)
 
     @property
     def tenant_topics(self) -> list[str]:
         """The topic of each tenant."""
-        return [f"logs.{tenant}" for tenant in self.tenants]
+        return [TENANT_PREFIX + tenant for tenant in self.tenants]
+
+    @property
+    def has_tenant_label(self) -> bool:
+        """As in Loki, ``__tenant_id__`` exists only in a query of several tenants."""
+        return len(self.tenants) > 1
+
+    def runnable(self, query: _Query) -> _Query:
+        """Return the rewritten query. Raises LogQLError."""
+        return runnable(query, self.now_ns, has_tenant_label=self.has_tenant_label)

@@ -37,8 +37,11 @@ async def query_lines(
     # One more line shows whether the limit separates lines with the same time.
     options = search_pb.SearchRequest(limit=limit + 1, newest_first=backward)
     times = LogEntryRange(start_ns, end_ns, options.limit, backward=backward)
+    query = context.runnable(query)
     async with aclosing(search(context, query, times.ms, times, options)) as responses:
         (entries, warnings), _ = await _stored_lines(responses)
+    if entries:
+        context.matched_selectors.add(query.matchers)
     if len(entries) > limit and entries.pop().time_ns == entries[-1].time_ns:
         warnings.append(
             f"The limit of {limit} omits lines with the same timestamp as the last line, so paging "
@@ -58,6 +61,7 @@ async def sample_lines(
     times = LogEntryRange(times_ns.start, times_ns.stop, limit, backward=True)
     progress = search_pb.SearchProgress()
     size_bytes = 0
+    query = context.runnable(query)
     async with aclosing(search(context, query, times.ms, times, options)) as responses:
         async for response in responses:
             entries += _entries_in(response)
@@ -75,6 +79,7 @@ async def follow_lines(
     empty. Raises ServiceError."""
     options = search_pb.SearchRequest(limit=limit, newest_first=True, follow=True)
     times = LogEntryRange(start_ns, None, limit, backward=True)
+    query = context.runnable(query)
     async with aclosing(search(context, query, times.ms, times, options)) as responses:
         stored, response = await _stored_lines(responses)
         yield LogLines(stored.entries[::-1], stored.warnings)

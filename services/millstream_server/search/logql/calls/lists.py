@@ -15,8 +15,10 @@ import msgspec
 
 from millstream_metadata.metadata_version import check_drilldown_allowed
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.streams import TOPIC
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.searching import covering_ms, run_aggregation
+from millstream_server.search.logql.rewrites.tenant_label import TENANT_ID, TENANT_PREFIX
 from millstream_server.search.logql.syntax.tree import LogQuery
 from millstream_server.search.results.streams.merge import StreamTotals
 
@@ -46,6 +48,9 @@ async def label_values(
     context: QueryContext, name: str, selector: LogQuery | None, times_ns: range
 ) -> tuple[list[str], list[str]]:
     """Return the sorted values of a label in the selected streams, or in all streams."""
+    if name == TENANT_ID and context.has_tenant_label:
+        topics, warnings = await label_values(context, TOPIC, selector, times_ns)
+        return [topic.removeprefix(TENANT_PREFIX) for topic in topics], warnings
     listing = pb.StreamListing(item=pb.STREAM_ITEM_LABEL_VALUE, label=name)
     totals, warnings = await listed(context, listing, [selector], times_ns)
     return await _sorted(totals.items, str), warnings
@@ -90,7 +95,10 @@ async def listed(
     warnings = []
     times_ms = covering_ms(times_ns)
     for selector in dict.fromkeys(selectors):
-        warnings += await run_aggregation(context, selector or LogQuery(()), times_ms, totals)
+        query = selector or LogQuery(())
+        if query.stages:  # A stage would keep a bare selector from using the summaries of streams.
+            query = context.runnable(query)
+        warnings += await run_aggregation(context, query, times_ms, totals)
     return totals, list(dict.fromkeys(warnings))
 
 

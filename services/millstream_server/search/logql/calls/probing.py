@@ -1,71 +1,119 @@
 """Runs the probes of ``hints`` after a query, and returns their warnings."""
 
+import asyncio
 from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
 from itertools import islice, repeat
 
 from millstream_protocol.errors import ServiceError
+from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.lines import query_lines
-from millstream_server.search.logql.calls.searching import topic_selection
+from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.hints.hidden_labels import (
     hidden_label_probes,
     pushed_topic_probes,
 )
 from millstream_server.search.logql.hints.otlp_lines import otlp_probes
 from millstream_server.search.logql.hints.probe import Probe
+from millstream_server.search.logql.pipeline.label_filters import acceptor_for
 from millstream_server.search.logql.syntax.selections import selections_in
-from millstream_server.search.logql.syntax.tree import LogQuery, Query
+from millstream_server.search.logql.syntax.tree import LogQuery, Matcher, Query
 from millstream_server.search.results.log_entries import LogEntry
 
 _SAMPLE_LINES = 50
-_PROBES_MAX = 4
+_PROBES_MAX = 6
+# A search for a conflict reads the whole time range if there is none. Hints are not worth more.
+_PROBING_S_MAX = 2.0
 
 
-async def probed_warnings(
-    context: QueryContext, query: Query, times_ns: range, *, is_empty: bool
-) -> list[str]:
+async def probed_warnings(context: QueryContext, query: Query, times_ns: range) -> list[str]:
     """Return the warnings for a query that has run for these times or steps."""
     if not times_ns:
         return []
     warnings = []
-    samples: dict[tuple[LogQuery, bool, range], list[LogEntry]] = {}
-    for probe, times in islice(_probes(context, query, times_ns, is_empty), _PROBES_MAX):
-        key = probe.query, probe.ignores_tenants, times
-        if key not in samples:
-            samples[key] = await _sample(context, probe, times)
-        for entry in samples[key]:
-            if warning := probe.warning_for(entry):
-                warnings.append(warning)
-                break
-            if time_is_up():
-                await yield_time_slice()
+    prober = _Prober(context)
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_PROBING_S_MAX):
+            for probe, times in islice(_probes(context, query, times_ns), _PROBES_MAX):
+                if warning := await prober.warning_of(probe, times):
+                    warnings.append(warning)
     return list(dict.fromkeys(warnings))
 
 
-def _probes(
-    context: QueryContext, query: Query, times_ns: range, is_empty: bool
-) -> Iterator[tuple[Probe, range]]:
+async def pushed_topic_warnings(
+    context: QueryContext, times_ns: range, *selectors: LogQuery
+) -> list[str]:
+    """Return the warning for selectors of a list or a volume that may mean a pushed ``topic``."""
+    prober = _Prober(context)
+    probes = (probe for selector in selectors for probe in _topic_probes(context, selector))
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_PROBING_S_MAX):
+            for probe in islice(probes, _PROBES_MAX):
+                if warning := await prober.warning_of(probe, times_ns):
+                    return [warning]
+    return []
+
+
+def _probes(context: QueryContext, query: Query, times_ns: range) -> Iterator[tuple[Probe, range]]:
     """Yield each probe, and the times that it covers."""
     for selection in dict.fromkeys(selections_in(query)):
         times = selection.times_ns(times_ns[0], times_ns[-1])
-        probes = list(hidden_label_probes(selection))
-        if is_empty:
-            probes += otlp_probes(selection, context.tenant_topics)
-            selected = topic_selection(context, selection.query)
-            if not context.searches.has_topics(context.caller, *selected):
-                probes += pushed_topic_probes(selection.query)
+        has_lines = selection.query.matchers in context.matched_selectors
+        probes = [
+            *_topic_probes(context, selection.query),
+            *hidden_label_probes(selection),
+            *otlp_probes(selection, context.tenant_topics, has_lines=has_lines),
+        ]
         yield from zip(probes, repeat(times))
 
 
-async def _sample(context: QueryContext, probe: Probe, times: range) -> list[LogEntry]:
-    # The policies of the probe's topics do not belong in the response.
-    tenants = () if probe.ignores_tenants else context.tenants
-    own = QueryContext(context.searches, context.caller, tenants)
-    try:
-        lines = await query_lines(
-            own, probe.query, times.start, times.stop, limit=_SAMPLE_LINES, backward=True
-        )
-    except ServiceError:  # The query has its result, which a missing hint must not cost it.
-        return []
-    return lines.entries
+def _topic_probes(context: QueryContext, query: LogQuery) -> Iterator[Probe]:
+    return pushed_topic_probes(query, partial(_matches_log_topic, context))
+
+
+def _matches_log_topic(context: QueryContext, matcher: Matcher) -> bool:
+    return context.searches.has_topics(context.caller, LOG_TOPICS, acceptor_for(matcher))
+
+
+class _Prober:
+    """Runs the probes of one request. Probes with the same query share its lines."""
+
+    def __init__(self, context: QueryContext) -> None:
+        self._context = context
+        self._samples: dict[tuple[LogQuery, bool, range], list[LogEntry]] = {}
+
+    async def warning_of(self, probe: Probe, times: range) -> str:
+        """Return the warning of a probe, or an empty text."""
+        entries = await self._sample(probe.query, probe.ignores_tenants, times)
+        warning = await _first_warning(probe, entries)
+        if warning or probe.search is None or len(entries) < _SAMPLE_LINES:
+            return warning
+        entries = await self._sample(probe.search, probe.ignores_tenants, times)
+        return await _first_warning(probe, entries)
+
+    async def _sample(self, query: LogQuery, ignores_tenants: bool, times: range) -> list[LogEntry]:
+        key = query, ignores_tenants, times
+        if key not in self._samples:
+            context = self._context
+            # The policies of the probe's topics do not belong in the response.
+            tenants = () if ignores_tenants else context.tenants
+            own = QueryContext(context.searches, context.caller, tenants, context.now_ns)
+            try:
+                self._samples[key], _ = await query_lines(
+                    own, query, times.start, times.stop, limit=_SAMPLE_LINES, backward=True
+                )
+            except (ServiceError, LogQLError):  # A missing hint must not cost the query its result.
+                self._samples[key] = []
+        return self._samples[key]
+
+
+async def _first_warning(probe: Probe, entries: list[LogEntry]) -> str:
+    for entry in entries:
+        if warning := probe.warning_for(entry):
+            return warning
+        if time_is_up():
+            await yield_time_slice()
+    return ""

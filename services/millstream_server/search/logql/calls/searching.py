@@ -10,6 +10,11 @@ from millstream_server.logs.line.streams import TOPIC
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for
+from millstream_server.search.logql.rewrites.tenant_label import (
+    TENANT_ID,
+    TENANT_PREFIX,
+    without_matchers_of,
+)
 from millstream_server.search.logql.syntax.printer import format_query
 from millstream_server.search.logql.syntax.tree import LogQuery
 from millstream_server.search.results.aggregation import Aggregation
@@ -20,8 +25,12 @@ _OLD_LEADER = "its leader may need an upgrade to run this LogQL: "
 
 def scan_filter_of(query: LogQuery) -> str:
     """Return the LogQL for scans. It lacks the matchers that the choice of topics satisfies."""
-    matchers = tuple(matcher for matcher in query.matchers if matcher.name != TOPIC)
-    return format_query(LogQuery(matchers, query.stages))
+    return format_query(without_matchers_of(TOPIC, query))
+
+
+def without_tenant_matchers(context: QueryContext, query: LogQuery) -> LogQuery:
+    """Remove the matchers that the choice of tenants satisfies. Workers do not know their label."""
+    return without_matchers_of(TENANT_ID, query) if context.has_tenant_label else query
 
 
 def topic_selection(context: QueryContext, query: LogQuery) -> tuple[str, Callable[[str], bool]]:
@@ -29,9 +38,17 @@ def topic_selection(context: QueryContext, query: LogQuery) -> tuple[str, Callab
     matchers = [matcher for matcher in query.matchers if matcher.name == TOPIC]
     tests = list(map(acceptor_for, matchers))
     if context.tenants:
-        tests.append(set(context.tenant_topics).__contains__)
+        tests.append(_selected_tenant_topics(context, query).__contains__)
     names_topics = context.tenants or any(matcher.operator in ("=", "=~") for matcher in matchers)
     return "*" if names_topics else LOG_TOPICS, lambda name: all(test(name) for test in tests)
+
+
+def _selected_tenant_topics(context: QueryContext, query: LogQuery) -> set[str]:
+    tenants = set(context.tenants)
+    for matcher in query.matchers:
+        if matcher.name == TENANT_ID and context.has_tenant_label:
+            tenants = set(filter(acceptor_for(matcher), tenants))
+    return {TENANT_PREFIX + tenant for tenant in tenants}
 
 
 def covering_ms(times_ns: range) -> range:
@@ -50,8 +67,9 @@ async def search(
     pattern, accepts_topic = topic_selection(context, query)
     request = pb.SearchRequest(topics=[pattern])
     request.MergeFrom(options)
+    scan_filter = scan_filter_of(without_tenant_matchers(context, query))
     responses = context.searches.run_logql(
-        scan_filter_of(query), request, context.caller, aggregation, times_ms, accepts_topic
+        scan_filter, request, context.caller, aggregation, times_ms, accepts_topic
     )
     async with aclosing(responses):
         async for response in responses:

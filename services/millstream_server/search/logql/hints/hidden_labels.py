@@ -5,10 +5,8 @@ site in ``host``, then ``| json`` must call that field ``host_extracted``. Relea
 ``sum by (host)`` cannot change its meaning.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-
-from msgspec.structs import replace
 
 from millstream_server.logs.line.streams import (
     ADDED_LABELS,
@@ -23,6 +21,7 @@ from millstream_server.logs.line.streams import (
 )
 from millstream_server.search.logql.hints.probe import Probe
 from millstream_server.search.logql.pipeline.stages import names_read
+from millstream_server.search.logql.rewrites.tenant_label import without_matchers_of
 from millstream_server.search.logql.syntax import tree
 from millstream_server.search.logql.syntax.printer import format_query
 from millstream_server.search.logql.syntax.selections import Selection
@@ -35,18 +34,28 @@ _MEANINGS = {
     DETECTED_LEVEL: "the level that Millstream has detected",
 }
 _FIELD_PARSERS = tree.Json | tree.Logfmt | tree.Unpack
-# Grafana's histogram groups every query by these.
-_HISTOGRAM_LABELS = {"level", DETECTED_LEVEL}
+_HAS_PUSHED_TOPIC = tree.Matcher(EXPORTED_TOPIC, "!=", "")
+#: Grafana's histogram groups every query by these.
+HISTOGRAM_LABELS = {"level", DETECTED_LEVEL}
 
 
-def pushed_topic_probes(query: tree.LogQuery) -> Iterator[Probe]:
-    """Yield a probe for a query that selects no topic, if it may mean a pushed label ``topic``."""
-    if any(map(_selects_topic, query.matchers)):
-        matchers = tuple(
-            replace(matcher, name=EXPORTED_TOPIC) if matcher.name == TOPIC else matcher
-            for matcher in query.matchers
-        )
-        yield Probe(tree.LogQuery(matchers), partial(_warning_for, TOPIC))
+def pushed_topic_probes(
+    query: tree.LogQuery, matches_log_topic: Callable[[tree.Matcher], bool]
+) -> Iterator[Probe]:
+    """Yield a probe for each matcher of ``topic`` that names no log topic, and so may mean a pushed
+    label. That label cannot simply win, because a new topic would then change the result."""
+    others = without_matchers_of(TOPIC, query).matchers
+    if any(matcher.name == EXPORTED_TOPIC for matcher in others):
+        return
+    for matcher in query.matchers:
+        named = tree.Matcher(TOPIC, "=~" if "~" in matcher.operator else "=", matcher.value)
+        if matcher.name == TOPIC and not matches_log_topic(named):
+            pushed = (
+                [tree.Matcher(EXPORTED_TOPIC, named.operator, named.value)] if named.value else []
+            )
+            yield Probe(
+                tree.LogQuery((*others, *pushed, _HAS_PUSHED_TOPIC)), partial(_warning_for, TOPIC)
+            )
 
 
 def hidden_label_probes(selection: Selection) -> Iterator[Probe]:
@@ -58,18 +67,51 @@ def hidden_label_probes(selection: Selection) -> Iterator[Probe]:
             # `check_queries` warns of a topic from `json` or `logfmt` without a probe.
             omitted = tree.LabelFilter | _FIELD_PARSERS if name == TOPIC else tree.LabelFilter
             sampled = tuple(stage for stage in stages if not isinstance(stage, omitted))
-            yield Probe(tree.LogQuery(query.matchers, sampled), partial(_warning_for, name))
+            sample = tree.LogQuery(query.matchers, sampled)
+            search = _search_for_conflict(name, sample, query.stages)
+            yield Probe(sample, partial(_warning_for, name), search=search)
 
 
-def _selects_topic(matcher: tree.Matcher) -> bool:
-    return matcher.name == TOPIC and matcher.operator in ("=", "=~")
+def _search_for_conflict(
+    name: str, sample: tree.LogQuery, stages: Sequence[tree.Stage]
+) -> tree.LogQuery | None:
+    """Return a query for the lines that have their own value, preferably one that a filter wants.
+    Returns None if no text or label could narrow that search."""
+    wanted = [
+        tree.Matcher(name + EXTRACTED, "=~" if "~" in matcher.operator else "=", matcher.value)
+        for matcher in _matchers_in(stages)
+        if matcher.name == name and matcher.value
+    ]
+    has_own = tree.Matcher(name + EXTRACTED, "!=", "")
+    filters = (*wanted[:1], has_own)
+    if any(_extracts_by_name(stage, name) for stage in sample.stages):
+        return tree.LogQuery(sample.matchers, (*sample.stages, *filters))
+    if any(isinstance(stage, _FIELD_PARSERS) for stage in sample.stages):
+        # Only the lines that spell the name need to be parsed.
+        spelled = tree.LineFilter("|~", (rf"\b{name.replace('_', '.')}\b",))
+        return tree.LogQuery(sample.matchers, (spelled, *sample.stages, *filters))
+    if wanted:
+        return tree.LogQuery(sample.matchers, (*sample.stages, *filters))
+    return tree.LogQuery((*sample.matchers, _HAS_PUSHED_TOPIC)) if name == TOPIC else None
+
+
+def _extracts_by_name(stage: tree.Stage, name: str) -> bool:
+    return isinstance(stage, tree.Json | tree.Logfmt) and name in dict(stage.extractions)
+
+
+def _matchers_in(stages: Sequence[tree.Stage]) -> Iterator[tree.Matcher]:
+    for stage in stages:
+        if isinstance(stage, tree.Junction):
+            yield from _matchers_in(stage.filters)
+        elif isinstance(stage, tree.Matcher):
+            yield stage
 
 
 def _stages_before_use(selection: Selection, name: str) -> Sequence[tree.Stage] | None:
     """Return the stages that precede the last use of a label, or None if that use is harmless."""
     stages = selection.query.stages
     uses = [index for index, stage in enumerate(stages) if name in names_read(stage)]
-    is_grouped = name in selection.grouped and selection.grouped != _HISTOGRAM_LABELS
+    is_grouped = name in selection.grouped and selection.grouped != HISTOGRAM_LABELS
     before: Sequence[tree.Stage]
     if is_grouped or name == selection.unwrapped:
         # `keep` would remove the evidence.

@@ -1,4 +1,4 @@
-"""Warns if a query finds nothing because it expects OTLP logs as Loki stores them.
+"""Warns if a query misses lines or labels because it expects OTLP logs as Loki stores them.
 
 On Millstream's own OTLP routes, a record becomes a line of JSON, and its resource becomes metadata.
 ``{k8s_namespace_name="prod"} | tool="Read"`` then needs a label and metadata that the line lacks.
@@ -9,6 +9,7 @@ each with the line that Loki's path would have stored.
 import re
 from collections.abc import Iterator, Sequence
 from functools import partial
+from itertools import filterfalse, takewhile
 from typing import Any
 
 import msgspec
@@ -20,6 +21,7 @@ from millstream_server.logs.line.otlp_names import (
     value_text,
 )
 from millstream_server.logs.line.streams import ADDED_LABELS, SERVICE_NAME, TOPIC
+from millstream_server.search.logql.hints.hidden_labels import HISTOGRAM_LABELS
 from millstream_server.search.logql.hints.probe import Probe
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for
 from millstream_server.search.logql.pipeline.processed import ERROR, ERROR_DETAILS, ProcessedLine
@@ -39,6 +41,7 @@ _LINE_LENGTH_MAX = 4096
 # A line filter without these signs matches a body just as well within a line of JSON.
 _BREAKS_IN_JSON = re.compile(r'["\\^$]')
 _TIME_IN_NANOSECONDS = re.compile(r".*\.[0-9]{9}Z")
+_BEGINS_LIKE_OTLP = tree.LineFilter("|~", (r'^\{"time": "[^"]*\.[0-9]{9}Z"',))
 _COMMON_LABELS = {*ADDED_LABELS, ERROR, ERROR_DETAILS}
 
 
@@ -80,8 +83,11 @@ class _OtlpLine(msgspec.Struct, forbid_unknown_fields=True):
         return dict(attribute_pairs(self.scope_attributes | fields | self.attributes))
 
 
-def otlp_probes(selection: Selection, tenant_topics: Sequence[str]) -> Iterator[Probe]:
-    """Yield a probe for a query without results, unless Loki's form could not change that."""
+def otlp_probes(
+    selection: Selection, tenant_topics: Sequence[str], *, has_lines: bool
+) -> Iterator[Probe]:
+    """Yield the probes for a selection, unless Loki's form could not change its result. Only a
+    selection without lines looks beyond its tenants, where other teams may use the same names."""
     query = selection.query
     added = tuple(matcher for matcher in query.matchers if matcher.name in ADDED_LABELS)
     others = [matcher for matcher in query.matchers if matcher.name not in ADDED_LABELS]
@@ -90,22 +96,36 @@ def otlp_probes(selection: Selection, tenant_topics: Sequence[str]) -> Iterator[
         return
     sample = tree.LogQuery(added, tuple(one for one in others if one.name in RESOURCE_LABELS))
     if required:
-        yield Probe(sample, _warning_if_otlp, ignores_tenants=True)
+        # This excludes the streams from Loki's path, which have the attributes as labels.
+        unlabelled = tree.LogQuery((*added, tree.Matcher(min(required), "=", "")), sample.stages)
+        yield Probe(unlabelled, _warning_if_otlp, ignores_tenants=not has_lines)
         return
-    if tenant_topics and any((one.name, one.operator) == (SERVICE_NAME, "=") for one in added):
+    is_one_service = any((one.name, one.operator) == (SERVICE_NAME, "=") for one in added)
+    if tenant_topics and is_one_service and not has_lines:
         elsewhere = tuple(tree.Matcher(TOPIC, "!=", topic) for topic in tenant_topics)
         outside = tree.LogQuery(sample.matchers + elsewhere, sample.stages)
         yield Probe(outside, _warning_if_otlp, ignores_tenants=True)
-    names = {selection.unwrapped}.union(*map(_names_required, query.stages)) - {"", *_COMMON_LABELS}
+    names = _names_used(selection)
     if names or any(map(_may_need_body, query.stages)):
-        yield Probe(sample, partial(_warning_for_stages, query.stages, names))
+        # The lines of other services may fill the sample.
+        search = None if is_one_service else _search_for_otlp(sample, query.stages)
+        yield Probe(sample, partial(_warning_for_stages, query.stages, names), search=search)
 
 
-def _names_required(stage: tree.Stage) -> set[str]:
-    """Return the labels whose absence may make a stage exclude a line."""
-    if isinstance(stage, tree.Matcher) and acceptor_for(stage)(""):
-        return set()
-    return names_read(stage) if isinstance(stage, tree.LabelFilter | tree.LabelFormat) else set()
+def _names_used(selection: Selection) -> set[str]:
+    """Return the labels whose absence may change the result."""
+    names = {selection.unwrapped, *(selection.grouped - HISTOGRAM_LABELS)}
+    for stage in selection.query.stages:
+        if not (isinstance(stage, tree.Matcher) and (stage.operator, stage.value) == ("=~", ".*")):
+            names |= names_read(stage)
+    return names - {"", *_COMMON_LABELS}
+
+
+def _search_for_otlp(sample: tree.LogQuery, stages: Sequence[tree.Stage]) -> tree.LogQuery:
+    """Narrow a sample to lines of OTLP. The query's first filters keep this as cheap as itself."""
+    first = takewhile(lambda stage: isinstance(stage, tree.LineFilter), stages)
+    filters = filterfalse(_may_need_body, first)
+    return tree.LogQuery(sample.matchers, (*filters, _BEGINS_LIKE_OTLP, *sample.stages))
 
 
 def _may_need_body(stage: tree.Stage) -> bool:

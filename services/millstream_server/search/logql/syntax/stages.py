@@ -131,6 +131,12 @@ def _line_filter(tokens: Tokens) -> tree.LineFilter:
             addresses.append(_addresses(tokens))
         else:
             values.append(_operand(tokens, operator))
+    following = tokens.peek(1)
+    if tokens.peek().word == "and" and (
+        following.kind == "string" or following.text in _LINE_OPERATORS
+    ):
+        problem = f'line filters need no `and`; write {operator} "a" {operator} "b"'
+        raise tokens.error(problem, tokens.peek())
     return tree.LineFilter(operator, tuple(values), tuple(addresses))
 
 

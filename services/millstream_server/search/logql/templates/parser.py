@@ -7,12 +7,18 @@ once, so that the user sees one error instead of a label on every line.
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
+from difflib import get_close_matches
 from functools import lru_cache
 from typing import Literal, cast
 
 from millstream_server.search.logql.strings import unquote
 from millstream_server.search.logql.templates import nodes
-from millstream_server.search.logql.templates.functions.table import ARITIES, WITH_REGEX
+from millstream_server.search.logql.templates.functions.table import (
+    ARITIES,
+    NOW,
+    NOW_VARIABLE,
+    WITH_REGEX,
+)
 from millstream_server.search.logql.templates.functions.values import Value
 from millstream_server.search.logql.templates.tokens import TemplateToken, template_tokens
 from millstream_server.search.logql.units import parse_number
@@ -194,18 +200,17 @@ class _TemplateParser:
             arguments.append(self._operand())
         return tuple(arguments)
 
-    def _call(self, name: str, arguments: tuple[nodes.Expression, ...]) -> nodes.Call:
+    def _call(self, name: str, arguments: tuple[nodes.Expression, ...]) -> nodes.Expression:
         if name in _UNSUPPORTED_ACTIONS:
             raise ValueError(f"the action `{name}` is not supported")
         if name not in ARITIES:
-            raise ValueError(
-                f"the function `{name[:40]}` is not supported; "
-                f"to insert a label, write `.{name[:40]}`"
-            )
+            raise _unknown_function(name[:40], has_arguments=bool(arguments))
         if len(arguments) not in ARITIES[name]:
             raise ValueError(
                 f"`{name}` cannot take {len(arguments)} arguments; it needs {ARITIES[name].start}"
             )
+        if name == NOW and NOW_VARIABLE in self._slots:
+            return nodes.Variable(self._slots[NOW_VARIABLE])
         if name in WITH_REGEX:
             regex = arguments[0]
             if not isinstance(regex, nodes.Constant) or not isinstance(regex.value, str):
@@ -251,6 +256,14 @@ class _TemplateParser:
         if kind == "variable":
             return nodes.Variable(self._slot_of(text))
         return nodes.Constant(_CONSTANTS[text]) if text in _CONSTANTS else self._call(text, ())
+
+
+def _unknown_function(name: str, *, has_arguments: bool) -> ValueError:
+    problem = f"the function `{name}` is not supported"
+    if not has_arguments:
+        return ValueError(f"{problem}; to insert a label, write `.{name}`")
+    similar = get_close_matches(name, ARITIES, n=1, cutoff=0.8)
+    return ValueError(f"{problem}; did you mean `{similar[0]}`?" if similar else problem)
 
 
 def _number(text: str) -> int | float:

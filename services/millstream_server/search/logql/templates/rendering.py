@@ -9,6 +9,7 @@ from millstream_server.search.logql.templates.functions.limits import Budget, Te
 from millstream_server.search.logql.templates.functions.table import (
     FUNCTIONS,
     LINE,
+    NOW,
     SHORT_CIRCUITS,
     TIMESTAMP,
 )
@@ -117,6 +118,8 @@ class _Rendering:
             return self._line.text
         if call.name == TIMESTAMP:
             return Time(self._line.time_ns)
+        if call.name == NOW:
+            raise TemplateError("now: the time of the query has not been set")
         arguments = (self._value_of(argument, dot) for argument in call.arguments)
         if call.name not in SHORT_CIRCUITS:
             return FUNCTIONS[call.name].call(self._budget, list(arguments))

@@ -4,9 +4,11 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+from msgspec.structs import replace
+
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.search.logql.calls.context import QueryContext
-from millstream_server.search.logql.calls.searching import run_aggregation
+from millstream_server.search.logql.calls.searching import run_aggregation, without_tenant_matchers
 from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.series import Matrix
 from millstream_server.search.logql.syntax.tree import (
@@ -45,7 +47,8 @@ _LISTED_FAILURES_MAX = 3
 async def evaluate(context: QueryContext, query: MetricQuery, times_ns: range) -> Matrix | float:
     """Return the series of a query at some times, or its value if it is a scalar. Series are sorted
     by their labels, unless the query ranks them. Raises LogQLError and ServiceError."""
-    return await MetricEvaluator(partial(_range_samples, context), times_ns).value_of(query)
+    evaluator = MetricEvaluator(partial(_range_samples, context), times_ns)
+    return await evaluator.value_of(context.runnable(query))
 
 
 class MetricEvaluator:
@@ -131,7 +134,8 @@ async def _range_samples(
     matrix: Matrix = {}
     if not times_ns:
         return matrix
-    totals = SampleTotals(node, times_ns, summed, outer)
+    for_workers = replace(node, query=without_tenant_matchers(context, node.query))
+    totals = SampleTotals(for_workers, times_ns, summed, outer)
     query = scanned_query_of(node)
     failures = await run_aggregation(context, query, totals.windows.times_ms, totals)
     if failures:
@@ -144,4 +148,13 @@ async def _range_samples(
         )
     for _ in totals.write(matrix):
         await asyncio.sleep(0)
+    if _shows_lines(node, matrix, len(times_ns)):
+        context.matched_selectors.add(node.query.matchers)
     return matrix
+
+
+def _shows_lines(node: RangeAggregation, matrix: Matrix, step_count: int) -> bool:
+    """True if the result of an aggregation shows that it has found a line."""
+    if node.function == "absent_over_time":
+        return sum(map(len, matrix.values())) < step_count
+    return bool(matrix)

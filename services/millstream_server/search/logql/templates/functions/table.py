@@ -20,6 +20,9 @@ from millstream_server.search.logql.templates.functions.values import Value, typ
 
 LINE = "__line__"
 TIMESTAMP = "__timestamp__"
+NOW = "now"
+#: ``now`` stands for this variable, which the broker declares so that all scans use one time.
+NOW_VARIABLE = "$__now__"
 #: These functions evaluate their arguments only until the result is known.
 SHORT_CIRCUITS = ("and", "or")
 #: The first argument of these functions is a regular expression.
@@ -150,6 +153,6 @@ FUNCTIONS = {name: Function(name, each) for name, each in _IMPLEMENTATIONS.items
 #: The allowed numbers of arguments, also for the functions that ``rendering`` evaluates itself.
 ARITIES = (
     {name: function.arity for name, function in FUNCTIONS.items()}
-    | dict.fromkeys((LINE, TIMESTAMP), range(1))
+    | dict.fromkeys((LINE, TIMESTAMP, NOW), range(1))
     | dict.fromkeys(SHORT_CIRCUITS, range(1, sys.maxsize))
 )

@@ -1,0 +1,1 @@
+"""Rewrites a query on the broker, in terms of LogQL that workers can run. Does no I/O."""
