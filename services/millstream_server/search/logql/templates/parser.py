@@ -263,7 +263,9 @@ def _unknown_function(name: str, *, has_arguments: bool) -> ValueError:
     if not has_arguments:
         return ValueError(f"{problem}; to insert a label, write `.{name}`")
     similar = get_close_matches(name, ARITIES, n=1, cutoff=0.8)
-    return ValueError(f"{problem}; did you mean `{similar[0]}`?" if similar else problem)
+    if similar:
+        return ValueError(f"{problem}; did you mean `{similar[0]}`?")
+    return ValueError(f"{problem}; use a function of strings, numbers, dates or JSON")
 
 
 def _number(text: str) -> int | float:
