@@ -6,10 +6,11 @@ a message that always fails does not delay other alerts. Times are monotonic.
 A failed attempt is *unconfirmed* if somebody may have received the message nevertheless, as after a
 timeout. Retrying it like an outage would flood a receiver that works, and would keep the resolution
 from it. So such retries are few and far apart, and they end when the alert has a newer message.
+A new firing waits for no such retry at all.
 """
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
 import msgspec
@@ -17,6 +18,7 @@ import msgspec
 from millstream_server.alerts.delivery.failures import DeliveryFailure
 from millstream_server.alerts.delivery.group_timers import HOLD_MS_MAX
 from millstream_server.alerts.delivery.payloads.notification import Notification
+from millstream_server.runtime.text.quantities import counted
 
 PENDING_MAX = 1000
 AGE_MS_MAX = 24 * 3_600_000
@@ -104,7 +106,7 @@ class NotificationOutbox:
             return []
         entry = _PendingNotification(notification, notification.alert_id, now_ms)
         earlier = next(iter(self._entries_of(entry.alert_id)), None)
-        if earlier and _gives_way(earlier) and not earlier.is_in_flight:
+        if earlier and _gives_way(earlier, [entry]) and not earlier.is_in_flight:
             self._entries[notification.id] = entry
             return [self._drop_unconfirmed(earlier, now_ms)]
         if earlier and notification.is_reminder:
@@ -179,7 +181,7 @@ class NotificationOutbox:
         entry = self._entries[notification_id]
         if failure is None:
             del self._entries[notification_id]
-            if entry.notification.status == "firing" and not entry.notification.is_reminder:
+            if _is_new_firing(entry.notification):
                 self._fired_ms[entry.alert_id] = now_ms
             self._delivered += 1
             self._retry_at_ms = 0
@@ -201,9 +203,12 @@ class NotificationOutbox:
         # Like a duplicate, one deferred recipient must not keep the resolution from the others.
         if failure.may_have_arrived or entry.reached:
             entry.unconfirmed_attempts += 1
-            is_blocking = len(self._entries_of(entry.alert_id)) > 1
+            later = self._entries_of(entry.alert_id)[1:]
             is_last = entry.unconfirmed_attempts > len(UNCONFIRMED_PAUSES_MS)
-            if is_last or (_gives_way(entry) and (is_blocking or failure.is_persistent)):
+            is_hopeless = (
+                failure.is_persistent and entry.unconfirmed_attempts >= BLOCKING_ATTEMPTS_MAX
+            )
+            if is_last or is_hopeless or _gives_way(entry, later):
                 return [self._drop_unconfirmed(entry, now_ms)]
             entry.not_before_ms = now_ms + UNCONFIRMED_PAUSES_MS[entry.unconfirmed_attempts - 1]
         return []
@@ -267,7 +272,7 @@ class NotificationOutbox:
         assert entry.problem is not None
         reason = entry.problem.reason
         if not entry.reached:
-            reason += f"; each of {entry.unconfirmed_attempts} attempts may have arrived"
+            reason += f"; {counted(entry.unconfirmed_attempts, 'attempt')} may have arrived"
         return self._drop(entry, reason, now_ms)
 
     def _drop(self, entry: _PendingNotification, reason: str, now_ms: int) -> DeliveryOutcome:
@@ -279,8 +284,15 @@ class NotificationOutbox:
         return DeliveryOutcome(self._destination, entry.notification, reason)
 
 
-def _gives_way(entry: _PendingNotification) -> bool:
-    return entry.unconfirmed_attempts >= BLOCKING_ATTEMPTS_MAX
+def _gives_way(entry: _PendingNotification, waiting: Sequence[_PendingNotification]) -> bool:
+    """True if an entry should be dropped for the sake of the later entries of its alert."""
+    if any(_is_new_firing(each.notification) for each in waiting):
+        return entry.unconfirmed_attempts > 0
+    return bool(waiting) and entry.unconfirmed_attempts >= BLOCKING_ATTEMPTS_MAX
+
+
+def _is_new_firing(notification: Notification) -> bool:
+    return notification.status == "firing" and not notification.is_reminder
 
 
 def _message_of(entry: _PendingNotification) -> Notification:

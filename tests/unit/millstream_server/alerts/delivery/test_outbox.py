@@ -88,6 +88,25 @@ def test_a_resolution_does_not_wait_for_the_next_copy_of_its_firing():
     assert (dropped.notification, attempt(outbox, 60_000)) == (FIRING, [RESOLVED])
 
 
+@pytest.mark.parametrize("is_in_flight", [False, True])
+def test_a_new_firing_waits_for_no_retry_of_an_unconfirmed_resolution(is_in_flight):
+    outbox, again = outbox_with(RESOLVED), notification(id="again")
+    assert outbox.take(4, 0) == [RESOLVED]
+    ended = outbox.add(again, 1) if is_in_flight else []
+    ended += outbox.finish(RESOLVED.id, failure_of(504, "", TIME_MS), 2)
+    ended += [] if is_in_flight else outbox.add(again, 2)
+    assert [outcome.notification for outcome in ended] == [RESOLVED]
+    assert attempt(outbox, 2) == [again]
+
+
+def test_a_new_firing_lets_each_earlier_message_have_one_unconfirmed_attempt():
+    outbox, again = outbox_with(FIRING), notification(id="again")
+    assert attempt(outbox, 0, 504) + attempt(outbox, 5000, 504) == [FIRING] * 2
+    assert outbox.add(RESOLVED, 5000) == []
+    outbox.add(again, 5000)
+    assert [attempt(outbox, 5000, 504) for _ in range(2)] == [[RESOLVED], [again]]
+
+
 def test_an_unconfirmed_firing_is_retried_as_soon_as_the_receiver_works():
     outbox = unconfirmed_three_times()
     outbox.add(OTHER, 60_000)
