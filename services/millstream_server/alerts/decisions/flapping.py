@@ -2,8 +2,8 @@
 
 Two errors a minute at random times cross ``--above 10 --within 5m`` hundreds of times a day. The
 *periods* in which a condition holds do not depend on the rule's delays, so one run of the machine
-shows how often the rule would fire with each pair of delays. The shortest pair that ends the
-flapping is chosen, and the backtest verifies it with a second run.
+shows how often the rule would fire with each pair of delays. The shortest pair that is nearly as
+calm as the calmest one is chosen, and the backtest verifies it with a second run.
 
 No suggestion may hide an *incident*: a period in which a sender is silent, that lasts a whole
 window, or whose value reaches twice the threshold. With ``--above 0``, every period is an incident.
@@ -26,12 +26,14 @@ from millstream_server.search.standing.windows.model import Key
 _FLAPS_MIN = 5
 _FLAPS_SHARE_MIN = 0.2
 _CLOSE_MS_MIN = 300_000
-_DELAYS_S = (5, 10, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21_600)
-_FOR_MS_MAX = 600_000
+_FOR_MINUTES = (1, 2, 5, 10)
+_KEEP_FIRING_MINUTES = (5, 10, 15, 30, 60, 120, 360)
 # A new incident does not notify while the alert is kept firing, so that time has a limit too.
 _KEEP_FIRING_WINDOWS_MAX = 3
 # Delays are worth a suggestion if they divide the firings by at least this number.
 _REDUCTION_MIN = 2
+# Longer delays are not worth it if they save at most this share of the original firings.
+_NEGLIGIBLE_SHARE = 0.03
 _INCIDENT_FACTOR = 2
 # The choice of delays looks at this many periods, which limits how long it blocks the event loop.
 _COMPARED_MAX = 2000
@@ -102,16 +104,12 @@ class FlapDetector:
 
     def calmer_rule(self) -> EvaluatedRule | None:
         """Return the rule with the delays that are worth a second run, if there are any."""
-        total_max = self._predicted_firings(self._rule).total // _REDUCTION_MIN
-        calmest = None
-        for rule in sorted(self._candidates(), key=_cost_ms):
-            firings = self._predicted_firings(rule)
-            if firings.total <= total_max:
-                if not firings.is_flapping:
-                    return rule
-                calmest = rule
-                total_max = firings.total
-        return calmest
+        total = self._predicted_firings(self._rule)
+        rules = sorted(self._candidates(), key=_cost_ms)
+        totals = [self._predicted_firings(rule) for rule in rules]
+        total_max = min(total / _REDUCTION_MIN, min(totals) + max(1, total * _NEGLIGIBLE_SHARE))
+        calm = (rule for rule, left in zip(rules, totals, strict=True) if left <= total_max)
+        return next(calm, None)
 
     def improves_on(self, other: "FlapDetector") -> bool:
         """Return True if this run fired far less often than another, and missed no more
@@ -161,17 +159,18 @@ class FlapDetector:
             for period in self._periods
             if period.is_reported and self._is_incident(period)
         )
-        for_ms_max = min((rule.window_ms // 2, _FOR_MS_MAX, *lengths_ms))
+        for_ms_max = min((rule.window_ms // 2, *lengths_ms))
         if rule.kind == "silence" or rule.above <= 0:
             for_ms_max = 0
         keep_ms_max = _KEEP_FIRING_WINDOWS_MAX * self._close_ms
         for for_ms, keep_firing_ms in product(
-            _delays_ms(rule.for_ms, for_ms_max), _delays_ms(rule.keep_firing_ms, keep_ms_max)
+            _delays_ms(_FOR_MINUTES, rule.for_ms, for_ms_max),
+            _delays_ms(_KEEP_FIRING_MINUTES, rule.keep_firing_ms, keep_ms_max),
         ):
             yield replace(rule, for_ms=for_ms, keep_firing_ms=keep_firing_ms)
 
-    def _predicted_firings(self, rule: EvaluatedRule) -> FiringCount:
-        firings = FiringCount()
+    def _predicted_firings(self, rule: EvaluatedRule) -> int:
+        firings = 0
         # For each group that has fired, the end of the window that resolves its alert.
         resolves_ms: dict[Key, int] = {}
         for period in self._periods:
@@ -179,17 +178,16 @@ class FlapDetector:
             if quiet_ms > 0:
                 if period.last_end_ms - period.first_end_ms < rule.for_ms:
                     continue
-                firings.total += 1
-                firings.repeated += quiet_ms + rule.for_ms <= self._close_ms
+                firings += 1
             resolves_ms[period.key] = period.last_end_ms + self._step_ms + rule.keep_firing_ms
         return firings
 
 
 def _cost_ms(rule: EvaluatedRule) -> int:
     """A late page does more harm than a late resolution."""
-    return 2 * rule.for_ms + rule.keep_firing_ms
+    return 5 * rule.for_ms + rule.keep_firing_ms
 
 
-def _delays_ms(current_ms: int, delay_ms_max: int) -> Sequence[int]:
-    delays_ms = (delay_s * 1000 for delay_s in _DELAYS_S)
+def _delays_ms(minutes: Sequence[int], current_ms: int, delay_ms_max: int) -> Sequence[int]:
+    delays_ms = (count * 60_000 for count in minutes)
     return [current_ms, *(ms for ms in delays_ms if current_ms < ms <= delay_ms_max)]

@@ -59,6 +59,20 @@ def test_errors_that_average_the_threshold_get_delays_that_end_the_flapping(seed
     assert not second.firings.is_flapping
 
 
+@pytest.mark.parametrize("seed", range(3))
+def test_a_suggestion_has_round_delays_and_is_nearly_as_calm_as_a_long_one(seed):
+    random = Random(seed)
+    minutes = (minute for minute in range(HOURS * 60) for _ in range(random.randint(0, 3)))
+    lines = [60 * (minute + random.random()) for minute in minutes]
+    first = run(RULE, lines)
+    calmer = first.calmer_rule()
+    assert calmer.for_ms % 60_000 == calmer.keep_firing_ms % 300_000 == 0
+    patient = run(replace(RULE, keep_firing_ms=900_000), lines)
+    second = run(calmer, lines)
+    assert second.improves_on(first)
+    assert second.firings.total <= patient.firings.total + 2
+
+
 def test_separate_incidents_are_no_flapping():
     bursts = [hour * 3600 + 60 for hour in range(HOURS) for _ in range(30)]
     detector = run(RULE, bursts)
