@@ -36,6 +36,8 @@ class Column:
     right: bool = False
     # If false, a narrow terminal wraps only the other columns.
     wraps: bool = True
+    # The values are names with commas between them. A terminal shows each name on its own line.
+    stacks: bool = False
 
 
 @dataclass(frozen=True)
@@ -178,10 +180,14 @@ class Output:
                 column.title,
                 justify="right" if column.right else "left",
                 overflow="fold",
-                no_wrap=not column.wraps,
+                no_wrap=column.stacks or not column.wraps,
             )
         for row in cells:
-            drawn.add_row(*(Text(cell) for cell in row))
+            texts = (
+                cell.replace(",", ",\n") if column.stacks else cell
+                for cell, column in zip(row, columns, strict=True)
+            )
+            drawn.add_row(*map(Text, texts))
         Console(file=self.stdout, no_color=not self.color, highlight=False).print(drawn)
 
     def _yaml(self, document: Any) -> None:

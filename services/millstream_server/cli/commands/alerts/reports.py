@@ -30,7 +30,7 @@ _RULE_COLUMNS = (
     Column("state", "state"),
     _VALUE,
     Column("condition", "condition"),
-    Column("notifies", "notifies"),
+    Column("notifies", "notifies", stacks=True),
     *(Column(key, key, wide=True) for key in ("since", "reminder", "topics", "query", "owner")),
 )
 _EVENT_COLUMNS = (

@@ -123,3 +123,13 @@ def test_a_note_wraps_only_on_a_terminal_and_keeps_words_commands_and_times_whol
     termios.tcsetwinsize(writing, (24, 30))
     with open(reading), open(writing, "w") as terminal:
         assert wrapped_for(terminal, text) == f"The rule's note has\n{piece}"
+
+
+def test_a_narrow_terminal_keeps_the_names_of_a_stacked_column_whole(monkeypatch):
+    monkeypatch.setenv("COLUMNS", "50")
+    names = ["team-payments-oncall", "team-checkout-email", "alertmanager"]
+    columns = [Column("condition", "condition"), Column("notifies", "notifies", stacks=True)]
+    terminal = Terminal()
+    table = Table(columns, [{"condition": "count > 10 in 5m, " * 4, "notifies": names}])
+    Output(stdout=terminal, color=False).show(None, table)
+    assert all(name in terminal.getvalue() for name in names)
