@@ -26,11 +26,11 @@ def page() -> str:
         for rule in group["rules"]
     )
     return f"""\
-# Alerts
+# Prometheus alerting rules
 
 {NOTE}
 
 These are the rules of [`alerts.yml`](../../{_RULES}). See [Monitoring](../operating/monitoring.md) to load them, and
-[Troubleshooting](../operating/troubleshooting.md) for the longer procedures.
+[Troubleshooting](../operating/troubleshooting.md) for the longer procedures. For rules on log lines, see [Alerts](../logs/alerts.md).
 
 {table(("alert", "severity", "after", "summary", "first action"), rows)}"""
