@@ -83,9 +83,30 @@ class GetEvaluationResponse(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class WrongClockMsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     RULES_FIELD_NUMBER: _builtins.int
     DELIVERY_ERRORS_FIELD_NUMBER: _builtins.int
     HISTORY_ERROR_FIELD_NUMBER: _builtins.int
+    WRONG_CLOCK_MS_FIELD_NUMBER: _builtins.int
     history_error: _builtins.str
     """Why the history lacks events. Empty: it is up to date."""
     @_builtins.property
@@ -96,16 +117,21 @@ class GetEvaluationResponse(_message.Message):
     def delivery_errors(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """Why deliveries fail, by the name of the destination."""
 
+    @_builtins.property
+    def wrong_clock_ms(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """When a line from a wrong clock last arrived, by the names of the topics that have had one."""
+
     def __init__(
         self,
         *,
         rules: _abc.Mapping[_builtins.str, Global___EvaluatedRule] | None = ...,
         delivery_errors: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         history_error: _builtins.str = ...,
+        wrong_clock_ms: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["delivery_errors", b"delivery_errors", "history_error", b"history_error", "rules", b"rules"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["delivery_errors", b"delivery_errors", "history_error", b"history_error", "rules", b"rules", "wrong_clock_ms", b"wrong_clock_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -129,7 +155,7 @@ class EvaluatedRule(_message.Message):
     awaits_field: _builtins.bool
     """True if the state is unknown only because no line has had a field of the rule yet, and nothing suggests a mistake."""
     has_untimely_lines: _builtins.bool
-    """True if a topic of the rule has recently had late lines, or a sender with a wrong clock."""
+    """True if the rule has recently matched lines of a wrong clock, or recent lines that were taken for an import."""
     @_builtins.property
     def status(self) -> _alert_service_pb2.AlertStatus:
         """The state."""

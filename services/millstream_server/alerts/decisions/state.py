@@ -1,6 +1,7 @@
 """The state of a rule, and its events. These classes are the format of ``__alert_state``: a field
 may be added with a default, but not renamed."""
 
+from collections.abc import Set
 from itertools import chain
 from typing import Literal
 
@@ -88,6 +89,15 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
     parser_fields: tuple[str, ...] = ()
     #: Identifies the parsers with which none of those fields was lost.
     parsers_checksum: int = 0
+    #: The fields that the rule has warned about, and that no line has had since.
+    missing_fields: tuple[str, ...] = ()
+
+    def note_missing_fields(self, reported: Set[str], unseen: Set[str]) -> bool:
+        """Update ``missing_fields``, and return True if they have changed. A rule that reloads its
+        window forgets its warnings, but that is no evidence that the fields exist."""
+        before = self.missing_fields
+        self.missing_fields = tuple(sorted({*before, *reported} & unseen))
+        return self.missing_fields != before
 
     def active(self) -> dict[Key, Alert]:
         """Return the pending and firing groups whose condition held in the last window."""

@@ -55,7 +55,7 @@ def status_of(
         status.since_ms = min(alert.since_ms for alert in alerts)
     elif machine.gap is not None or not machine.has_decided:
         status.error = status.error or "the rule has not been evaluated yet"
-    elif is_doubtful and not state.has_matched:
+    elif (is_doubtful or state.missing_fields) and not state.has_matched:
         status.error = DOUBTFUL
     elif state.expected == {}:
         status.error = "no group has logged yet, so none can fall silent"

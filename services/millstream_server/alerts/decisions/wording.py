@@ -6,7 +6,11 @@ from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, Status
 from millstream_server.logs.line.fields import LineField
 from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_duration, format_timestamp
+from millstream_server.runtime.text.time_formats import (
+    format_duration,
+    format_rough_duration,
+    format_timestamp,
+)
 from millstream_server.search.language.groups import condition_for
 
 EXAMPLES_MAX = 5
@@ -18,7 +22,7 @@ def summary(rule: EvaluatedRule, alert: Alert, status: Status) -> str:
     # A reminder is about the lines that have kept the alert firing since.
     if not alert.past_ms or status != "firing" or alert.reminded_ms:
         return sentence
-    delay = format_duration(alert.delay_ms)
+    delay = format_rough_duration(alert.delay_ms)
     return f"{sentence}, at {format_timestamp(alert.past_ms)} (the lines arrived {delay} late)"
 
 
@@ -47,6 +51,11 @@ def _transition(rule: EvaluatedRule, alert: Alert, status: Status) -> str:
         return f"{rule.statistic} has no value in {window}"
     value = f"{rule.statistic} is {_number(alert.value)} in {window}" if rule.statistic else lines
     return f"{value}, {'above' if is_firing else 'no longer above'} {_number(rule.above)}"
+
+
+def clock_error(lag_ms: int) -> str:
+    """Describe a clock by the lag of its lines, such as ``2h behind``."""
+    return f"{format_rough_duration(abs(lag_ms))} {'behind' if lag_ms > 0 else 'ahead'}"
 
 
 def overflow_message(rule: EvaluatedRule, alerts: Sequence[Alert]) -> str:

@@ -14,19 +14,19 @@ from msgspec.structs import replace
 from millstream_server.alerts.decisions.backlogs import BacklogReplay, ReplayOutcome, may_matter
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.alerts.evaluator.context import AlertContext
+from millstream_server.alerts.evaluator.matching_lines import LineSearch, matching_lines
 from millstream_server.alerts.evaluator.rule_runner import RuleRunner
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.search.standing.arrivals.ranges import ArrivalRange, LineSelection
 from millstream_server.search.standing.arrivals.topic import TopicArrivals
 from millstream_server.search.standing.service import StandingQueries
-from millstream_server.search.standing.windows.model import Key, StandingQuery
+from millstream_server.search.standing.windows.model import Key
 
 _log = structlog.get_logger()
 _SLICE_S = 0.002
-_MINUTE_MS = 60_000
 # A backlog whose lines cannot all be read is retried for this long, and then judged as it is.
-_PATIENCE_MS = 5 * _MINUTE_MS
+_PATIENCE_MS = 5 * 60_000
 
 
 class _Backlog(NamedTuple):
@@ -126,23 +126,14 @@ class BacklogJudge:
         ]
         if not candidates:
             return []
-        times_ms = backlog.lines.times_ms
-        end_ms = times_ms.stop + -times_ms.stop % _MINUTE_MS
-        # The start of a long window is rounded up, so this one has time to spare.
-        window_ms = 2 * (len(times_ms) // _MINUTE_MS + 2) * _MINUTE_MS
-        whole = StandingQuery(topics=(name,), window_ms=window_ms, step_ms=_MINUTE_MS)
-        queries = []
+        searches = []
         for runner, access in candidates:
             rule = runner.machine.state.rule
             fields = rule.group_by if rule.kind == "silence" else ()
-            queries.append((replace(whole, query=rule.query, fields=fields), access))
+            searches.append(LineSearch(rule.query, access, fields))
         selection = LineSelection(only=backlog.lines, skipped=backlog.topic.slow_clocks)
-        found = await self._queries.read_past(
-            queries,
-            range(end_ms, end_ms + 1),
-            {backlog.topic_id: selection},
-        )
-        windows = [series.window(end_ms) for series in found]
+        found = await matching_lines(self._queries, backlog.topic_id, name, selection, searches)
+        windows = [window for _, window in found]
         if any(gap.kind == "unavailable" for window in windows for gap in window.gaps):
             self._retry_if_recent(backlog)
         return [

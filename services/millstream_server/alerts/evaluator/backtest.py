@@ -1,7 +1,7 @@
 """Runs a rule's state machine over the past."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
@@ -33,10 +33,15 @@ _RECENT_STEP_MS = 60_000
 
 
 async def backtest(
-    context: SearchContext, definition: pb.AlertRule, period: range, caller: Caller
+    context: SearchContext,
+    definition: pb.AlertRule,
+    period: range,
+    caller: Caller,
+    wrong_clock_ms: Mapping[str, int],
 ) -> pb.TestAlertRuleResponse:
     """Return the firings of a rule that was created at the start of a period. The period's step is
-    the interval of live evaluation. Raises ServiceError."""
+    the interval of live evaluation. ``wrong_clock_ms`` has the time at which each topic last had a
+    line from a wrong clock. Raises ServiceError."""
     rule = rule_of(AlertRuleRecord(rule=definition, updated_ms=period.start))
     step_ms = _step_ms(rule, period)
     if rule.kind == "silence":
@@ -57,6 +62,14 @@ async def backtest(
     first_run = await _run(machine, series, last_ms, report.update)
     response.warnings.extend(series.warnings)
     response.warnings.extend(f"The test is incomplete: {gap}." for gap in report.gaps.values())
+    topics = (
+        {each.place.topic for each in series.reader.coverage.partitions} if series.reader else ()
+    )
+    if skewed := sorted(name for name in topics if wrong_clock_ms.get(name, -1) >= period.start):
+        response.warnings.append(
+            f"A sender of {', '.join(skewed)} has a wrong clock. A live rule counts its lines when "
+            "they arrive, but this test uses their timestamps, so it may miss them."
+        )
     if first_run.firings.is_flapping:
         response.warnings.append(first_run.warning())
         remaining_s = caller.remaining_s()

@@ -131,8 +131,9 @@ class AlertEvaluator(Collector):
         from millstream_server.alerts.evaluator.backtest import backtest
 
         period = range(since_ms, until_ms, self._context.config.interval_ms)
+        wrong_clock_ms = (await self.overview()).report.wrong_clock_ms
         async with self._backtests:
-            return await backtest(self._context.search, rule, period, caller)
+            return await backtest(self._context.search, rule, period, caller, wrong_clock_ms)
 
     async def likely_mistakes(self, rule: alert_pb.AlertRule, caller: Caller) -> list[str]:
         """Return warnings about a valid rule, such as a misspelt field. Raises ServiceError."""

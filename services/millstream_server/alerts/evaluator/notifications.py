@@ -4,15 +4,18 @@ from collections.abc import Sequence
 
 from millstream.v1.search_service_pb2 import SearchHit
 from millstream_metadata import catalog
-from millstream_server.alerts.decisions.state import TransitionEvent
+from millstream_server.alerts.decisions.state import Alert, TransitionEvent
 from millstream_server.alerts.decisions.status import Signatures, firing_of
-from millstream_server.alerts.decisions.wording import group_of
+from millstream_server.alerts.decisions.wording import clock_error, group_of
 from millstream_server.alerts.delivery.payloads.links import rule_link, search_link
 from millstream_server.alerts.delivery.payloads.notification import (
     Destination,
     Notification,
     NotificationSample,
+    SampleParts,
 )
+from millstream_server.alerts.delivery.payloads.text import shortened
+from millstream_server.search.standing.arrivals.ranges import LATE_MS
 
 _SAMPLE_LENGTH_MAX = 4000
 
@@ -38,15 +41,23 @@ def notification_of(
     cluster: str,
     console_url: str,
 ) -> Notification:
-    """Return the notification, with ``hits`` as its sample lines."""
+    """Return the notification, with ``hits`` as the lines of the alert's samples."""
     rule = event.rule
     alert = event.alert
+    lags_ms = _clock_lags_ms(alert, hits)
+    summary = event.message
+    if (worst_ms := max(lags_ms, key=abs, default=0)) and event.status == "firing":
+        summary += f" (a sender's clock is {clock_error(worst_ms)})"
     if alert.role == "group":
         # The link of a silence shows the last lines before it.
         since_ms = (
             alert.last_line_ms or (alert.past_ms or alert.since_ms) - rule.for_ms
         ) - rule.window_ms
         until_ms = event.time_ms if event.status == "resolved" else None
+        if worst_ms:
+            # A search selects lines by their timestamps.
+            since_ms = max(0, since_ms - max(lags_ms) - LATE_MS)
+            until_ms = (until_ms or event.time_ms + rule.window_ms) - min(lags_ms) + LATE_MS
         query = firing_of(rule, alert, signatures).query
         link = search_link(console_url, rule.topics, query, since_ms, until_ms)
     else:
@@ -58,7 +69,7 @@ def notification_of(
         rule=rule.name,
         kind="error" if alert.role == "failure" else rule.kind,
         status=event.status,
-        summary=event.message,
+        summary=summary,
         started_ms=alert.since_ms,
         at_ms=event.time_ms,
         group=group_of(rule, alert),
@@ -68,19 +79,38 @@ def notification_of(
         count=alert.count,
         value=alert.value,
         threshold=rule.above if rule.kind == "threshold" and alert.role != "failure" else None,
-        samples=tuple(map(_sample_of, hits)),
+        samples=tuple(map(_sample_of, hits)) if event.status == "firing" else (),
         link=link,
         is_reminder=event.is_reminder,
     )
 
 
+def _clock_lags_ms(alert: Alert, hits: Sequence[SearchHit]) -> list[int]:
+    """Return how long after its timestamp each line counted. Only a wrong clock causes a lag."""
+    counted_ms = {(each.topic, each.partition, each.offset): each.time_ms for each in alert.samples}
+    return [
+        counted_ms[hit.topic, hit.record.partition, hit.record.offset] - hit.record.timestamp_ms
+        for hit in hits
+    ]
+
+
 def _sample_of(hit: SearchHit) -> NotificationSample:
     record = hit.record
     line = hit.line
+    parts = None
     if line.structured and line.message:
         exception = ": ".join(filter(None, (line.exception_type, line.exception_message)))
         others = line.other_json if line.other_json != "{}" else ""
         text = " ".join(filter(None, (line.level, line.service, line.message, exception, others)))
+        # A message that has the stack trace already shows the exception.
+        has_exception = bool(exception) and exception not in line.message
+        parts = SampleParts(
+            origin=", ".join(filter(None, (line.level, line.service)))[:_SAMPLE_LENGTH_MAX],
+            message=shortened(line.message, _SAMPLE_LENGTH_MAX),
+            exception_type=line.exception_type[:_SAMPLE_LENGTH_MAX] if has_exception else "",
+            exception_message=line.exception_message if has_exception else "",
+            fields=shortened(others, _SAMPLE_LENGTH_MAX),
+        )
     else:
         text = record.value_text or record.value.decode(errors="replace")
     return NotificationSample(
@@ -88,5 +118,6 @@ def _sample_of(hit: SearchHit) -> NotificationSample:
         partition=record.partition,
         offset=record.offset,
         timestamp_ms=record.timestamp_ms,
-        text=text[:_SAMPLE_LENGTH_MAX],
+        text=shortened(text, _SAMPLE_LENGTH_MAX),
+        parts=parts,
     )

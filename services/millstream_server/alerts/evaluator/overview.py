@@ -62,7 +62,7 @@ class AlertOverview(NamedTuple):
                 FindingCode.ALERT_LINES_LATE,
                 Severity.WARNING,
                 late,
-                "received late lines, or lines from a wrong clock",
+                "matched lines from a wrong clock, or recent lines that came too late to fire",
             ),
         ):
             if names:

@@ -166,7 +166,7 @@ class EventPublisher:
     async def _build(self, event: TransitionEvent, deadline_s: float) -> Notification:
         context = self._context
         runner = self._runners.get(event.rule.rule_id)
-        readable = runner.readable if runner and event.status == "firing" else ()
+        readable = runner.readable if runner else ()
         lines = [line for line in event.alert.samples if line.topic in readable]
         async with self._reads:
             left_s = deadline_s - asyncio.get_running_loop().time()

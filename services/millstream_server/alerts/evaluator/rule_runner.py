@@ -1,13 +1,14 @@
 """Feeds the values of one rule to its state machine."""
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 
 import structlog
 
 from millstream.v1.alert_service_pb2 import AlertStatus
 from millstream_metadata.image import Image
 from millstream_protocol.errors import ServiceError
+from millstream_server.alerts.decisions.arrival_warnings import ArrivalWarning, ArrivalWarnings
 from millstream_server.alerts.decisions.machine import RuleMachine
 from millstream_server.alerts.decisions.status import status_of
 from millstream_server.alerts.evaluator.context import AlertContext
@@ -47,6 +48,7 @@ class RuleRunner:
         self._image: Image | None = None
         self._has_logged_error = False
         self._next_preference_ms = 0
+        self.arrival_warnings = ArrivalWarnings()
 
     @property
     def access(self) -> Access | None:
@@ -55,23 +57,23 @@ class RuleRunner:
 
     @property
     def has_untimely_lines(self) -> bool:
-        """True if one of the rule's topics has late lines, or a sender with a wrong clock."""
-        warnings = () if self._series is None else self._series.arrival_warnings
-        return any(warning.is_problem for warning in warnings)
+        """True if the rule matches untimely lines on which a person must act."""
+        return any(warning.needs_action for warning in self._current_arrival_warnings())
 
     def status(self, listed_max: int) -> AlertStatus:
         """Describe the rule, with at most this many groups."""
         series = self._series
         warnings = [] if series is None else series.warnings
         is_doubtful = series is not None and any(map(series.shows_mistake, warnings))
+        warnings += [warning.text for warning in self._current_arrival_warnings()]
         return status_of(self.machine, warnings, listed_max, is_doubtful=is_doubtful)
 
-    def may_await_rare_lines(self, warnings: Iterable[str]) -> bool:
+    def may_await_rare_lines(self) -> bool:
         """Return True if rare lines could explain all the warnings that show a mistake."""
         series = self._series
         if series is None or series.reader is None:
             return False
-        mistakes = filter(series.shows_mistake, warnings)
+        mistakes = filter(series.shows_mistake, series.warnings)
         return all(map(series.reader.diagnosis.may_await_rare_lines, mistakes))
 
     def tick(
@@ -98,6 +100,10 @@ class RuleRunner:
         """Stop the current tick, because the rule was changed or deleted."""
         if self._task is not None:
             self._task.cancel()
+
+    def _current_arrival_warnings(self) -> list[ArrivalWarning]:
+        now_ms = self._context.clock.wall_ms()
+        return self.arrival_warnings.current(self.machine.state.rule, self.readable, now_ms)
 
     def _register(self, now_ms: int) -> StandingSeries:
         context = self._context
@@ -154,6 +160,8 @@ class RuleRunner:
         if (reader := series.reader) is not None:
             unseen = reader.diagnosis.unseen_fields
             machine.check_fields(reader.parser_fields(), unseen, reader.parsers_checksum())
+            reported = reader.diagnosis.explained_fields
+            machine.has_changed |= machine.state.note_missing_fields(reported, unseen)
         try:
             for _ in machine.advance(series, now_ms):
                 await asyncio.sleep(0)

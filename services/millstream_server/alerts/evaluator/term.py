@@ -20,6 +20,7 @@ from millstream_server.alerts.decisions.erased_groups import ErasedGroups
 from millstream_server.alerts.decisions.rule import EvaluatedRule, rule_of
 from millstream_server.alerts.decisions.status import AWAITS_FIELD, DOUBTFUL
 from millstream_server.alerts.delivery.outbox import DROP_REPORT_MS
+from millstream_server.alerts.evaluator.arrival_watch import ArrivalWatch
 from millstream_server.alerts.evaluator.backlog_judge import BacklogJudge
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.evaluator.publisher import EventPublisher
@@ -96,6 +97,10 @@ class EvaluatorTerm:
                     self._context, self._queries, self._runners, self._has_changes.set
                 )
                 tasks.create_task(judge.run(), name="alert-backlogs")
+                watch = ArrivalWatch(self._queries, self._runners)
+                tasks.create_task(
+                    watch.run(self._context.config.interval_ms), name="alert-arrivals"
+                )
                 while True:
                     await self._wait_for_tick(self._tick(tasks))
         finally:
@@ -115,6 +120,9 @@ class EvaluatorTerm:
         response = pb.GetEvaluationResponse(
             delivery_errors=errors, history_error=self.publisher.history_error
         )
+        for topic in self._queries.all_arrivals().values():
+            if topic.wrong_clock_ms:
+                response.wrong_clock_ms[topic.name] = topic.wrong_clock_ms
         dropped = self._ledger.dropped_events
         if dropped and self._clock.wall_ms() - self._ledger.dropped_ms < DROP_REPORT_MS:
             response.history_error = f"{counted(dropped, 'event')} exceeded its backlog"
@@ -128,7 +136,7 @@ class EvaluatorTerm:
             status.delivery_error = "; ".join(failed)
             evaluated = response.rules[rule_id]
             evaluated.updated_ms = rule.updated_ms
-            if status.error == DOUBTFUL and runner.may_await_rare_lines(status.warnings):
+            if status.error == DOUBTFUL and runner.may_await_rare_lines():
                 evaluated.awaits_field = True
                 status.error = AWAITS_FIELD
             evaluated.is_doubtful = status.error == DOUBTFUL or runner.machine.lacks_field

@@ -122,6 +122,15 @@ def format_duration(duration_ms: int) -> str:
     return text or f"{duration_ms}ms"
 
 
+def format_rough_duration(duration_ms: int) -> str:
+    """A measured duration, rounded for a sentence. Time zones differ by quarters of an hour."""
+    if duration_ms >= 730 * _MS["d"]:
+        return f"{round(duration_ms / _MS['d'] / 365.25):,} years"
+    steps_ms = ((2 * _MS["d"], _MS["d"]), (_MS["h"], 15 * _MS["m"]), (90 * _MS["s"], _MS["m"]))
+    step_ms = next((step for least_ms, step in steps_ms if duration_ms >= least_ms), _MS["s"])
+    return format_duration(round(duration_ms / step_ms) * step_ms or duration_ms)
+
+
 def format_timestamp(timestamp_ms: int) -> str:
     """A point in time as ISO 8601 in UTC with milliseconds."""
     try:

@@ -79,6 +79,10 @@ class StandingQueries:
         """Return what is known about the untimely lines of a topic, unless it has been deleted."""
         return self._progress.arrivals.get(topic_id)
 
+    def all_arrivals(self) -> dict[bytes, TopicArrivals]:
+        """Return ``arrivals`` for each topic that a query has read, by its id."""
+        return dict(self._progress.arrivals)
+
     def take_backlogs(self) -> list[tuple[bytes, ArrivalRange]]:
         """Return the backlogs that have become due, each with the id of its topic."""
         return self._progress.take_backlogs()

@@ -38,6 +38,18 @@ class HttpPost(msgspec.Struct, frozen=True, kw_only=True):
         return f"HttpPost({len(self.body)} bytes)"
 
 
+class SampleParts(msgspec.Struct, frozen=True, kw_only=True):
+    """The parts of a structured line that are shown to people."""
+
+    #: The level and the service.
+    origin: str = ""
+    message: str
+    exception_type: str = ""
+    exception_message: str = ""
+    #: The other fields, as a JSON object.
+    fields: str = ""
+
+
 class NotificationSample(msgspec.Struct, frozen=True, kw_only=True):
     """A line that contributed to an alert."""
 
@@ -45,7 +57,9 @@ class NotificationSample(msgspec.Struct, frozen=True, kw_only=True):
     partition: int
     offset: int
     timestamp_ms: int
+    #: The line, or the parts of a structured line with spaces between them.
     text: str
+    parts: SampleParts | None = None
 
 
 class Notification(msgspec.Struct, frozen=True, kw_only=True):

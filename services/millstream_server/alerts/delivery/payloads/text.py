@@ -9,7 +9,11 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import TypeVar
 
-from millstream_server.alerts.delivery.payloads.notification import SAMPLES_MAX, Notification
+from millstream_server.alerts.delivery.payloads.notification import (
+    SAMPLES_MAX,
+    Notification,
+    NotificationSample,
+)
 from millstream_server.runtime.text.control_characters import visible, visible_lines
 
 LINK_TITLE = "Open in the console"
@@ -47,8 +51,30 @@ def details(notification: Notification, length_max: int = _LENGTH_MAX) -> list[s
         lines.append(f"Pattern: {notification.pattern}")
     elif group := notification.group:
         lines.append("Group: " + ", ".join(f"{name}={value}" for name, value in group.items()))
-    lines += (f"Sample: {sample.text}" for sample in notification.samples[:SAMPLES_MAX])
+    lines += (_sample_text(sample, length_max) for sample in notification.samples[:SAMPLES_MAX])
     return [excerpt(line, length_max) for line in lines]
+
+
+def _sample_text(sample: NotificationSample, length_max: int) -> str:
+    """Give each part of a structured line its own label and row. The parts are not adjacent in the
+    stored line, so a search would not find a phrase that spans two of them."""
+    parts = sample.parts
+    if parts is None:
+        return f"Sample: {sample.text}"
+    rest = ""
+    if parts.exception_type or parts.exception_message:
+        label = _label("Exception", parts.exception_type, length_max)
+        rest += f"\n{label}: {shortened(parts.exception_message, length_max // 4)}".rstrip(": ")
+    if parts.fields:
+        rest += f"\nFields: {shortened(parts.fields, length_max // 4)}"
+    first = f"{_label('Sample', parts.origin, length_max)}: {parts.message.rstrip()}"
+    # ``excerpt`` indents each further row by two characters.
+    left = length_max - len(rest) - 2 * rest.count("\n")
+    return shortened(first, max(left, _LENGTH_MIN)) + rest
+
+
+def _label(name: str, remark: str, length_max: int) -> str:
+    return f"{name} ({shortened(remark, length_max // 6)})" if remark else name
 
 
 def report(notification: Notification, length_max: int = _LENGTH_MAX) -> str:

@@ -4,7 +4,6 @@ from collections.abc import Sequence
 from itertools import chain
 
 from millstream_server.runtime.rpc.access import Access
-from millstream_server.search.standing.arrivals.topic import ArrivalWarning
 from millstream_server.search.standing.reading.reader import QueryReader
 from millstream_server.search.standing.windows.grid import BucketGrid
 from millstream_server.search.standing.windows.model import (
@@ -15,7 +14,6 @@ from millstream_server.search.standing.windows.model import (
     WindowGap,
 )
 
-_ARRIVAL_WARNINGS_MAX = 4
 _NOT_STARTED = WindowGap("loading", "the lines of this period have not been read")
 _CUT = WindowGap(
     "cut",
@@ -43,16 +41,7 @@ class StandingSeries:
         """Sentences that explain why the query may not count the lines that its author meant."""
         if self.reader is None:
             return []
-        of_arrivals = [warning.text for warning in self.arrival_warnings]
-        return self.reader.warnings() + self.topic_warnings + self.permission_warnings + of_arrivals
-
-    @property
-    def arrival_warnings(self) -> list[ArrivalWarning]:
-        """A few warnings about the untimely lines of the query's topics, the problems first."""
-        partitions = self.reader.coverage.partitions if self.reader else ()
-        topics = dict.fromkeys(partition.arrivals for partition in partitions)
-        warnings = [warning for topic in topics for warning in topic.warnings]
-        return sorted(warnings, key=lambda warning: not warning.is_problem)[:_ARRIVAL_WARNINGS_MAX]
+        return self.reader.warnings() + self.topic_warnings + self.permission_warnings
 
     @property
     def rejection(self) -> str:
@@ -65,8 +54,6 @@ class StandingSeries:
     def shows_mistake(self, warning: str) -> bool:
         """True if a warning concerns the query, such as a misspelt field, and not some lines."""
         if self.reader is None or warning in self.permission_warnings:
-            return False
-        if any(warning == each.text for each in self.arrival_warnings):
             return False
         return not self.reader.is_about_lines(warning)
 

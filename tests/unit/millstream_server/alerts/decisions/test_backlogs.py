@@ -41,7 +41,7 @@ def at(time_s):
 def test_a_backlog_fires_once_with_its_worst_window_and_resolves_after_a_failover():
     world = World(above=2)
     [message] = deliver(world, [100, 101, 102, 400, 401, 402, 403])
-    assert message == f"4 lines in 30s, above 2, at {at(405)} (the lines arrived 9m57s late)"
+    assert message == f"4 lines in 30s, above 2, at {at(405)} (the lines arrived 10m late)"
     assert world.run(1020) == [("firing", "group", 1010)]
     world.fail_over()
     assert world.run(1200) == [("resolved", "group", 1045)]

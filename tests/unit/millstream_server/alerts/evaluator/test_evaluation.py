@@ -6,6 +6,7 @@ import sys
 import time
 from contextlib import contextmanager
 from itertools import count
+from urllib.parse import parse_qsl
 
 import pytest
 
@@ -22,6 +23,7 @@ from millstream.testing import Cluster
 from millstream_server.alerts.decisions import machine, silence
 from millstream_server.alerts.evaluator import backtest, term
 from millstream_server.runtime.text.time_formats import format_timestamp
+from millstream_server.search.standing.arrivals import clocks
 from millstream_server.search.standing.arrivals import topic as arrivals
 from tests.fakes.webhook import Webhook
 from tests.waiting import wait_until
@@ -98,7 +100,7 @@ def site(cluster):
         yield site
 
 
-def test_late_lines_notify_with_their_true_time_and_show_in_the_health(site, monkeypatch):
+def test_late_lines_notify_with_their_true_time_and_need_no_action(site, monkeypatch):
     monkeypatch.setattr(arrivals, "_QUIET_MS", 500)
     site.create("errors", "level=error", above=1, window_ms=1000)
     site.create("unseen", kind="new_pattern", window_ms=1000)
@@ -111,9 +113,63 @@ def test_late_lines_notify_with_their_true_time_and_show_in_the_health(site, mon
     assert len(firing["samples"]) == 2
     assert site.received(rule="unseen", status="firing")["pattern"] == "Disk is full"
     site.received(rule="errors", status="resolved")
-    assert "late" in site.admin.describe_alert("unaffected").warnings[0]
-    assert "errors" in site.finding("ALERT_LINES_LATE")
+    [warning] = wait_until(lambda: site.admin.describe_alert("errors").warnings)
+    assert "arrived up to 10m late" in warning
+    assert not site.admin.describe_alert("unaffected").warnings
+    assert not site.finding("ALERT_LINES_LATE")
     assert len(site.webhook.accepted(status="firing")) == 2
+
+
+@pytest.mark.parametrize(("hours", "needs_action"), [(2, True), (48, False)])
+def test_only_the_rules_that_match_an_import_warn_about_it(site, monkeypatch, hours, needs_action):
+    monkeypatch.setattr(arrivals, "_QUIET_MS", 500)
+    site.create("errors", "level=error", above=0)
+    site.create("unaffected", "level=fatal", above=0)
+    site.log(now_ms() - hours * HOUR_MS)
+    [warning] = wait_until(lambda: site.admin.describe_alert("errors").warnings)
+    assert "taken for an import" in warning
+    assert warning.endswith("This warning ends 15m after the last such line.")
+    assert ("(errors)" in site.finding("ALERT_LINES_LATE")) == needs_action
+
+    site.create("younger", "level=error", above=0)
+    site.create("infos", "level=info", above=0)
+    site.log(now_ms() - hours * HOUR_MS, level="info")
+    wait_until(lambda: site.admin.describe_alert("infos").warnings)
+    assert not site.evaluated("younger", 500).warnings
+    assert not site.admin.describe_alert("unaffected").warnings
+    assert not site.webhook.requests
+
+
+@pytest.mark.parametrize(
+    ("lag_ms", "error"), [(2 * HOUR_MS, "2h behind"), (-2 * HOUR_MS, "2h ahead")]
+)
+def test_a_wrong_clock_is_named_and_its_lines_are_linked(site, monkeypatch, lag_ms, error):
+    monkeypatch.setattr(clocks, "_SPAN_MS", 500)
+    monkeypatch.setattr(clocks, "_ROUND_MS", 0)
+    monkeypatch.setattr(arrivals, "_CLOCK_REPORT_MS", 500)
+    site.create("errors", "level=error", above=0, window_ms=2000)
+    site.create("everything", above=1000)
+
+    def has_noticed():
+        site.log(now_ms() - lag_ms, level="info", service="shop", host="web-1")
+        return any("clock" in text for text in site.evaluated("everything").warnings)
+
+    wait_until(has_noticed)
+    assert any(
+        f"the service shop on the host web-1 in {site.topic} are {error}," in text
+        for text in site.admin.describe_alert("everything").warnings
+    )
+    assert "(everything)" in site.finding("ALERT_LINES_LATE")
+    assert "wrong clock" in site.admin.test_alert("errors", since="1h").warnings[-1]
+
+    time_ms = now_ms() - lag_ms
+    site.log(time_ms)
+    assert site.received(rule="errors")["summary"].endswith(f"(a sender's clock is {error})")
+    for status in ("firing", "resolved"):
+        link = site.received(rule="errors", status=status)["link"]
+        period = dict(parse_qsl(link.partition("?")[2]))
+        assert period["since"] < format_timestamp(time_ms) < period["until"]
+    assert not site.received(rule="errors", status="resolved")["samples"]
 
 
 def test_importing_an_old_file_pages_nobody(site, tmp_path, monkeypatch):
@@ -121,13 +177,13 @@ def test_importing_an_old_file_pages_nobody(site, tmp_path, monkeypatch):
     site.create("errors", above=0)
     site.create("quiet", kind="silence", group_by=["service"], window_ms=1000)
     site.create("novel", kind="new_pattern")
-    line = {"time": format_timestamp(now_ms() - HOUR_MS), "level": "error", "service": "old"}
+    line = {"time": format_timestamp(now_ms() - 2 * HOUR_MS), "level": "error", "service": "old"}
     path = tmp_path / "old.log"
     path.write_text(json.dumps({**line, "message": "Disk is full"}) + "\n")
     program = [sys.executable, "-m", "millstream_server.cli"]
     servers = ["--bootstrap-servers", site.cluster.bootstrap_servers]
     subprocess.run([*program, "produce", site.topic, "-f", path, *servers], check=True)
-    site.log(now_ms() - HOUR_MS, service="shipped")
+    site.log(now_ms() - 2 * HOUR_MS, service="shipped")
     assert not site.evaluated("quiet", 1500).firing
     wait_until(lambda: {site.evaluated(name).state for name in ("errors", "novel")} == {"ok"})
     assert not site.finding("ALERT_RULES_DOUBTFUL")
@@ -211,6 +267,21 @@ def test_a_rule_for_rare_lines_is_only_a_note_of_the_health_check(site, fields):
     site.log(message="The query took 3 s", query_time=3)
     site.received(rule="slow")
     assert not site.finding("ALERT_RULES_AWAIT_FIELDS")
+
+
+def test_a_rule_that_reloads_its_window_stays_unknown_until_a_line_has_its_field(site):
+    other = f"{site.topic}2"
+    site.admin.create_topics([NewTopic(other, 1)])
+    for _ in range(20):
+        site.producer.send_and_wait(other, b'{"message": "No query ran"}')
+    site.create("rare", "query_time>2", above=0)
+    wait_until(lambda: site.admin.describe_alert("rare").warnings)
+    site.evaluated("rare", 500)
+    site.admin.delete_topics([other])
+    info = site.evaluated("rare", 1000)
+    assert (info.state, list(info.warnings)) == ("unknown", [])
+    site.log(query_time=1)
+    wait_until(lambda: site.evaluated("rare").state == "ok")
 
 
 def test_a_rule_is_pending_fires_and_is_kept_firing(site):

@@ -183,6 +183,16 @@ def test_a_stored_state_shows_whether_the_parsers_have_changed(checksum, state):
     assert world.state() == state
 
 
+@pytest.mark.parametrize(("unseen", "state"), [({"ms"}, "UNKNOWN"), (set(), "OK")])
+def test_a_rule_stays_unknown_after_a_failover_until_a_line_has_its_field(unseen, state):
+    world = World(query="ms>2")
+    world.stored = msgspec.msgpack.decode((GOLDEN / "state-1-missing_fields.bin").read_bytes())
+    world.fail_over()
+    world.run(20)
+    world.machine.state.note_missing_fields(set(), unseen)
+    assert world.state() == state
+
+
 def test_a_change_of_the_parsers_does_not_affect_a_quiet_rule():
     world = World()
     world.parser_fields = {"ms"}

@@ -4,6 +4,7 @@ import pytest
 
 from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.search.scan.batches import source as batch_source
+from millstream_server.search.standing.arrivals.topic import ArrivalReport
 from millstream_server.search.standing.service import StandingQueries
 from tests.fakes.standing_cluster import START_MS, STEP_MS, outcome
 from tests.waiting import LIMIT_S, until
@@ -21,6 +22,7 @@ class Topic:
         self.log = leaders.add_partition()
         self.series = leaders.put()
         self.backlogs = []
+        self.reports = []
 
     def send(self, *lags_ms, line="line"):
         """Send a batch for each lag. They arrive just before the next tick."""
@@ -38,6 +40,7 @@ class Topic:
             for topic_id, backlog in self.leaders.queries.take_backlogs():
                 self.backlogs.append(backlog)
                 self.leaders.queries.arrivals(topic_id).note_judged(backlog)
+            self.reports += partition.arrivals.take_reports()
         return outcome(self.series.window(now_ms))
 
     async def fail_over(self):
@@ -56,8 +59,7 @@ def topic(leaders):
 @pytest.mark.parametrize("lag_ms", [90_000, 5 * MINUTE_MS, 2 * HOUR_MS, 30 * YEAR_MS])
 async def test_a_clock_that_is_behind_counts_on_arrival_also_after_a_failover(topic, lag_ms):
     assert await topic.tick(20, lag_ms, 0) == (24,)
-    assert "behind" in topic.series.warnings[0]
-    assert not topic.series.shows_mistake(topic.series.warnings[0])
+    assert (topic.reports[-1].kind, topic.reports[-1].clock_lag_ms) == ("behind", lag_ms)
     [first_lines] = topic.backlogs
     [clock] = topic.series.reader.coverage.partitions[0].arrivals.slow_clocks
     assert first_lines.first_arrival_ms == START_MS + 3000
@@ -71,7 +73,7 @@ async def test_a_clock_that_is_behind_counts_on_arrival_also_after_a_failover(to
 @pytest.mark.parametrize("ahead_ms", [2 * MINUTE_MS, 2 * HOUR_MS, 9000 * YEAR_MS])
 async def test_a_line_from_the_future_counts_on_arrival_and_never_again(topic, leaders, ahead_ms):
     assert await topic.tick(1, -ahead_ms) == (1,)
-    assert "ahead" in topic.series.warnings[0]
+    assert [(each.kind, each.clock_lag_ms) for each in topic.reports] == [("ahead", -ahead_ms)]
     lines = topic.series.newest_lines(topic.series.window(leaders.now_ms), ())
     assert len(await leaders.queries.read_lines(lines, LIMIT_S)) == 1
     await topic.fail_over()
@@ -105,7 +107,7 @@ async def test_a_backlog_is_due_once_when_it_has_reached_the_present(topic, lead
     await topic.tick(3)
     [backlog] = topic.backlogs
     assert (backlog.lag_min_ms, backlog.lag_max_ms) == (3 * MINUTE_MS, 3 * HOUR_MS)
-    assert topic.series.warnings[0].startswith("4 lines of logs arrived up to 3h late")
+    assert topic.reports[-1] == ArrivalReport("backlog", backlog)
     await topic.fail_over()
     await topic.tick(3)
     assert topic.backlogs == [backlog]
@@ -121,9 +123,20 @@ async def test_an_import_is_neither_a_backlog_nor_a_clock_but_warns(topic, oldes
         assert await topic.tick(1, *lags_ms[start : start + 20]) == (0,)
     await topic.tick(15)
     assert (topic.backlogs, topic.leaders.queries.arrival_states()) == ([], {})
-    [warning] = topic.series.arrival_warnings
-    assert "look like an import" in warning.text
-    assert warning.is_problem == (oldest_ms < 12 * HOUR_MS)
+    [report] = topic.reports
+    assert report.kind == ("import" if newest_ms > 14 * HOUR_MS else "doubtful_import")
+    assert report.lines.lag_max_ms - report.lines.lag_min_ms <= 14 * HOUR_MS
+
+
+@pytest.mark.parametrize(
+    ("lag_ms", "kind"),
+    [(20 * MINUTE_MS, "backlog"), (2 * HOUR_MS, "doubtful_import"), (15 * HOUR_MS, "import")],
+)
+async def test_a_single_burst_is_a_backlog_if_it_is_less_than_an_hour_late(topic, lag_ms, kind):
+    await topic.tick(1, lag_ms, lag_ms, lag_ms)
+    await topic.tick(5)
+    assert [report.kind for report in topic.reports] == [kind]
+    assert len(topic.backlogs) == (kind == "backlog")
 
 
 async def test_a_file_that_is_imported_again_and_again_is_no_clock(topic):
@@ -136,7 +149,6 @@ async def test_a_clock_ends_after_hours_without_lines(topic, leaders):
     await topic.tick(8, HOUR_MS)
     leaders.now_ms += 3 * HOUR_MS
     await topic.tick()
-    assert topic.series.warnings == []
     assert await topic.tick(1, HOUR_MS) == (0,)
 
 
