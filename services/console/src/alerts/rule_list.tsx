@@ -94,6 +94,8 @@ function groupsText(firings: AlertFiring[], total: number): string {
 function Summary({ alert: { rule, status } }: { alert: StoredAlert }) {
   const firing = status && groupsText(status.firing, status.firingTotal);
   const pending = status && groupsText(status.pending, status.pendingTotal);
+  // The rule's page has all warnings.
+  const [warning, ...others] = status?.warnings ?? [];
   return (
     <span className="described alert-summary">
       <a className="name" href={href("alerts", rule.name)}>
@@ -106,11 +108,12 @@ function Summary({ alert: { rule, status } }: { alert: StoredAlert }) {
       {status?.deliveryError && (
         <small className="warning">Cannot notify {escaped(status.deliveryError)}</small>
       )}
-      {status?.warnings.map((warning) => (
-        <small key={warning} className="warning">
+      {warning && (
+        <small className="warning">
           {escaped(sentence(warning))}
+          {others.length > 0 && ` (${counted(others.length, "more warning")})`}
         </small>
-      ))}
+      )}
     </span>
   );
 }
