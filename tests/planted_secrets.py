@@ -109,6 +109,11 @@ def _password(random: Random) -> PlantedSecret:
             PlantedSecret("insert into u(password, name) values('", word, "', 'ann')"),
             PlantedSecret("curl -u ann:", word, " localhost"),
             PlantedSecret("mysql -uroot -p", word, " shop"),
+            PlantedSecret("SET password = ", f"crypt('{word} x', gen_salt('bf'))"),
+            PlantedSecret("CREATE USER ann PASSWORD E'", f"{word} x", "'"),
+            PlantedSecret("['mysqldump', '-u', 'root', '-p", word, "']"),
+            PlantedSecret('["redis-cli", "-a", "', f"{word} x", '", "ping"]'),
+            PlantedSecret("auth=('ann', '", word, "')"),
             PlantedSecret("postgres://shop:", f"a/{word}", "@db/shop"),
         ]
     )

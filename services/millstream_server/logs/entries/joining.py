@@ -108,6 +108,12 @@ _SLOW_QUERY = "# Time: "
 _SLOW_QUERY_USER = "# User@Host: "
 # The line of PostgreSQL that continues another has this after its label, such as DETAIL.
 _POSTGRESQL_PART = ":  "
+# A private key in PEM is one entry, because a mask cannot recognize its last line alone. The body
+# begins with a sequence of DER, with the name of OpenSSH's format, or with the headers of RFC 1421.
+_KEY_HEADING = "PRIVATE KEY-----"
+_KEY_START = re.compile(r"M[A-Za-z0-9+/]{63}|b3BlbnNzaC1r|Proc-Type: ")
+_KEY_INNER_LINE = re.compile(r"[A-Za-z0-9+/]{64,76}$|Proc-Type: |DEK-Info: ")
+_BASE64 = re.compile(r"[A-Za-z0-9+/]*+={0,2}$")
 #: The heading of a Python traceback ends with this.
 PYTHON_HEADING = " call last):"
 _ENTRY_STARTS = "{0123456789"
@@ -126,6 +132,7 @@ _ANY_SIGN = re.compile(
                 sign.pattern
                 for sign in (_RUST, _ELIXIR, _ELIXIR_REQUEST, _RUBY_FILE, _RAILS_HEADER)
             ),
+            _KEY_START.pattern,
             *map(re.escape, (_SPRING_BANNER, *_GO, *_UNCAUGHT, _SLOW_QUERY, _SLOW_QUERY_USER)),
         )
     )
@@ -162,6 +169,7 @@ class LineJoiner:
         self._free_lines = 0
         self._invalid_fields = 0
         self._follows_blank = False
+        self._has_key = False
         # Each line of a report begins with these.
         self._tags = ""
         self._trace = _TracePart.NONE
@@ -215,6 +223,9 @@ class LineJoiner:
 
     def _continues(self, text: str, has_time: bool) -> bool:
         start = _start_of(text)
+        if (self._has_key or self._previous.endswith(_KEY_HEADING)) and self._is_key_part(start):
+            self._has_key = True
+            return self._enter(self._trace)  # The key stays joined even if no frame follows.
         if self._count == 1 and _JAVA_LEVEL.match(start) and _JAVA_HEADER.match(self._start):
             self._start = start
             return True
@@ -256,6 +267,17 @@ class LineJoiner:
         if _CLOSING.match(start):
             return self._count > 1
         return self._continues_message(start)
+
+    def _is_key_part(self, start: str) -> bool:
+        """Return True for the lines of a private key after its heading, up to its END line."""
+        line = start.strip()
+        previous = self._previous.strip()
+        if previous.endswith(_KEY_HEADING):
+            return "-----BEGIN " in previous and bool(_KEY_START.match(line))
+        follows_inner_line = bool(_KEY_INNER_LINE.match(previous))
+        if line.startswith("-----END "):
+            return bool(_BASE64.match(previous))
+        return follows_inner_line and bool(_BASE64.match(line) or _KEY_INNER_LINE.match(line))
 
     def _continues_slow_query(self, start: str) -> bool:
         if start.startswith(_SLOW_QUERY_USER):

@@ -4,13 +4,17 @@ A detector finds a secret by its shape, by the name in front of it, or in both w
 begins at a boundary or has a bounded length, which keeps the time of ``re`` linear.
 """
 
-import re
 from collections.abc import Callable, Iterator, Mapping
-from functools import cache
 from ipaddress import IPv6Address
 from typing import NamedTuple
 
-from millstream_server.logs.masking.expressions import Span, compile_hint
+from millstream_server.logs.masking.command_passwords import (
+    COMMAND_HINT,
+    find_command_passwords,
+    find_command_passwords_in_json,
+)
+from millstream_server.logs.masking.expressions import Span, compile_hint, compiled, last_groups
+from millstream_server.logs.masking.literals import DOUBLE_QUOTED, LITERAL, PREFIX
 from millstream_server.logs.masking.sql_passwords import (
     SQL_HINT,
     copies_of_sql_passwords,
@@ -41,16 +45,9 @@ class Detector(NamedTuple):
     is_delimited: bool = False
     #: Finds further copies of the secrets in a whole line, with its escapes. They need no hint.
     find_copies: Callable[[bytes], list[Span]] | None = None
-
-
-@cache  # Compiling on first use keeps the start of a node fast.
-def _compiled(pattern: str) -> re.Pattern[bytes]:
-    return re.compile(pattern.encode())
-
-
-def _spans(pattern: str, text: bytes) -> Iterator[Span]:
-    """Yield the last group of each match, or else the whole match."""
-    return (found.span(found.lastindex or 0) for found in _compiled(pattern).finditer(text))
+    #: Finds the secrets in JSON that only the strings before them reveal. Each span must lie within
+    #: one string, and have only whole escapes. The hint covers them too.
+    find_in_json: Callable[[bytes], Iterator[Span]] | None = None
 
 
 # Latin letters with accents, Greek and Cyrillic. Scripts without spaces would join their sentence.
@@ -72,14 +69,14 @@ _URL_USER = r"://[^\s\0/@:]*:[^\s\0/\"]*\Z"
 
 
 def _find_emails(text: bytes) -> Iterator[Span]:
-    for domain in _compiled(_DOMAIN).finditer(text):
+    for domain in compiled(_DOMAIN).finditer(text):
         at = domain.start()
         before = text[max(at - _MAILBOX_BYTES_MAX, 0) : at]
-        mailbox = _compiled(_REVERSED_MAILBOX).match(before[::-1])
+        mailbox = compiled(_REVERSED_MAILBOX).match(before[::-1])
         size_bytes = len(mailbox[0].rstrip(b".+-")) if mailbox else 0
-        if not size_bytes or _compiled(_NOT_DOMAINS).fullmatch(domain[0]):
+        if not size_bytes or compiled(_NOT_DOMAINS).fullmatch(domain[0]):
             continue
-        if b"://" not in before or not _compiled(_URL_USER).search(before):
+        if b"://" not in before or not compiled(_URL_USER).search(before):
             yield at - size_bytes, domain.end()
 
 
@@ -113,7 +110,7 @@ _DOUBLED_DIGITS = bytes.maketrans(b"0123456789", b"0246813579")
 def card_digits(value: bytes) -> bytes | None:
     """Return the digits of a value that is a card number, with the checksum of ISO/IEC 7812."""
     digits = value.translate(None, b" +.-")
-    if not _compiled(_ISSUED).fullmatch(digits):
+    if not compiled(_ISSUED).fullmatch(digits):
         return None
     total = sum(digits[::-2]) + sum(digits[-2::-2].translate(_DOUBLED_DIGITS))
     return digits if (total - len(digits) * ord("0")) % 10 == 0 else None
@@ -121,12 +118,12 @@ def card_digits(value: bytes) -> bytes | None:
 
 def _names_id(before: bytes) -> bool:
     """True if a text ends with the name of an id, such as ``span_id=``."""
-    return _compiled(_ID_NAME).search(before[-_ID_NAME_BYTES_MAX:]) is not None
+    return compiled(_ID_NAME).search(before[-_ID_NAME_BYTES_MAX:]) is not None
 
 
 def _find_cards(text: bytes) -> Iterator[Span]:
     position = 0
-    while found := _compiled(_CARD).search(text, position):
+    while found := compiled(_CARD).search(text, position):
         start, end = found.span()
         position = start + 1
         if card_digits(found[0]) and not _names_id(
@@ -145,29 +142,29 @@ _CREDENTIALS = r"""%s(?<![^\0"'\[].{5}) ([\w+/-]{8,}+=*+)(?![^\0"'\]])"""
 
 def _is_token(value: bytes) -> bool:
     """False for a word in a sentence, such as ``expired``, and for a short number."""
-    if len(value) < 8 or not _compiled(r"[\w.~+/=%|:$!#-]++").fullmatch(value):
+    if len(value) < 8 or not compiled(r"[\w.~+/=%|:$!#-]++").fullmatch(value):
         return False
     if value.startswith((b"com.", b"org.")):  # The name of a class or of a service
         return False
-    return len(value) >= 20 or not _compiled(r"[A-Z]?[a-z_.:-]++|[A-Z_]++").fullmatch(value)
+    return len(value) >= 20 or not compiled(r"[A-Z]?[a-z_.:-]++|[A-Z_]++").fullmatch(value)
 
 
 def _is_bearer_token(name: bytes, value: bytes) -> bool:
     """A header ``Authorization`` may lack a scheme, but the word also precedes names and states."""
-    if name.lower() == b"authorization" and not _compiled(r"(?=.*[0-9])[^:]{20}").match(value):
+    if name.lower() == b"authorization" and not compiled(r"(?=.*[0-9])[^:]{20}").match(value):
         return False
     return _is_token(value)
 
 
 def _find_bearer_tokens(text: bytes) -> Iterator[Span]:
     lowered = text.lower()
-    for start, end in _spans(_BEARER, lowered):
+    for start, end in last_groups(_BEARER, lowered):
         token = text[start:end]
-        if _is_token(token) or (len(token) > 3 and _compiled("[0-9]").search(token)):
+        if _is_token(token) or (len(token) > 3 and compiled("[0-9]").search(token)):
             yield start, end
-    yield from _spans(_BASIC, lowered)
+    yield from last_groups(_BASIC, lowered)
     for scheme in ("basic", "token"):
-        for start, end in _spans(_CREDENTIALS % scheme, lowered):
+        for start, end in last_groups(_CREDENTIALS % scheme, lowered):
             if _is_token(text[start:end]):
                 yield start, end
 
@@ -180,7 +177,7 @@ _JWT = (
 
 def _find_jwts(text: bytes) -> Iterator[Span]:
     # The pattern also consumes a first part without a rest, so that no text is read twice.
-    return (found.span() for found in _compiled(_JWT).finditer(text) if found["rest"])
+    return (found.span() for found in compiled(_JWT).finditer(text) if found["rest"])
 
 
 # Each shape is valid in ``re`` and in RE2.
@@ -201,8 +198,12 @@ _API_KEYS = "|".join(
 )
 _WEBHOOK = r"hooks\.slack\.com/services/([A-Za-z0-9/]{20,})"
 _PRIVATE_KEY_START = r"PRIVATE KEY-----"
-_PRIVATE_KEY = rf"{_PRIVATE_KEY_START}\s*+([A-Za-z0-9+/=]{{16,}}+(?:\s++[A-Za-z0-9+/=]++)*+)"
-# A key in a plain file is stored as one record for each line. A full line has 64 characters, or 70
+_ENCRYPTION_HEADERS = r"(?:\s*+(?:Proc-Type|DEK-Info): [\w,-]++){0,2}"
+_PRIVATE_KEY = (
+    rf"{_PRIVATE_KEY_START}{_ENCRYPTION_HEADERS}\s*+"
+    r"([A-Za-z0-9+/=]{16,}+(?:\s++[A-Za-z0-9+/=]++)*+)"
+)
+# Many senders make a record of each line of a key. A full line has 64 characters, or 70
 # in OpenSSH's format. It is the whole text, or follows the prefix of CRI or of syslog.
 _KEY_LINE_START = r"[0-9a-f]{0,15}[A-Zg-z+/][A-Za-z0-9+/]{46}"
 _KEY_LINE_HINT = rf"(?:(?m:^)|[^\nA-Za-z0-9+/]){_KEY_LINE_START}"
@@ -215,16 +216,16 @@ _KEY_LINE_LETTERS_MIN = 10
 
 def _is_random(line: bytes) -> bool:
     """False for a hexadecimal digest, a path or a long name."""
-    counts = (len(_compiled(letter).findall(line)) for letter in ("[A-Z]", "[a-z]"))
+    counts = (len(compiled(letter).findall(line)) for letter in ("[A-Z]", "[a-z]"))
     return min(counts) >= _KEY_LINE_LETTERS_MIN and not line.isalpha()
 
 
 def _find_api_keys(text: bytes) -> Iterator[Span]:
     if compile_hint(f"{_API_KEYS}|{_KEY_LINE_HINT}").search(text):
-        yield from _spans(f"(?<![A-Za-z0-9])(?:{_API_KEYS})", text)
-        yield from (span for span in _spans(_KEY_LINE, text) if _is_random(text[slice(*span)]))
-    yield from _spans(_WEBHOOK, text)
-    yield from _spans(_PRIVATE_KEY, text)
+        yield from last_groups(f"(?<![A-Za-z0-9])(?:{_API_KEYS})", text)
+        yield from (span for span in last_groups(_KEY_LINE, text) if _is_random(text[slice(*span)]))
+    yield from last_groups(_WEBHOOK, text)
+    yield from last_groups(_PRIVATE_KEY, text)
 
 
 _URL_PASSWORD = r"://[^\s/:\"<>]{0,256}+:([^\s/\"<>]{1,256})@(?=[\w\[/])"
@@ -234,31 +235,33 @@ _URL_PASSWORD_WITH_SLASH = (
     r"(?![0-9]++[/,])([^\s?@:\"<>]{1,256}+)@(?=[\w\[])"
 )
 _PASSWORD_OPTION = r"--password ++(?!-)([^\s\"'\\]++)"
-_ARGUMENTS = r"(?= )(?:(?!&&|[|;] )[^\n]){0,256}?"
-_ARGUMENT = r"""(?:'([^'\n]{1,256}+)'|"([^"\\\n]{1,256}+)"|([^\s"'\\]++))"""
-_CURL_USER = rf"curl{_ARGUMENTS} (?:-u ?|--user )"
-_COMMAND_PASSWORDS = (
-    rf"""{_CURL_USER}(?:'[^\s:']*+:([^'\n]{{1,256}}+)'|"[^\s:"]*+:([^"\\\n]{{1,256}}+)"|"""
-    rf"""[^\s:"'\\]*+:{_ARGUMENT})""",
-    # Other commands have -p too, as in "find /var/lib/mysql -print" and "--name mysql -p80:80".
-    rf"m(?:ysql|ariadb)(?:-?dump|-?admin)?(?={_ARGUMENTS} (?:-u(?!ser )|--user)){_ARGUMENTS}"
-    rf" -p(?![0-9.]++:[0-9]){_ARGUMENT}",
+# The user and the password of an HTTP client, as in auth=('ann', 'x') or BasicAuth('ann', 'x').
+_AUTH = r"auth(?:(?<![a-z]auth)|(?<=basicauth)|(?<=digestauth))"
+_AUTH_PAIR = (
+    rf"""{_AUTH}(?:["']?(?: ?[=:] ?)?\(|["'] ?: ?\[)\s*+{LITERAL}\s*+,\s*+{PREFIX}"""
+    r"""(?:"((?:[^"\\]++|\\.)++)"|'((?:[^'\\]++|\\.)++)')[\s,]*+[)\]]"""
 )
-_PASSWORD_HINT = (
-    r"""://[^\s/:"<>]*:(?:[^\s/"<>]+|[^\s:"<>]+)@|(?i:--password )| -p\S| -u| --user """
-)
+_AUTH_ARRAY = rf"""{_AUTH}" ?: ?\[\s*+{DOUBLE_QUOTED}\s*+,\s*+"((?:[^"\\]++|\\.)++)"\s*+\]"""
+_AUTH_HINT = r"""(?i:auth)[\\"' =:]*[(\[](?:\s|\\+[nrt])*[\w&]*\\*["']"""
+_PASSWORD_HINT = r"""://[^\s/:"<>]*:(?:[^\s/"<>]+|[^\s:"<>]+)@|(?i:--password )"""
 _NOT_PASSWORDS = (b"yes", b"no", b"true", b"false", b"null", b"none", b"nil", b"undefined")
 
 
 def _find_passwords(text: bytes) -> Iterator[Span]:
-    yield from _spans(_URL_PASSWORD, text)
+    yield from last_groups(_URL_PASSWORD, text)
     yield from find_sql_passwords(text)
-    yield from _spans(_PASSWORD_OPTION, text.lower())
+    yield from find_command_passwords(text)
+    lowered = text.lower()
+    yield from last_groups(_PASSWORD_OPTION, lowered)
+    yield from last_groups(_AUTH_PAIR, lowered)
     if b"@" in text and b"://" in text:
-        yield from _spans(_URL_PASSWORD_WITH_SLASH, text)
-    if b" -" in text:
-        for pattern in _COMMAND_PASSWORDS:
-            yield from _spans(pattern, text)
+        yield from last_groups(_URL_PASSWORD_WITH_SLASH, text)
+
+
+def _find_passwords_in_json(text: bytes) -> Iterator[Span]:
+    yield from find_command_passwords_in_json(text)
+    if b"[" in text:
+        yield from last_groups(_AUTH_ARRAY, text.lower())
 
 
 def _is_password(name: bytes, value: bytes) -> bool:
@@ -298,19 +301,19 @@ def _names_version(before: bytes) -> bool:
     is_possible = before.endswith((b"/", b"==")) or (
         before.rstrip(_VERSION_SEPARATORS).lower().endswith(_VERSION_WORDS)
     )
-    return is_possible and _compiled(_BEFORE_VERSION).search(before) is not None
+    return is_possible and compiled(_BEFORE_VERSION).search(before) is not None
 
 
 def _find_ip_addresses(text: bytes) -> Iterator[Span]:
-    for found in _compiled(_IPV4).finditer(text):
+    for found in compiled(_IPV4).finditer(text):
         start = found.start(found.lastindex or 0)
         if not _names_version(text[max(start - _BEFORE_VERSION_BYTES_MAX, 0) : start]):
             yield start, found.end()
     position = 0
-    while middle := _compiled(_IPV6_MIDDLE).search(text, position):
+    while middle := compiled(_IPV6_MIDDLE).search(text, position):
         first = max(middle.start() - _IPV6_BYTES_MAX, position)
         position = middle.end()
-        for found in _compiled(_IPV6).finditer(text, first, middle.start() + _IPV6_BYTES_MAX):
+        for found in compiled(_IPV6).finditer(text, first, middle.start() + _IPV6_BYTES_MAX):
             if found.start() <= middle.start() < found.end():
                 position = max(position, found.end())
                 if size_bytes := _ipv6_size(found[0]):
@@ -333,7 +336,7 @@ def _is_ipv6(text: bytes) -> bool:
         IPv6Address(text.decode())
     except ValueError:
         return False
-    return _compiled("[0-9]").search(text) is not None
+    return compiled("[0-9]").search(text) is not None
 
 
 DETECTORS: Mapping[str, Detector] = {
@@ -365,14 +368,16 @@ DETECTORS: Mapping[str, Detector] = {
     ),
     "password": Detector(
         "passwords in URLs, in SQL, in commands, and in fields such as password",
-        f"{_PASSWORD_HINT}|{SQL_HINT}",
+        f"{_PASSWORD_HINT}|{SQL_HINT}|{COMMAND_HINT}|{_AUTH_HINT}",
         _find_passwords,
         SecretNames(
-            "pass(?:word|wd|phrase)(?:[12]|_?confirm(?:ation)?)?|pwd|(?:db|smtp|admin|user)_pass",
+            "pass(?:word|wd|phrase)(?:[12]|_?(?:confirm(?:ation)?|hash|digest))?|pwd"
+            "|(?:db|smtp|admin|user)_pass",
             _is_password,
         ),
         is_delimited=True,
         find_copies=copies_of_sql_passwords,
+        find_in_json=_find_passwords_in_json,
     ),
     "ip-address": Detector(
         "IPv4 and IPv6 addresses",

@@ -1,8 +1,8 @@
-"""Compiles RE2 expressions, whose time is linear in the size of a text."""
+"""Compiles RE2 expressions, whose time is linear in the size of a text, and built-in patterns."""
 
 import re
 from collections.abc import Iterator
-from functools import lru_cache
+from functools import cache, lru_cache
 from typing import Any
 
 Span = tuple[int, int]
@@ -15,18 +15,29 @@ _TOKEN = re.compile(
 )
 
 
+@cache  # Compiling on first use keeps the start of a node fast.
+def compiled(pattern: str) -> re.Pattern[bytes]:
+    """Return a built-in pattern of ``re``, for bytes."""
+    return re.compile(pattern.encode())
+
+
+def last_groups(pattern: str, text: bytes) -> Iterator[Span]:
+    """Yield the last group of each match of a built-in pattern, or else the whole match."""
+    return (found.span(found.lastindex or 0) for found in compiled(pattern).finditer(text))
+
+
 def compile_expression(expression: str, *, has_groups: bool = True) -> Any:
     """Return a user's expression for bytes in UTF-8. Raises ValueError."""
-    return _compiled(expression, has_groups=has_groups, is_utf_8=True)
+    return _re2_expression(expression, has_groups=has_groups, is_utf_8=True)
 
 
 @lru_cache(maxsize=256)
 def compile_hint(expression: str) -> Any:
     """Return a built-in expression without groups, for which each byte is a character."""
-    return _compiled(expression, has_groups=False, is_utf_8=False)
+    return _re2_expression(expression, has_groups=False, is_utf_8=False)
 
 
-def _compiled(expression: str, *, has_groups: bool, is_utf_8: bool) -> Any:
+def _re2_expression(expression: str, *, has_groups: bool, is_utf_8: bool) -> Any:
     import re2  # type: ignore[import-untyped]  # on first use, since it slows the start
 
     options = re2.Options()

@@ -66,6 +66,7 @@ class SecretFinder:
         self._shapes = [each.find for each in chosen if not each.is_delimited]
         self._delimited = [each.find for each in chosen if each.is_delimited]
         self._copies = [each.find_copies for each in chosen if each.find_copies]
+        self._json_searches = [each.find_in_json for each in chosen if each.find_in_json]
         self._regexes = list(map(compile_expression, regexes))
         self.names = MaskedNames(fields, [each.names for each in chosen if each.names])
         self._names_hint = compile_hint(self.names.hint) if self.names.hint else None
@@ -166,6 +167,8 @@ class SecretFinder:
     def _in_json(self, text: bytes, depth: int) -> list[Finding]:
         hits = sorted(found.span() for hint in self.hints for found in hint.finditer(text))
         findings = list(self._across_tokens(text)) if self._regexes and hits else []
+        for find in self._json_searches if hits else ():
+            findings += findings_at(text, list(find(text)))
         masked_end = 0
         read_bytes = 0
         for start, end in json_text.tokens_at(text, hits):

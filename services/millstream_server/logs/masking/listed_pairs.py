@@ -7,7 +7,10 @@ list, such as ``['username', 'password', 'email']``, the next item is probably j
 
 import re
 
-_TEXT = rb"""[bu]?(?:"(?:[^"\\]++|\\.)*+"|'(?:[^'\\]++|\\.)*+')"""
+from millstream_server.logs.masking.literals import LITERAL
+
+# A text, or a wrapper such as SecretStr('text').
+_TEXT = rf"{LITERAL}|[\w.]++\({LITERAL}\)".encode()
 # The forms of users have these fields next to a password.
 _OTHER_NAME = (
     rb"""["'](?:e?mail|user_?name|(?:new_|old_|confirm_)password[12]?"""

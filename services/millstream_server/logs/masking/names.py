@@ -8,7 +8,8 @@ import re
 from collections.abc import Sequence
 
 from millstream_server.logs.masking.detectors import SecretNames
-from millstream_server.logs.masking.pair_values import SEPARATOR, SEPARATOR_HINT
+from millstream_server.logs.masking.pair_values import SEPARATOR, SEPARATOR_HINT, words_in_call
+from millstream_server.logs.masking.replacements import unmasked_parts
 
 _NOTHING = "(?!)"
 _FLAT_LIST = re.compile(rb"\[[^\[\]{}]*+\]")
@@ -48,8 +49,9 @@ class MaskedNames:
         return self._has_fields and name["field"] is not None
 
     def masks(self, name: re.Match[bytes], value: bytes) -> bool:
-        """True if this value of a name is masked as a whole. One secret in a list suffices."""
-        items = _LIST_ITEM.findall(value) if _FLAT_LIST.fullmatch(value) else []
+        """True if this value of a name is masked as a whole. One secret in a list or in the
+        arguments of a call suffices."""
+        items = _items_of(value)
         return self.is_field(name) or any(
             secret.accepts(ending, each)
             for number, secret in enumerate(self._secrets)
@@ -61,6 +63,14 @@ class MaskedNames:
         """Return the fields that are masked within the value of a name."""
         parent = name["parent"] if self._has_fields else None
         return tuple(self._inner[parent.lower()]) if parent else ()
+
+
+def _items_of(value: bytes) -> list[bytes]:
+    """Return the items of a flat list, or the arguments of a call that are not yet masked."""
+    if _FLAT_LIST.fullmatch(value):
+        return _LIST_ITEM.findall(value)
+    words = words_in_call(value)
+    return [value[start:end] for start, end in unmasked_parts(value, words)] if words else []
 
 
 def _literal(name: bytes) -> str:

@@ -31,7 +31,7 @@ TEXTS = ["ok", "MASKED-x password=MASKED-y", '{"pin code":1}', 'say "12"', r"\a"
 
 def _records() -> list[PlainRecord]:
     random = Random(1)
-    records = []
+    records = [PlainRecord(invent(random).text().encode()) for invent in SECRETS.values()]
     for _ in range(300):
         text = random.choice([random.choice(list(SECRETS.values()))(random).text(), *TEXTS[:2]])
         data = wrapped(random.choice([text, text, *TEXTS]), random_wrappers(random, 2)).encode()

@@ -43,7 +43,13 @@ JAVA_HEADER = "Jan 05, 2026 9:32:46 PM shop.Cart pay"
 ZAP = f"{NOW}\tERROR\tm.go:7\tboom\nmain.main\n\t/m.go:7\nnet/http.(*conn).serve\n\t/s.go:2"
 PG = "2026-01-05 08:00:00.123 UTC [71] app@shop "
 INVALID = PYTHON.replace("KeyError: 7", "pydantic_core.ValidationError: 2 validation errors for U")
+KEY_LINES = f"MIIE{'ow+7' * 15}\n7{'Ab/' * 21}\nINFO"
+KEY = f"-----BEGIN RSA PRIVATE KEY-----\n{KEY_LINES}\n-----END RSA PRIVATE KEY-----"
+ENCRYPTED_KEY = KEY.replace("MIIE", "Proc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,0A\n\nx9Qz")
 ENTRIES = {
+    "private key": [INFO, KEY, KEY, "done", f"{INFO} with {KEY}", ENCRYPTED_KEY, INFO],
+    "key in a message": [f"{ERROR}\njava.io.IOException: bad key\n{KEY}", INFO],
+    "no key": [KEY.partition("\n")[0], "done", *KEY_LINES.split("\n")],
     **{name: [INFO, trace, trace, "done"] for name, trace in FAILURES.items()},
     "failed start": [f"{ERROR}\n\n{'*' * 27}\nFAILED\n\nDescription:\n\nNo port.", INFO, "*" * 27],
     "second panic": ["thread 'a' panicked at a.rs:1:2:\ntea"] * 2 + ["done"],

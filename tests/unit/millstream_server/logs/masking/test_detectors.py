@@ -1,11 +1,13 @@
 """The detectors find their secrets, and leave ids, times and versions alone."""
 
 import base64
+import textwrap
 import uuid
 from random import Random
 
 import pytest
 
+from millstream_server.logs.entries.reader import EntryReader
 from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.rule import MaskRule
 from tests.masked_records import masked_lines
@@ -25,6 +27,7 @@ KEY_LINE = base64.b64encode(Random(1).randbytes(48)).decode()
         "order 1234 «4111 1111 1111 1111»",
         "Authorization: Basic «YW5uOnNlY3JldA==»",
         "-----BEGIN RSA PRIVATE KEY-----\n«MIIEowIBAAKCAQEAabcdefgh\nijkl==»\n-----END",
+        f"PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: DES-CBC,0A\n\n«{KEY_LINE}\nAb==»\n--",
         "https://hooks.slack.com/services/«T0000/B0000/abcdefghijklmnop»",
         "redis://:«p@ss»@cache.example.com:6379/0",
         "mysql --password «hunter2» -h db",
@@ -49,6 +52,7 @@ KEY_LINE = base64.b64encode(Random(1).randbytes(48)).decode()
         f"2026-01-31T12:00:00.1Z stdout F «{KEY_LINE}»",
         f"Jan 31 12:00:00 web app[7]: «{KEY_LINE}»",
         "update u set password='«hunter2»' where name='a'; args=['«hunter2»', 'a']",
+        "SET password = «md5('hunter2')»; args=('«hunter2»',)",
         "UPDATE `u` SET `password` = '«hunter2»'; args=('«hunter2»',)",
         r"""{"sql":"UPDATE u SET \"password\" = '«h\u00e9llo»'","params":["«h\u00e9llo»",1]}""",
         "insert into u(name,password) values('a','«hunter2»'); args=['a', '«hunter2»']",
@@ -114,6 +118,19 @@ def test_a_named_field_is_masked_in_tuples_arguments_and_objects():
     masked = masked_lines(MaskRule("x", fields=("pin",)), [line % (1234, "'1'", 1234)])
 
     assert masked == [line % ("'MASKED-x'", "'MASKED-x'", '"MASKED-x"')]
+
+
+@pytest.mark.parametrize("size_bytes", [48, 121, 1192])
+def test_no_line_of_a_private_key_in_a_plain_file_remains(size_bytes):
+    body = base64.b64encode(b"0" + Random(1).randbytes(size_bytes - 1)).decode()
+    key = "-----BEGIN PRIVATE KEY-----\n%s\n-----END PRIVATE KEY-----"
+    file = "started\n" + key % "\n".join(textwrap.wrap(body, 64)) + "\ndone\n"
+    reader = EntryReader()
+
+    entries = reader.feed(file.encode(), 1) + reader.finish(1)
+
+    masked = masked_lines(ALL, [entry.value.decode() for entry in entries])
+    assert masked == ["started", key % "MASKED-x", "done"]
 
 
 def test_ids_and_times_stay_even_if_they_pass_luhn():
