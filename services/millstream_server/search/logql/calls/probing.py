@@ -27,6 +27,8 @@ _SAMPLE_LINES = 50
 _PROBES_MAX = 6
 # A search for a conflict reads the whole time range if there is none. Hints are not worth more.
 _PROBING_S_MAX = 2.0
+# A query without lines needs its hint most. It may also not have started any worker.
+_PROBING_WITHOUT_LINES_S_MAX = 10.0
 
 
 async def probed_warnings(context: QueryContext, query: Query, times_ns: range) -> list[str]:
@@ -36,7 +38,7 @@ async def probed_warnings(context: QueryContext, query: Query, times_ns: range) 
     warnings = []
     prober = _Prober(context)
     with suppress(TimeoutError):
-        async with asyncio.timeout(_PROBING_S_MAX):
+        async with asyncio.timeout(_time_limit_s(context)):
             for probe, times in islice(_probes(context, query, times_ns), _PROBES_MAX):
                 if warning := await prober.warning_of(probe, times):
                     warnings.append(warning)
@@ -50,11 +52,15 @@ async def pushed_topic_warnings(
     prober = _Prober(context)
     probes = (probe for selector in selectors for probe in _topic_probes(context, selector))
     with suppress(TimeoutError):
-        async with asyncio.timeout(_PROBING_S_MAX):
+        async with asyncio.timeout(_time_limit_s(context)):
             for probe in islice(probes, _PROBES_MAX):
                 if warning := await prober.warning_of(probe, times_ns):
                     return [warning]
     return []
+
+
+def _time_limit_s(context: QueryContext) -> float:
+    return _PROBING_S_MAX if context.matched_selectors else _PROBING_WITHOUT_LINES_S_MAX
 
 
 def _probes(context: QueryContext, query: Query, times_ns: range) -> Iterator[tuple[Probe, range]]:

@@ -34,6 +34,8 @@ _MEANINGS = {
     DETECTED_LEVEL: "the level that Millstream has detected",
 }
 _FIELD_PARSERS = tree.Json | tree.Logfmt | tree.Unpack
+# In JSON, in JSON within a JSON string, and in logfmt.
+_KEY_ENDS = ('"', '\\"', "=")
 _HAS_PUSHED_TOPIC = tree.Matcher(EXPORTED_TOPIC, "!=", "")
 #: Grafana's histogram groups every query by these.
 HISTOGRAM_LABELS = {"level", DETECTED_LEVEL}
@@ -87,8 +89,9 @@ def _search_for_conflict(
     if any(_extracts_by_name(stage, name) for stage in sample.stages):
         return tree.LogQuery(sample.matchers, (*sample.stages, *filters))
     if any(isinstance(stage, _FIELD_PARSERS) for stage in sample.stages):
-        # Only the lines that spell the name need to be parsed.
-        spelled = tree.LineFilter("|~", (rf"\b{name.replace('_', '.')}\b",))
+        # Only the lines that have the name as a key need to be parsed.
+        keys = dict.fromkeys((name, name.replace("_", ".")))
+        spelled = tree.LineFilter("|=", tuple(key + end for key in keys for end in _KEY_ENDS))
         return tree.LogQuery(sample.matchers, (spelled, *sample.stages, *filters))
     if wanted:
         return tree.LogQuery(sample.matchers, (*sample.stages, *filters))
