@@ -14,10 +14,10 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.search.gather.scope import ENTRIES_MAX
 from millstream_server.search.logql.calls import lists
-from millstream_server.search.logql.calls.checks import check_queries, check_selectors
+from millstream_server.search.logql.calls.checks import check_queries
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.lines import query_lines
-from millstream_server.search.logql.calls.probing import probed_warnings
+from millstream_server.search.logql.calls.probing import probed_warnings, pushed_topic_warnings
 from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.syntax.printer import format_query
 from millstream_server.search.logql.syntax.tree import LogQuery
@@ -152,35 +152,40 @@ async def _query(context: QueryContext, parameters: Parameters) -> Parts:
 async def _labels(context: QueryContext, parameters: Parameters) -> Parts:
     selector = parameters.selectors("query")[0]
     times = parameters.times_ns(_LIST_LENGTH_NS)
-    warnings = await check_selectors(context, times, selector)
-    return _list(warnings, *await lists.label_names(context, selector, times))
+    warnings = await check_queries(context, selector)
+    items, failures = await lists.label_names(context, selector, times)
+    warnings += await pushed_topic_warnings(context, times, selector)
+    return _list(items, warnings + failures)
 
 
 async def _label_values(name: str, context: QueryContext, parameters: Parameters) -> Parts:
     selector = parameters.selectors("query")[0]
     times = parameters.times_ns(_LIST_LENGTH_NS)
-    warnings = await check_selectors(context, times, selector)
-    return _list(warnings, *await lists.label_values(context, name, selector, times))
+    warnings = await check_queries(context, selector)
+    items, failures = await lists.label_values(context, name, selector, times)
+    warnings += await pushed_topic_warnings(context, times, selector)
+    return _list(items, warnings + failures)
 
 
 async def _series(context: QueryContext, parameters: Parameters) -> Parts:
     selectors = parameters.selectors("match[]", "match")
     times = parameters.times_ns()
-    warnings = await check_selectors(context, times, *selectors)
-    return _list(warnings, *await lists.series(context, selectors, times))
+    warnings = await check_queries(context, *selectors)
+    items, failures = await lists.series(context, selectors, times)
+    warnings += await pushed_topic_warnings(context, times, *selectors)
+    return _list(items, warnings + failures)
 
 
-def _list(
-    warnings: list[str], items: list[str] | list[dict[str, str]], failures: list[str]
-) -> Parts:
-    return encoding.wrapped(encoding.array(map(encode, items)), warnings + failures)
+def _list(items: list[str] | list[dict[str, str]], warnings: list[str]) -> Parts:
+    return encoding.wrapped(encoding.array(map(encode, items)), warnings)
 
 
 async def _index_stats(context: QueryContext, parameters: Parameters) -> Parts:
     selector = parameters.selectors("query")[0]
     times = parameters.times_ns()
-    warnings = await check_selectors(context, times, selector)
+    warnings = await check_queries(context, selector)
     stats, failures = await lists.index_stats(context, selector, times)
+    warnings += await pushed_topic_warnings(context, times, selector)
     warnings += failures
     return iter([encode(asdict(stats) | ({"warnings": warnings} if warnings else {}))])
 

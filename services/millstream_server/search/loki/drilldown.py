@@ -10,11 +10,12 @@ from msgspec.json import encode
 
 from millstream_server.logs.line.streams import DETECTED_LEVEL, SERVICE_LABELS
 from millstream_server.search.logql.calls import lists
-from millstream_server.search.logql.calls.checks import check_selectors
+from millstream_server.search.logql.calls.checks import check_queries
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.detected_fields import DetectedField, FieldDetector
 from millstream_server.search.logql.calls.lines import sample_lines
 from millstream_server.search.logql.calls.patterns import list_line_patterns
+from millstream_server.search.logql.calls.probing import pushed_topic_warnings
 from millstream_server.search.logql.vectors.volumes import (
     VolumeQuery,
     total_volumes,
@@ -48,8 +49,9 @@ async def volume(context: QueryContext, parameters: Parameters) -> Parts:
     """Serve ``index/volume``."""
     query = _volume_query(parameters)
     times = parameters.times_ns()
-    warnings = await check_selectors(context, times, query.selector)
+    warnings = await check_queries(context, query.selector)
     series, omissions = await total_volumes(context, query, times)
+    warnings += await pushed_topic_warnings(context, times, query.selector)
     data = encoding.result(b"vector", encoding.vector(series, times.stop))
     return encoding.wrapped(data, warnings + omissions + context.policy_notes)
 
@@ -59,8 +61,9 @@ async def volume_range(context: QueryContext, parameters: Parameters) -> Parts:
     query = _volume_query(parameters)
     times = parameters.times_ns()
     steps_ns = parameters.steps_ns()
-    warnings = await check_selectors(context, times, query.selector)
+    warnings = await check_queries(context, query.selector)
     series, omissions = await volumes_over_time(context, query, times, steps_ns)
+    warnings += await pushed_topic_warnings(context, times, query.selector)
     data = encoding.result(b"matrix", encoding.matrix(series))
     return encoding.wrapped(data, warnings + omissions + context.policy_notes)
 
@@ -69,8 +72,9 @@ async def detected_labels(context: QueryContext, parameters: Parameters) -> Part
     """Serve ``detected_labels``. Drilldown expects ``detected_level`` among the fields."""
     selector = parameters.selectors("query")[0]
     times = parameters.times_ns()
-    warnings = await check_selectors(context, times, selector)
+    warnings = await check_queries(context, selector)
     counts, failures = await lists.label_cardinalities(context, selector, times)
+    warnings += await pushed_topic_warnings(context, times, selector)
     labels = (
         encode({"label": name, "cardinality": counts[name]})
         for name in sorted(counts)
@@ -95,8 +99,9 @@ async def detected_field_values(name: str, context: QueryContext, parameters: Pa
         # Drilldown offers these values in its filter for levels. A sample would miss a rare error.
         query = parameters.log_query()
         times = parameters.times_ns()
-        warnings = await check_selectors(context, times, query)
+        warnings = await check_queries(context, query)
         values, failures = await lists.label_values(context, name, query, times)
+        warnings += await pushed_topic_warnings(context, times, query)
         warnings += failures
     else:
         detector = FieldDetector(1, wanted=name)
@@ -112,8 +117,9 @@ async def patterns(context: QueryContext, parameters: Parameters) -> Parts:
     selector = parameters.bare_selector()
     times = parameters.times_ns()
     step_ns = parameters.duration_ns("step", 0)
-    warnings = await check_selectors(context, times, selector)
+    warnings = await check_queries(context, selector)
     found, omissions = await list_line_patterns(context, selector, times, step_ns)
+    warnings += await pushed_topic_warnings(context, times, selector)
     data = encoding.array(encode(pattern._asdict()) for pattern in found)
     return encoding.wrapped(data, warnings + omissions + context.policy_notes)
 
@@ -139,8 +145,9 @@ async def _detect(
     query = parameters.log_query()
     times = parameters.times_ns()
     line_limit = parameters.limit("line_limit", _DEFAULT_LINE_LIMIT)
-    warnings = await check_selectors(context, times, query)
+    warnings = await check_queries(context, query)
     lines = await sample_lines(context, query, times, limit=line_limit)
+    warnings += await pushed_topic_warnings(context, times, query)
     for entry in lines.entries:
         detector.add(entry)
         await asyncio.sleep(0)

@@ -6,7 +6,6 @@ from itertools import chain
 from millstream_server.logs.line.streams import EXTRACTED, TOPIC
 from millstream_server.runtime.rpc.access import topics
 from millstream_server.search.logql.calls.context import QueryContext
-from millstream_server.search.logql.calls.probing import pushed_topic_warnings
 from millstream_server.search.logql.calls.searching import topic_selection
 from millstream_server.search.logql.pipeline.stages import may_change
 from millstream_server.search.logql.rewrites.own_topic import with_own_topic
@@ -40,14 +39,6 @@ async def check_queries(context: QueryContext, *queries: tree.Query) -> list[str
         if _uses_hidden_field(query.stages, TOPIC in selection.grouped):
             warnings.append(_HIDDEN_FIELD)
     return list(dict.fromkeys(warnings))
-
-
-async def check_selectors(
-    context: QueryContext, times_ns: range, *selectors: tree.LogQuery
-) -> list[str]:
-    """Like ``check_queries``, for the routes that run no other probes."""
-    warnings = await check_queries(context, *selectors)
-    return warnings + await pushed_topic_warnings(context, times_ns, *selectors)
 
 
 def _uses_hidden_field(stages: Iterable[tree.Stage], is_grouped: bool) -> bool:

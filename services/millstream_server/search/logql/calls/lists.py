@@ -99,6 +99,8 @@ async def listed(
         if query.stages:  # A stage would keep a bare selector from using the summaries of streams.
             query = context.runnable(query)
         warnings += await run_aggregation(context, query, times_ms, totals)
+        if totals.lines:
+            context.matched_selectors.add(query.matchers)
     return totals, list(dict.fromkeys(warnings))
 
 

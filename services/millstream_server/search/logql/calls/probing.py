@@ -1,4 +1,7 @@
-"""Runs the probes of ``hints`` after a query, and returns their warnings."""
+"""Runs the probes of ``hints`` after a query, and returns their warnings.
+
+Probes count against the caller's search quota, so they must never run before the query itself.
+"""
 
 import asyncio
 from collections.abc import Iterator
