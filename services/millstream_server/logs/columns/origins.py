@@ -97,6 +97,8 @@ class RowOrigins(NamedTuple):
                 self.cached.clear()
             self.cached[field] = Cells.of([origin.cell(field) for origin in self.distinct])
         codes, distinct = self.cached[field]
+        if len(distinct) == 1:  # Most names that a query reads are no line's label.
+            return Cells(np.zeros(len(self.codes), np.intp), distinct)
         return Cells(codes.take(self.codes), distinct)
 
 

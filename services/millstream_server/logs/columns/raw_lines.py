@@ -51,11 +51,13 @@ class RawLines:
         """The lines whose parsing is left to the searches that need it."""
         return self.sizes > _HUGE_BYTES
 
-    def starting_with(self, byte: bytes) -> Mask:
-        """Return the rows whose value has this first byte."""
+    def starting_with(self, codes: bytes) -> Mask:
+        """Return the rows whose value begins with one of these bytes."""
+        is_wanted = np.zeros(256, bool)
+        is_wanted[list(codes)] = True
         bounds, data, _ = self._strings
         found: Mask = self.sizes > 0
-        found[found] = np.frombuffer(data, np.uint8)[bounds[:-1][found]] == ord(byte)
+        found[found] = is_wanted.take(np.frombuffer(data, np.uint8)[bounds[:-1][found]])
         return found
 
     def take(self, rows: Integers) -> "RawLines":

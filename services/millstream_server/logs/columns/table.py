@@ -61,6 +61,10 @@ class Cells(NamedTuple):
         """Return the rows whose lines must be parsed."""
         return self._rows_with(_identical(self.distinct, IRREGULAR))
 
+    def missing(self) -> Mask:
+        """Return the rows that lack the field."""
+        return self._rows_with(_identical(self.distinct, None))
+
     def test(self, accepts: Callable[[CellReadings], bool]) -> MatchVerdict:
         """Return the rows with an accepted cell."""
         if isinstance(accepts, CellTest) and len(self.distinct) >= _BULK_CELLS_MIN:

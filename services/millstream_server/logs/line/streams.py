@@ -53,6 +53,15 @@ LABEL_PREFIX = "\0label:"
 LABEL_OR_METADATA_PREFIX = "\0label or metadata:"
 #: In a table of cells, this field exists for the pushed lines.
 PUSHED_FIELD = "\0pushed"
+#: A sealed segment may know the labels that ``| json`` extracts, and for which lines it succeeds.
+JSON_PREFIX = "\0json:"
+JSON_OBJECT_FIELD = JSON_PREFIX + "{}"
+
+#: The limit on the names that ``| json`` gives one line. Each name repeats the keys around it, so
+#: the names can be far larger than their line. Sealed segments rely on this limit not falling.
+NAMES_LENGTH_MAX = 1 << 20
+#: A line of this length cannot reach that limit, and its keys are small enough to be cached.
+SHORT_LENGTH_MAX = 2048
 
 #: The first of these labels that a pushed line has is its ``service_name``.
 SERVICE_LABELS = (
@@ -214,6 +223,11 @@ def is_copied_label(name: str, labels: Mapping[str, str]) -> bool:
 def label_field(name: str, *, or_metadata: bool = False) -> str:
     """Return the field under which tables of cells have a label. They do not know ``topic``."""
     return (LABEL_OR_METADATA_PREFIX if or_metadata else LABEL_PREFIX) + name
+
+
+def json_field(name: str) -> str:
+    """Return the field under which tables of cells have a label that ``| json`` extracts."""
+    return JSON_PREFIX + name
 
 
 def derived_label(line: ParsedLine, name: str) -> str:

@@ -23,6 +23,7 @@ VALUE_SUMMARIES = "values"
 COUNT_SUMMARIES = "counts"
 STREAM_SUMMARIES = "streams"
 START_SUMMARIES = "starts"
+LABEL_SUMMARIES = "json labels"
 _COLUMNS_KEY = b"millstream.field_columns"
 
 
@@ -35,6 +36,8 @@ class Summaries(NamedTuple):
     streams: bytes
     #: Empty if an earlier release has sealed the row group, which needs no refresh either.
     starts: bytes
+    #: Empty in the same case.
+    labels: bytes
 
 
 class IndexParts(NamedTuple):
@@ -69,6 +72,7 @@ def index_file(
         COUNT_SUMMARIES: [summary.counts for summary in summaries],
         STREAM_SUMMARIES: [summary.streams for summary in summaries],
         START_SUMMARIES: [summary.starts for summary in summaries],
+        LABEL_SUMMARIES: [summary.labels for summary in summaries],
     }
     sections = {name: Section(SUMMARY_VERSION, msgpack.encode(parts[name])) for name in parts}
     return encode_index(sealed.id, bitmaps, sections)
@@ -97,7 +101,8 @@ def read_index(
             if values is not None and counts is not None:
                 streams = read_summaries(index, STREAM_SUMMARIES) or [b""] * len(values)
                 starts = read_summaries(index, START_SUMMARIES) or [b""] * len(values)
-                summaries = [*map(Summaries, values, counts, streams, starts)]
+                labels = read_summaries(index, LABEL_SUMMARIES) or [b""] * len(values)
+                summaries = [*map(Summaries, values, counts, streams, starts, labels)]
             return IndexParts(index.bitmaps(), summaries), file.size()
     except (OSError, UnusableIndexError):
         return IndexParts(), 0

@@ -21,6 +21,7 @@ from millstream_server.sealing.columns.arrow import (
     stored_names,
     to_arrow,
 )
+from millstream_server.sealing.columns.json_labels import labels_of_fields, summarize_labels
 from millstream_server.sealing.columns.nanos import line_nanos, with_pushed_nanos
 from millstream_server.sealing.columns.schema import FIXED_KINDS, FieldColumn
 from millstream_server.sealing.columns.streams.summaries import summarize_streams
@@ -153,6 +154,8 @@ def _derive(
     )
     counts = summarize_counts(table, sort_ms)
     if reusable.columns is not None and reusable.summaries is not None:
-        return derived, reusable.summaries._replace(values=values, counts=counts)
+        labels = labels_of_fields(reusable.summaries.labels, table.columns)
+        return derived, reusable.summaries._replace(values=values, counts=counts, labels=labels)
     streams = summarize_streams(table, lines())
-    return derived, Summaries(values, counts, streams, summarize_starts(lines().layers))
+    starts = summarize_starts(lines().layers)
+    return derived, Summaries(values, counts, streams, starts, summarize_labels(table, lines()))

@@ -8,7 +8,7 @@ The broker imports this module, so it must not load numpy.
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from importlib import import_module
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -30,6 +30,8 @@ class LineCollector(ABC):
     is_full = False
     #: If set, a source may pass whole streams to this function instead of yielding their rows.
     stream_sink: StreamSink | None = None
+    #: If set, the collector needs no line whose cells show these labels after LogQL's ``| json``.
+    json_labels: Sequence[str] = ()
 
     def __init__(self, term: Term | None) -> None:
         #: The filter that the scan applies. A collector may replace it with a cheaper equivalent.

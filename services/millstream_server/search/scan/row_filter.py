@@ -4,7 +4,8 @@ Each stage is more expensive than the one before, and sees only the rows that ar
 ``service=shop timeout`` on a row group of 16,000 rows:
 
 1. ``screen`` takes the verdict of the stored column ``service``, which leaves 4,000 rows open. The
-   prefilter finds the bytes of ``timeout`` in 300 of them.
+   prefilter finds the bytes of ``timeout`` in 300 of them. Before that, stored labels decide the
+   filters after LogQL's ``| json``.
 2. ``decide`` passes these rows to the bulk parser, which accepts 290 and rejects 9.
 3. ``verify`` asks the line parser about the last row, which may be a huge one.
 
@@ -20,6 +21,7 @@ from millstream_server.logs.columns.table import Integers
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.filtering.decisions import decide_lines
+from millstream_server.search.scan.line_columns import decide_by_stored_json
 from millstream_server.search.scan.literal_rows import rows_with_literals
 from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.scan.record_block import RecordBlock, fields_named_by
@@ -61,6 +63,7 @@ class RowFilter:
         """Return the rows that neither the stored fields nor the prefilter exclude."""
         if self._term is None or not len(rows):
             return rows
+        decide_by_stored_json(self._term, rows.take(self.is_open(rows)))
         possible = rows.block.verdict(self._term).possible
         open_rows = rows.rows[self.is_open(rows)]
         if self._prefilter.sets and not _are_tiny(rows.block, open_rows):

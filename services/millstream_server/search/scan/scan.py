@@ -148,6 +148,7 @@ class _ChunkScan:
             filter_of(self._request),
             self._backwards,
             stream_sink=collector.stream_sink,
+            json_labels=collector.json_labels,
         )
         if isinstance(collector, GroupCollector):
             return selection._replace(counting=collector.counting, borders=collector.borders)

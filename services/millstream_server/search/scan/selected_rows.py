@@ -154,6 +154,12 @@ class SelectedRows:
             return pa.nulls(len(self), pa.binary())
         return taken(string_array(keys), self.rows)
 
+    @property
+    def values(self) -> pa.Array:
+        """The value of each row. Unlike ``lines``, this does not read the headers."""
+        values = self.block.values
+        return values if len(self) == len(values) else taken(values, self.rows)
+
     @cached_property
     def headers(self) -> HeaderSets:
         """The headers. Unlike ``lines``, this does not read the values."""

@@ -41,6 +41,8 @@ class Selection(NamedTuple):
     borders: FineBorders | None = None
     #: If set, the source may pass the streams of records to it instead of yielding the records.
     stream_sink: StreamSink | None = None
+    #: If set, the scan needs no line whose cells show these labels after LogQL's ``| json``.
+    json_labels: Sequence[str] = ()
 
 
 class SourceStep(NamedTuple):

@@ -53,6 +53,7 @@ _DOTS_MAX = 7
 _COUNTED_PREFIX = "\0counted:"
 # If the first layers leave at most one in this many levels open, those lines are parsed apart.
 _LINES_PER_OPEN_LEVEL_MIN = 3
+_MemberRows = dict[tuple[str, ...], Mask]
 _CellReader = Callable[[LineField, ParsedLine], Cell]
 
 
@@ -63,6 +64,7 @@ class ParsedLines:
         self.raw = raw
         self._lines: dict[int, ParsedLine] = {}
         self._cells: dict[str, Cells] = {}
+        self._member_rows: dict[str, _MemberRows] = {}
 
     def __len__(self) -> int:
         return len(self.raw)
@@ -109,6 +111,13 @@ class ParsedLines:
     def main_values(self, name: str) -> Cells:
         """Return ``main_value`` for each line, like ``cells``."""
         return self._extract(LineField(name), main_value, self.pairs)
+
+    def member_rows(self, name: str) -> _MemberRows:
+        """Return the paths at which the ``written`` objects may have a field, each with the lines
+        that have a member there. This costs nothing after the field has been extracted."""
+        if name not in self._member_rows:
+            self.cells(name)
+        return self._member_rows[name]
 
     def line(self, row: int) -> ParsedLine:
         """Return one line, without its topic and key."""
@@ -250,11 +259,15 @@ class ParsedLines:
         chains = np.zeros(len(self), np.intp)
         has_own_member = np.zeros(len(self), bool)
         is_implied = np.zeros(len(self), bool)
+        members = self._member_rows[field.name] = {}
         for depth, groups in enumerate(self.layers.depths):
             for group in groups:
                 if field.name == HOST and group.format.names_sender:
                     chains[group.rows] = self._chains[group.rows]
-                for rows in map(inputs.add, layer_places(group, field)):
+                for place in layer_places(group, field):
+                    rows = inputs.add(place)
+                    if place.path and self.layers.is_written(group):
+                        members.setdefault(place.path, np.zeros(len(self), bool))[rows] = True
                     chains[rows] = self._chains[rows]
                     has_own_member[rows] |= depth == 0 and group.format is JSON
                     is_implied[rows] |= not group.spells_names
@@ -300,9 +313,9 @@ def layer_places(group: LayerGroup, field: LineField) -> Iterator[Place]:
     """Yield the places in some layers on which the cells of a field depend."""
     is_level = field.name == LEVEL.name
     names: Iterable[str] = (*field.names, *CODED_LEVELS) if is_level else field.names
-    for _, inputs in group.members.places(list(dict.fromkeys(names))):
+    for path, inputs in group.members.places(list(dict.fromkeys(names))):
         # Signatures look up the level of each line by its index, which is fast only in a list.
-        yield Place(group.rows, list(inputs) if is_level else inputs, group.indexes)
+        yield Place(group.rows, list(inputs) if is_level else inputs, group.indexes, path)
     if not is_level:
         return
     if group.ranks is not None:

@@ -220,7 +220,7 @@ def _level_keys(group: LayerGroup) -> Iterator[Integers]:
     has_message = mask_of(group.inner)
     yield has_message.view(np.int8)
     yield containing(np.where(has_message, group.inner, "").tolist(), FIELD_SIGNS).view(np.int8)
-    for _, inputs, indexes in layer_places(group, LEVEL):
+    for _, inputs, indexes, _ in layer_places(group, LEVEL):
         own = inputs if indexes is None else map(inputs.__getitem__, indexes.tolist())
         codes, _ = numbered(own, len(group.rows))
         yield codes

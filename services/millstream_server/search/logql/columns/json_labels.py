@@ -1,11 +1,6 @@
-"""Runs ``| json`` on many lines, for one label at a time.
-
-The label ``user_id`` may come from ``{"user_id":7}``, ``{"user.id":7}`` or ``{"user":{"id":7}}``.
-The keys that occur in any line determine the possible paths, and each path is read as a column.
-"""
+"""Runs ``| json`` on many lines, for one label at a time. Each path is read as a column."""
 
 from collections.abc import Iterator
-from itertools import repeat
 from typing import Any
 
 import numpy as np
@@ -14,17 +9,18 @@ from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import (
     Objects,
     identical_to,
-    integers_of,
     mask_of,
     objects_of,
 )
 from millstream_server.logs.columns.parsing.members.json_decoding import decode_objects
 from millstream_server.logs.columns.parsing.members.json_objects import JsonObjects
+from millstream_server.logs.columns.parsing.members.label_members import (
+    label_members,
+    may_have_too_many_labels,
+)
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.line.formats.json_object import JsonNumber
-from millstream_server.logs.line.streams import sanitized
 from millstream_server.search.logql.columns.label_values import LabelValues
-from millstream_server.search.logql.pipeline.parsers import NAMES_LENGTH_MAX, SHORT_LENGTH_MAX
 from millstream_server.search.logql.syntax import tree
 
 # These include all characters that `str.lstrip` removes.
@@ -50,7 +46,7 @@ class JsonLabels:
         if stage.extractions:  # Such a stage keeps the spelling of a number.
             is_usual &= ~lines.matching(_NEGATIVE_ZERO, among=is_usual)
         else:
-            is_usual &= ~_may_have_too_many_fields(lines)
+            is_usual &= ~may_have_too_many_labels(lines.array, is_usual)
         self._objects, indexes = decode_objects(lines.only(is_usual).encoded())
         self._rows = np.flatnonzero(is_usual)[indexes]
         #: The lines that only ``Pipeline.process`` can read.
@@ -65,7 +61,7 @@ class JsonLabels:
             paths = [path for label, path in self._stage.extractions if label == name]
             columns = map(self._values_at, paths)
         else:
-            columns = _flattened(self._objects, "", name)
+            columns = _flattened(self._objects, name)
         for texts, is_unsure in columns:
             has_text = mask_of(texts)
             # The order of the members decides between two values.
@@ -88,24 +84,12 @@ class JsonLabels:
         return LabelValues(_texts_of(members), is_unsure)
 
 
-def _may_have_too_many_fields(lines: TextColumn) -> Mask:
-    """No name is longer than its line, and each member has a colon."""
-    sizes = np.diff(lines.bounds).astype(np.int64)
-    found: Mask = sizes > SHORT_LENGTH_MAX
-    long_lines = lines.only(found).encoded()
-    colons = integers_of(map(bytes.count, long_lines, repeat(b":")), len(long_lines))
-    found[found] = sizes[found] * colons > NAMES_LENGTH_MAX
-    return found
-
-
-def _flattened(objects: JsonObjects, prefix: str, name: str) -> Iterator[LabelValues]:
+def _flattened(objects: JsonObjects, name: str) -> Iterator[LabelValues]:
     """Yield the values of each path that gives a label this name."""
-    for key in objects.keys:
-        path = prefix + key
-        if path and sanitized(path) == name:
-            yield LabelValues(_texts_of(objects.values(key)), np.zeros(len(objects.objects), bool))
-        if name.startswith(sanitized(f"{path}_")):
-            yield from _flattened(_objects_among(objects.values(key)), f"{path}_", name)
+    for label, path, holders in label_members(objects, [name]):
+        if label == name:
+            texts = _texts_of(holders.values(path[-1]))
+            yield LabelValues(texts, np.zeros(len(texts), bool))
 
 
 def _objects_among(members: list[Any]) -> JsonObjects:

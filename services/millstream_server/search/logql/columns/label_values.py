@@ -5,7 +5,8 @@ from typing import NamedTuple
 import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.lists import Objects
+from millstream_server.logs.columns.lists import Objects, are_texts, objects_of
+from millstream_server.logs.columns.table import Cells
 
 
 class LabelValues(NamedTuple):
@@ -15,6 +16,13 @@ class LabelValues(NamedTuple):
     texts: Objects
     #: The lines whose label only ``Pipeline.process`` can determine.
     is_unsure: Mask
+
+    @classmethod
+    def of(cls, cells: Cells) -> "LabelValues":
+        """Return the values in a column whose cells are single texts."""
+        texts = objects_of(cells.distinct, len(cells.distinct))
+        texts[~are_texts(texts)] = ""
+        return cls(texts.take(cells.codes), cells.irregular())
 
     @classmethod
     def missing(cls, line_count: int) -> "LabelValues":

@@ -5,8 +5,8 @@ fills the array of ``status`` wherever the stream and the metadata leave it empt
 stage removes lines from ``is_kept``. No other label is extracted.
 """
 
-from collections.abc import Callable, Iterable
-from functools import partial
+from collections.abc import Callable, Collection, Iterable
+from functools import cached_property, partial
 from itertools import compress, repeat
 
 import msgspec
@@ -21,7 +21,7 @@ from millstream_server.logs.columns.lists import (
     objects_of,
 )
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.columns.table import Cells, Floats
+from millstream_server.logs.columns.table import Cells, FieldTable, Floats, Integers
 from millstream_server.logs.columns.text_column import TextColumn, accepted_texts
 from millstream_server.logs.columns.text_tests import TextPattern, TextTest
 from millstream_server.logs.line import streams
@@ -67,6 +67,8 @@ class LineColumns(msgspec.Struct, frozen=True):
     #: Returns the cells of a ``label_field``.
     read_cells: Callable[[str], Cells]
     read_lines: Callable[[], ParsedLines]
+    #: Returns the cells of ``JSON_OBJECT_FIELD`` and each ``json_field``, if the lines are sealed.
+    read_stored: Callable[[Collection[str]], FieldTable] | None = None
 
     def label(self, name: str, *, or_metadata: bool) -> LabelValues:
         """Return a label as it is stored."""
@@ -84,11 +86,10 @@ def processed_columns(
 ) -> "ProcessedColumns | None":
     """Run the stages after the selector and the line filters, for the labels that the stages and
     the caller read. Returns None if the pipeline can only run line by line."""
-    names = {*reads, ERROR}.union(*map(names_read, pipeline.stages))
-    has_renamed = any(name.endswith(streams.EXTRACTED) for name in names)
-    if has_renamed or not _runs_on_columns(pipeline):
+    names = labels_read(pipeline, reads)
+    if not runs_on_columns(pipeline, names):
         return None
-    columns = ProcessedColumns(pipeline, lines, sorted(names))
+    columns = ProcessedColumns(pipeline, lines, names)
     if among is not None:
         columns.is_kept &= among
     for stage in pipeline.stages:
@@ -96,7 +97,15 @@ def processed_columns(
     return columns
 
 
-def _runs_on_columns(pipeline: Pipeline) -> bool:
+def labels_read(pipeline: Pipeline, reads: Iterable[str]) -> list[str]:
+    """Return the labels that the stages read, and those that the caller ``reads``."""
+    return sorted({*reads, ERROR}.union(*map(names_read, pipeline.stages)))
+
+
+def runs_on_columns(pipeline: Pipeline, names: Iterable[str]) -> bool:
+    """False if only ``Pipeline.process`` can determine these labels."""
+    if any(name.endswith(streams.EXTRACTED) for name in names):
+        return False
     for stage in pipeline.stages:
         if isinstance(stage, tree.Unpack) or (isinstance(stage, tree.Logfmt) and stage.strict):
             return False
@@ -115,7 +124,8 @@ class ProcessedColumns:
         self._labels: dict[str, Objects] = {}
         # The lines in which only a user's parser supplies a label, so that a stage may replace it.
         self._is_field: dict[str, Mask] = {}
-        self._texts: TextColumn | None = None
+        # None until a stage changes the text.
+        self._changed_texts: TextColumn | None = None
         # The characters that templates have written for each line.
         self._written = np.zeros(lines.count, np.intp)
         #: The lines that have passed all filters so far.
@@ -126,9 +136,11 @@ class ProcessedColumns:
     @property
     def texts(self) -> TextColumn:
         """The text of each line. It is valid only for the lines that are kept."""
-        if self._texts is None:
-            self._texts = self._lines.read_texts()
-        return self._texts
+        return self._stored_texts if self._changed_texts is None else self._changed_texts
+
+    @cached_property
+    def _stored_texts(self) -> TextColumn:
+        return self._lines.read_texts()
 
     def get(self, name: str) -> Objects:
         """Return the values of a label, which are empty where the label is missing."""
@@ -172,10 +184,10 @@ class ProcessedColumns:
             case tree.Regexp() | tree.Pattern():
                 self._capture(stage)
             case tree.Decolorize():
-                self._texts = self.texts.without(COLOUR.pattern)
+                self._changed_texts = self.texts.without(COLOUR.pattern)
             case tree.LineFormat():
                 texts = self._rendered(parse_template(stage.template.text))
-                self._texts = TextColumn.of(texts.tolist())
+                self._changed_texts = TextColumn.of(texts.tolist())
             case tree.LabelFormat():
                 self._format_labels(stage)
             case tree.LineFilter():
@@ -197,16 +209,40 @@ class ProcessedColumns:
         self.is_unsure |= found.is_unsure & is_missing & self.is_kept
 
     def _parse_json(self, stage: tree.Json) -> None:
-        rows = np.flatnonzero(self.is_kept)
-        labels = JsonLabels(stage, self.texts.only(self.is_kept))
+        is_left = self.is_kept
+        if self._lines.read_stored and self._changed_texts is None and not stage.extractions:
+            fields = [streams.JSON_OBJECT_FIELD, *map(streams.json_field, self._names)]
+            is_left = self._take_stored_json(self._lines.read_stored(fields))
+        if not is_left.any():
+            return
+        rows = np.flatnonzero(is_left)
+        labels = JsonLabels(stage, self.texts.only(is_left))
         self.is_unsure[rows[labels.is_unsure]] = True
-        self._extract(self._names, labels.values)
-        has_failed = self.is_kept.copy()
+        self._extract(self._names, labels.values, is_left)
+        has_failed = is_left.copy()
         has_failed[rows] = labels.has_failed
         self.fail(has_failed, *json_error(stage))
 
+    def _take_stored_json(self, stored: FieldTable) -> Mask:
+        """Run ``| json`` on the kept lines whose cells suffice, and return the other kept lines."""
+        objects = stored.cells(streams.JSON_OBJECT_FIELD)
+        cells = {name: stored.cells(streams.json_field(name)) for name in self._names}
+        is_left = self.is_kept & objects.irregular()
+        for name in self._names:
+            rows = np.flatnonzero(self.is_kept & ~is_left & cells[name].irregular())
+            is_left[rows] = self._is_replaceable(name, rows)
+        is_known = self.is_kept & ~is_left
+
+        def values_of(name: str) -> LabelValues:
+            return LabelValues.of(cells[name]._replace(codes=cells[name].codes[is_known]))
+
+        self._extract(self._names, values_of, is_known)
+        self.fail(is_known & objects.missing(), *json_error(tree.Json()))
+        return is_left
+
     def _parse_logfmt(self, stage: tree.Logfmt) -> None:
-        self._extract(self._names, partial(logfmt_values, stage, self.texts.only(self.is_kept)))
+        values_of = partial(logfmt_values, stage, self.texts.only(self.is_kept))
+        self._extract(self._names, values_of, self.is_kept)
 
     def _capture(self, stage: tree.Regexp | tree.Pattern) -> None:
         names = [name for name in captured_names(stage) if name in self._names]
@@ -225,17 +261,23 @@ class ProcessedColumns:
         for name in labels.keys() & streams.MILLSTREAM_LABELS:
             # Only the line's headers show whether the capture replaces this label.
             self.is_unsure[rows[mask_of(labels[name]) & mask_of(self.get(name)[rows])]] = True
-        self._extract(names, lambda name: LabelValues(labels[name], np.zeros(len(lines), bool)))
+        is_unsure = np.zeros(len(lines), bool)
+        self._extract(names, lambda name: LabelValues(labels[name], is_unsure), self.is_kept)
 
-    def _extract(self, names: list[str], values_of: Callable[[str], LabelValues]) -> None:
-        """Fill the labels that the kept lines lack."""
-        rows = np.flatnonzero(self.is_kept)
+    def _is_replaceable(self, name: str, rows: Integers) -> Mask:
+        """Return those of some lines in which a parser stage can set a label."""
+        is_missing = ~mask_of(self.get(name)[rows])
+        return is_missing | self._is_field[name][rows] if name in self._is_field else is_missing
+
+    def _extract(
+        self, names: list[str], values_of: Callable[[str], LabelValues], among: Mask
+    ) -> None:
+        """Fill the labels that some lines lack."""
+        rows = np.flatnonzero(among)
         for name in names:
             texts = self.get(name)
-            is_missing = ~mask_of(texts[rows])
+            is_missing = self._is_replaceable(name, rows)
             is_field = self._is_field.get(name)
-            if is_field is not None:
-                is_missing |= is_field[rows]
             if is_missing.any():
                 found = values_of(name)
                 self.is_unsure[rows[is_missing & found.is_unsure]] = True

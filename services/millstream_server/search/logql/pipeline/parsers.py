@@ -16,16 +16,12 @@ import msgspec
 from millstream_server.logs.line.fields import as_text, without_surrogates
 from millstream_server.logs.line.formats.json_object import RepeatedValues, parse_object
 from millstream_server.logs.line.formats.pairs import QUOTED
-from millstream_server.logs.line.streams import sanitized
+from millstream_server.logs.line.streams import NAMES_LENGTH_MAX, SHORT_LENGTH_MAX, sanitized
 from millstream_server.search.logql.pipeline.processed import Needed, ProcessedLine
 from millstream_server.search.logql.syntax.tree import Json, Logfmt
 
 _JSON_ERROR = "JSONParserErr"
 _PACKED_LINE = "_entry"
-#: Each name repeats the keys around it, so the names can be far larger than their line.
-NAMES_LENGTH_MAX = 1 << 20
-#: A line of this length cannot reach that limit, and its keys are small enough to be cached.
-SHORT_LENGTH_MAX = 2048
 # A key with an optional value, or else a malformed word.
 _LOGFMT_WORD = re.compile(
     rf'([^\0- ="]++)(?:=(?:("{QUOTED}")|([^\0- ="]*+)))?+(?![^\0- ])|[^\0- ]++', re.DOTALL

@@ -88,7 +88,8 @@ class Pipeline:
         self._matches_by_processing = reads is not None or self.has_later_filters
         tests = list(self._tests_of_cells())
         self._cell_tests = [test for test in tests if test is not None]
-        self._cells_suffice = all(tests) and not self._text_filters
+        #: True if ``decide`` leaves only the lines with irregular cells open.
+        self.cells_suffice = all(tests) and not self._text_filters
         self._last: tuple[ParsedLine | None, ProcessedLine | None] = None, None
 
     def keeps(self, name: str) -> bool:
@@ -118,7 +119,7 @@ class Pipeline:
 
     def decide(self, table: CellTable) -> MatchVerdict:
         none, possible = table.undecided()
-        certain = possible.copy() if self._cells_suffice else none
+        certain = possible.copy() if self.cells_suffice else none
         for field, accepts in self._cell_tests:
             verdict = table.test(field, accepts)
             certain = certain & verdict.certain

@@ -15,12 +15,10 @@ import numpy as np
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import Objects, integers_of, mask_of
 from millstream_server.logs.columns.table import Floats, Integers, group_rows
-from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.streams import DERIVED_FROM
 from millstream_server.search.logql.columns.parser_labels import parser_values
 from millstream_server.search.logql.columns.processed_columns import (
-    LineColumns,
     ProcessedColumns,
     processed_columns,
 )
@@ -31,6 +29,7 @@ from millstream_server.search.logql.series import Labels
 from millstream_server.search.logql.syntax import tree
 from millstream_server.search.results.samples.functions import Reducer, measures_bytes
 from millstream_server.search.results.samples.windows import SampleWindows, Span
+from millstream_server.search.scan.line_columns import line_columns
 from millstream_server.search.scan.selected_rows import SelectedRows
 
 # The distances between times must fit in 64 bits.
@@ -66,13 +65,7 @@ class BulkSamples:
         self._rows = rows
         self._grouping = grouping
         self._windows = windows
-        self._lines = LineColumns(
-            len(rows),
-            rows.context.topic,
-            lambda: TextColumn.decoded(rows.lines.raw.values),
-            lambda field: rows.table([field]).cells(field),
-            lambda: rows.lines,
-        )
+        self._lines = line_columns(rows)
         #: The rows that must pass through the pipeline one by one, such as those with errors.
         self.needs_line: Mask = np.ones(len(rows), bool)
         self._is_sample = np.zeros(len(rows), bool)
@@ -131,10 +124,7 @@ class BulkSamples:
         has_parser = any(isinstance(stage, tree.Parser) for stage in pipeline.stages)
         if self._grouping.without and has_parser:  # Every member of a line is then a label.
             return None
-        reads = {ERROR_DETAILS} if self._grouping.without else set(self._grouping.names)
-        if node.unwrap:
-            reads.update([node.unwrap.name], *map(names_read, node.unwrap.filters))
-        return processed_columns(pipeline, self._lines, reads)
+        return processed_columns(pipeline, self._lines, sampled_labels(node, self._grouping))
 
     def _read(
         self, node: tree.RangeAggregation, pipeline: Pipeline, columns: ProcessedColumns
@@ -143,7 +133,7 @@ class BulkSamples:
         if measures_bytes(node) and pipeline.changes_text:
             self._values = np.diff(columns.texts.bounds).astype(np.float64)
         elif measures_bytes(node):
-            self._values = self._rows.lines.raw.sizes.astype(np.float64)
+            self._values = self._rows.value_sizes.astype(np.float64)
         elif node.unwrap:
             columns.is_kept &= mask_of(columns.get(node.unwrap.name))
             self._values, is_number = columns.numbers(
@@ -191,6 +181,14 @@ class BulkSamples:
     def _labels_at(self, index: int) -> Labels:
         pairs = ((name, self._label_columns[name][index]) for name in self._grouping.names)
         return tuple(pair for pair in pairs if pair[1])
+
+
+def sampled_labels(node: tree.RangeAggregation, grouping: tree.Grouping) -> set[str]:
+    """Return the labels that an aggregation reads after its stages."""
+    reads = {ERROR_DETAILS} if grouping.without else set(grouping.names)
+    if node.unwrap:
+        reads.update([node.unwrap.name], *map(names_read, node.unwrap.filters))
+    return reads
 
 
 def _codes(texts: Objects) -> Integers:

@@ -12,6 +12,7 @@ from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.levels import LEVEL
 from millstream_server.logs.line.streams import DETECTED_LEVEL, TOPIC, loki_nanos
 from millstream_server.search.language.terms import Term
+from millstream_server.search.logql.columns.stored_labels import stored_json_labels
 from millstream_server.search.logql.pipeline.label_filters import filter_for
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.logql.pipeline.processed import ERROR, ERROR_DETAILS, ProcessedLine
@@ -20,7 +21,11 @@ from millstream_server.search.logql.pipeline.stages import names_read
 from millstream_server.search.logql.series import Labels
 from millstream_server.search.logql.syntax.tree import Grouping, Keep, LogQuery, Parser
 from millstream_server.search.logql.units import convert
-from millstream_server.search.results.samples.bulk_samples import BulkSamples, SampleGroup
+from millstream_server.search.results.samples.bulk_samples import (
+    BulkSamples,
+    SampleGroup,
+    sampled_labels,
+)
 from millstream_server.search.results.samples.functions import (
     STATE_BYTES,
     measures_bytes,
@@ -157,11 +162,15 @@ class _BulkSampleCollector(_SampleCollector):
 
     def __init__(self, request: pb.SearchSpanRequest, pipeline: Pipeline) -> None:
         super().__init__(request, pipeline)
-        self.term = _preselection(pipeline)
+        self.term = term = _preselection(pipeline)
+        filters_by_cells = term.cells_suffice or (term is pipeline and not term.line_filters)
+        if filters_by_cells and not self._grouping.without:
+            reads = sampled_labels(self._node, self._grouping)
+            self.json_labels = stored_json_labels(pipeline, reads)
 
     def add_rows(self, rows: SelectedRows) -> int:
         """Add the nearest rows, as far as the states have space, and return their number."""
-        if len(rows) <= HANDFUL:
+        if len(rows) <= HANDFUL and not (self.json_labels and rows.block.is_sealed):
             return self._add_lines(rows, np.ones(len(rows), bool))
         rows = rows.nearest(_BULK_ROWS_MAX)
         samples = BulkSamples(

@@ -29,8 +29,10 @@ from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.line.streams import JSON_PREFIX
 from millstream_server.logs.line.version import PARSER_VERSION
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names
+from millstream_server.sealing.columns.json_labels import RowLabels
 from millstream_server.sealing.columns.nanos import line_nanos, with_pushed_nanos
 from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.streams.summaries import LabelledGroups, StreamSummaries
@@ -43,6 +45,7 @@ from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
 from millstream_server.sealing.parquet.derived import (
     COUNT_SUMMARIES,
+    LABEL_SUMMARIES,
     STREAM_SUMMARIES,
     VALUE_SUMMARIES,
     field_columns,
@@ -153,10 +156,19 @@ class SearchedSegment:
             table = self.fields(groups, stored_sources(names), as_numbers)
             needs_lines = self.may_match(ScanFilter(PATH_PARAMETER_QUERY), list(groups))
             return table if needs_lines else with_derived(table)
+        if extracted := {name for name in names if name.startswith(JSON_PREFIX)}:
+            rows = self._row_labels(groups)
+            table = self.fields(groups, {*names, *rows.sources(extracted)} - extracted)
+            cells = {name: rows.cells(name, table) for name in extracted}
+            return table._replace(columns={**table.columns, **cells})
         labels = label_fields(names)
         if labels:
-            table = self.fields(groups, line_fields(names), as_numbers)
-            return with_labels(table, labels, self.origins(groups).cells)
+            origins = self.origins(groups)
+            by_origin = {label: origins.cells(label) for label in labels}
+            # A label that all lines were pushed with needs no column.
+            pushed = {label for label, cells in by_origin.items() if None not in cells.distinct}
+            table = self.fields(groups, line_fields(set(names) - pushed), as_numbers)
+            return with_labels(table, labels, by_origin.__getitem__)
         columns = self.columns_for(names)
         if not columns:
             return FieldTable(sum(self.groups[group].row_count for group in groups), {})
@@ -244,6 +256,17 @@ class SearchedSegment:
         nanos = nanos.copy()
         nanos[outdated] = line_nanos(ParsedLines(lines), sort_ms[outdated])
         return nanos
+
+    def _row_labels(self, groups: Sequence[int]) -> RowLabels:
+        """An index without label summaries needs no refresh."""
+        has_them = self._index is not None and LABEL_SUMMARIES in self._index.section_versions
+        sections = self._summary(LABEL_SUMMARIES, list) if has_them else None
+        return RowLabels(
+            [
+                (sections[group] if sections else b"", self.groups[group].row_count)
+                for group in groups
+            ]
+        )
 
     def _stored_table(
         self, groups: Sequence[int], columns: Sequence[FieldColumn], as_numbers: Collection[str]

@@ -5,12 +5,14 @@ summaries may also count a row group, or list its streams. Every other row group
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from itertools import groupby
 
 import numpy as np
 
 from millstream_server.logs.columns.origins import line_fields
 from millstream_server.search.derived_fields.fields import SIZE_FIELD
+from millstream_server.search.logql.columns.stored_labels import rows_needing_lines
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.counting.counter import GroupCounts
@@ -59,6 +61,8 @@ class SealedRecordSource:
         self._current: SealedBlock | None = None
         # True if the filter of the current pass has left only a few row groups.
         self._is_selective = False
+        # If some row groups have lines that must be parsed, the next ones probably do too.
+        self._joins_groups = False
 
     def offsets(self, parts: range) -> range:
         """Return the offsets of some parts."""
@@ -78,6 +82,9 @@ class SealedRecordSource:
                     yield from self._listed(list(run), selection)
         elif selection.counting is not None:
             yield from self._counted(numbers, selection)
+        elif selection.json_labels:
+            self._joins_groups = True
+            yield from self._joined(numbers, partial(_read_json_labels, selection=selection))
         else:
             for number in numbers:
                 yield self._step([number], self._block([number]))
@@ -162,24 +169,29 @@ class SealedRecordSource:
 
     def _counted(self, numbers: list[int], selection: Selection) -> Iterator[SourceStep]:
         """Count row groups by their summaries. Join the others while their columns suffice."""
-        # If some row groups have lines that must be parsed, the next ones probably do too.
-        columns_suffice = self._has_all_columns(selection)
+        self._joins_groups = self._has_all_columns(selection)
+        columns_suffice = partial(self._read_counted_fields, selection=selection)
         for run, counts in SummaryCounter(self._segment, selection).runs(numbers):
-            if counts is not None:
+            if counts is None:
+                yield from self._joined(run, columns_suffice)
+            else:
                 yield self._step(run, counts=counts)
+
+    def _joined(
+        self, run: Sequence[int], columns_suffice: Callable[[SealedBlock], bool]
+    ) -> Iterator[SourceStep]:
+        """Yield several row groups as one block, until the first that needs its lines."""
+        for start in range(0, len(run), _GROUPS_PER_READ):
+            joined = run[start : start + _GROUPS_PER_READ]
+            if self._joins_groups:
+                block = self._block(sorted(joined))
+                self._joins_groups = columns_suffice(block)
+            if self._joins_groups:
+                yield self._step(joined, block)._replace(needs_no_lines=True)
                 continue
-            for start in range(0, len(run), _GROUPS_PER_READ):
-                joined = run[start : start + _GROUPS_PER_READ]
-                if columns_suffice:
-                    block = self._block(sorted(joined))
-                    columns_suffice = self._read_counted_fields(block, selection)
-                if columns_suffice:
-                    yield self._step(joined, block)._replace(needs_no_lines=True)
-                    continue
-                for number in joined:
-                    block = self._block([number])
-                    needs_no_lines = self._read_counted_fields(block, selection)
-                    yield self._step([number], block)._replace(needs_no_lines=needs_no_lines)
+            for number in joined:
+                block = self._block([number])
+                yield self._step([number], block)._replace(needs_no_lines=columns_suffice(block))
 
     def _has_all_columns(self, selection: Selection) -> bool:
         """True if the file has a column for each field of a filter and its count."""
@@ -223,3 +235,11 @@ class SealedRecordSource:
             return False
         streams, unknown = summaries.of(run)
         return not unknown and selection.stream_sink(streams)
+
+
+def _read_json_labels(block: SealedBlock, selection: Selection) -> bool:
+    """Read the labels of a selector and of ``| json`` at once. Returns True if they are known for
+    all rows that may match."""
+    term = compiled(selection.filter).term
+    assert term is not None
+    return not rows_needing_lines(term, selection.json_labels, block.stored_fields).any()

@@ -9,6 +9,7 @@ from random import Random
 import pytest
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.logs.line.streams import PushedStream, derived_nanos
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.search.logql.calls.searching import scan_filter_of
@@ -16,7 +17,9 @@ from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.syntax.parser import parse
 from millstream_server.search.logql.syntax.tree import RangeAggregation
 from millstream_server.search.results.samples.merge import SampleTotals
+from tests.fakes import json_members
 from tests.fakes.odd_pipelines import LABELS, odd_pipeline, pipeline_records
+from tests.fakes.parsed_lines import rule
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 from tests.fakes.stored_batches import stored_batch
 from tests.suites import cases
@@ -59,12 +62,13 @@ async def sample(log, text, times_ns=range(START + MINUTE, START + MINUTE + 1)):
             logql=scan_filter_of(node.query),
             since_ms=totals.windows.times_ms.start,
             until_ms=totals.windows.times_ms.stop,
+            parsers=log.parsers.encoded,
         )
         totals.ask(request)
         response = await log.search_chunk(None, request)
         assert not response.error
         list(totals.add(response))
-        chunks += response.remaining
+        chunks += reversed(response.remaining)
     list(totals.write(matrix))
     assert all(list(values) == sorted(values) for values in matrix.values())
     return matrix
@@ -244,6 +248,88 @@ async def test_samples_in_bulk_equal_those_of_single_lines(seed, monkeypatch):
         expected = await outcome(log, query)
         monkeypatch.setattr(f"{collector}.HANDFUL", 0)
         assert await outcome(log, query) == pytest.approx(expected, nan_ok=True), query
+
+
+def json_panel(random):
+    labels = random.choice((json_members.LABELS, json_members.USUAL_LABELS))
+
+    def label_filter():
+        value = random.choice(('="shop"', '!=""', '=""', '=~"(?i)e.*|7"', ">7", "<=200"))
+        return f"| {random.choice(labels)}{value}"
+
+    stages = [
+        random.choice(("", "", "", "", '|= "shop"', "| drop zone, host", '| line_format "{{.n}}"')),
+        "| json",
+        *(label_filter() for _ in range(random.randrange(3))),
+        random.choice(("", "", "", "| label_format n=a_b", '| line_format "{{.n}}" |= "7"')),
+        random.choice(('| __error__=""', '| __error__=""', "| drop __error__", "")),
+    ]
+    query = random.choice((ALL, '{app="shop"}', '{detected_level="error"}')) + " ".join(stages)
+    call = random.choice(("rate(%s", "bytes_rate(%s", 'sum_over_time(%s | unwrap n | __error__=""'))
+    return query, f"sum by ({random.choice(labels)}) ({call % query} [20s]))"
+
+
+@pytest.fixture
+def line_reads(monkeypatch):
+    """The row groups whose lines have been read."""
+    found, read_groups = [], SealedFile.read_groups
+
+    def noting(file, groups, names):
+        found.extend(groups if "value" in names else ())
+        return read_groups(file, groups, names)
+
+    monkeypatch.setattr(SealedFile, "read_groups", noting)
+    return found
+
+
+@pytest.mark.parametrize("seed", cases(range(24), default=[0, 1]))
+async def test_json_gives_the_same_results_on_sealed_and_unsealed_lines(seed, tmp_path, line_reads):
+    random = Random(seed)
+    odd_share = (0, 0.15, 0.002, 0.03)[seed % 4]
+    values, headers = json_members.member_records(random, 600, odd_share)
+    records = [(at, START // MS + 75 * at, None, values[at], headers[at]) for at in range(600)]
+    batches = [stored_batch(records[at : at + 100]) for at in range(0, 600, 100)]
+    parsers = ParserSet([rule(format="<level>|<N>|<message>")] if seed % 3 == 2 else [])
+    unsealed = UnsealedLog(batches)
+    sealed = SealedLog(tmp_path, batches, files=2, group_bytes=10_000, parsers=parsers)
+    unsealed.parsers = parsers
+    without_lines = 0
+    for _ in range(12):
+        query, panel = json_panel(random)
+        sealed.restart_worker()
+        line_reads.clear()
+        expected = await outcome(unsealed, panel)
+        assert await outcome(sealed, panel) == pytest.approx(expected, nan_ok=True), panel
+        without_lines += bool(expected) and not line_reads
+        logql = scan_filter_of(parse(query))
+        hits = [(await log.search(logql=logql)).hits for log in (sealed, unsealed)]
+        assert hits[0] == hits[1], query
+    assert without_lines or odd_share
+
+
+@pytest.mark.parametrize("kind", [SealedLog, ArchivedLog])
+async def test_a_json_panel_reads_only_the_row_groups_with_labels_that_no_column_has(
+    kind, tmp_path, line_reads
+):
+    def text(at):
+        members = {"level": ("info", "error")[at % 2], "res": {"code": 200}, "ms": at % 20}
+        rare = {100: {"rare_key": None}, 700: {"res_code": 500}}.get(at, {})
+        return "starting" if at % 50 == 49 else json.dumps(rare | members)
+
+    lines = [(START + at * MS + 1, text(at), {"app": "a"}) for at in range(1000)]
+    log = kind(tmp_path, batches_of(lines))
+    line_reads.clear()
+    query = 'sum by (%s) (count_over_time({app="a"} | json | __error__="" | %s [1m]))'
+
+    async def counts(label, condition):
+        matrix = await sample(log, query % (label, condition))
+        return {labels[0][1]: sum(values.values()) for labels, values in matrix.items()}
+
+    assert await counts("level", "ms >= 10") == {"info": 250, "error": 240}
+    assert await counts("app", 'level="error"') == {"a": 480}
+    assert not line_reads
+    assert await counts("res_code", 'level="info"') == {"200": 499, "500": 1}
+    assert len(set(line_reads)) == 1
 
 
 async def test_the_usual_dashboard_query_processes_no_single_line(monkeypatch):

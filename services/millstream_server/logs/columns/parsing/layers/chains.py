@@ -32,7 +32,10 @@ from millstream_server.logs.columns.parsing.layers.priorities import without_ove
 from millstream_server.logs.columns.parsing.layers.text_formats import text_groups
 from millstream_server.logs.columns.parsing.layers.text_starts import TextStarts
 from millstream_server.logs.columns.parsing.members.flat import MISSING, ListedMembers
-from millstream_server.logs.columns.parsing.members.json_decoding import decode_objects
+from millstream_server.logs.columns.parsing.members.json_decoding import (
+    decode_objects,
+    decode_rare_objects,
+)
 from millstream_server.logs.columns.parsing.members.json_objects import JsonObjects
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, Integers
@@ -64,6 +67,8 @@ class LayerChains:
         self._starts: set[bytes] = set()
         # The lines whose built-in format is needed only if no user's parser matches them.
         self._deferred_rows: Integers = np.zeros(0, np.intp)
+        #: The JSON objects that were decoded from the stored bytes, and their rows.
+        self.written: dict[JsonObjects, Integers] = {}
         #: The groups at depth 0.
         self.outermost = self._outermost(lines)
         self._found_depths = [self.outermost]
@@ -98,6 +103,10 @@ class LayerChains:
         found = self._recognized(rows[indexes], own.take(indexes))
         held = map(_HeldWrappers(outer, self._row_count).among, found)
         return [group for group in held if is_carrier(group.format) and len(group.rows)], texts
+
+    def is_written(self, group: LayerGroup) -> bool:
+        """True if the fields of some layers are just the members of their ``written`` objects."""
+        return group.members in self.written
 
     @cached_property
     def depths(self) -> list[list[LayerGroup]]:
@@ -140,11 +149,14 @@ class LayerChains:
         is_left = ~self._is_unsure
         groups: list[LayerGroup] = []
         # JSON is decoded from the stored bytes, which saves converting them to text.
-        rows = np.flatnonzero(lines.starting_with(b"{") & is_left)
-        if len(rows):
-            objects, indexes = decode_objects(values[rows].tolist())
-            groups += json_groups(rows[indexes], objects)
-            is_left[rows[indexes]] = False
+        may_be_object = lines.starting_with(b"{")
+        for decode in (decode_objects, decode_rare_objects):
+            rows = np.flatnonzero(may_be_object & is_left)
+            if len(rows):
+                objects, indexes = decode(values[rows].tolist())
+                self.written[objects] = rows[indexes]
+                groups += json_groups(rows[indexes], objects)
+                is_left[rows[indexes]] = False
         rows = np.flatnonzero(is_left)
         if len(rows):
             decoded = map(bytes.decode, values[rows].tolist(), repeat("utf-8"), repeat("replace"))

@@ -42,8 +42,16 @@ _decode_dict = msgspec.json.Decoder(dict[str, Any], float_hook=JsonNumber).decod
 
 def decode_objects(values: Sequence[bytes]) -> tuple[JsonObjects, NDArray[np.intp]]:
     """Return the objects that are certainly right, and the indexes of their lines."""
-    objects, rejected = _as_structs(values) or _as_dicts(values)
-    return objects.without(rejected), np.delete(np.arange(len(values)), list(rejected))
+    return _accepted(*(_as_structs(values) or _as_dicts(values)))
+
+
+def decode_rare_objects(values: Sequence[bytes]) -> tuple[JsonObjects, NDArray[np.intp]]:
+    """Like ``decode_objects``, but slower. It also accepts the lines with rare keys or types."""
+    return _accepted(*_as_dicts(values))
+
+
+def _accepted(objects: JsonObjects, rejected: set[int]) -> tuple[JsonObjects, NDArray[np.intp]]:
+    return objects.without(rejected), np.delete(np.arange(len(objects.objects)), list(rejected))
 
 
 def _as_dicts(values: Sequence[bytes]) -> tuple[JsonObjects, set[int]]:

@@ -7,8 +7,10 @@ from operator import attrgetter, iadd
 from typing import Any
 
 import msgspec
+import numpy as np
 
-from millstream_server.logs.columns.lists import identical_to, objects_of
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import identical_to, mask_of, objects_of
 from millstream_server.logs.columns.parsing.members.flat import MISSING, MemberInputs
 from millstream_server.logs.line.fields import NESTED, Fields
 from millstream_server.logs.line.formats.json_object import JsonNumber
@@ -19,6 +21,7 @@ PlainValue = str | int | None
 _OBJECT = object()
 _EMPTY_ARRAY = object()
 _UNCHANGED = {str, int, JsonNumber, type(None), type(MISSING)}
+_SCALARS = {*_UNCHANGED, bool}
 _NO_FIELDS: Fields = {}
 
 
@@ -78,6 +81,25 @@ class JsonObjects:
         width = len(self._attributes)
         return {key: cells[index::width] for index, key in enumerate(self._attributes)}
 
+    def inner(self, key: str) -> "JsonObjects | None":
+        """Return the objects under a key, with an empty one for any other member. Returns None if
+        there is no such object."""
+        if key in self._plain_keys:
+            return None
+        values, types = self._member(key)
+        if dict in types and key not in self._inner:
+            inner = objects_of(values, len(values))
+            inner[~identical_to(list(map(type, values)), dict)] = _NO_FIELDS
+            self._inner[key] = JsonObjects(inner.tolist(), path=(*self._path, key))
+        return self._inner.get(key)
+
+    def containers(self, key: str) -> Mask:
+        """Return the objects in which a member is an object or an array."""
+        if key in self._plain_keys or self._member(key)[1] <= _SCALARS:
+            return np.zeros(len(self.objects), bool)
+        values, _ = self._member(key)
+        return ~mask_of(map(_SCALARS.__contains__, map(type, values)))
+
     def places(self, names: Sequence[str]) -> Iterator[MemberInputs]:
         """Yield every place at which ``LineField.locate_in`` may find one of these names."""
         yield from self._places(names)
@@ -108,12 +130,8 @@ class JsonObjects:
         path = (*self._path, key)
         if any(issubclass(each, list) for each in types):
             yield path, [_input(value) if isinstance(value, list) else MISSING for value in values]
-        if dict in types:
-            if key not in self._inner:
-                inner = objects_of(values, len(values))
-                inner[~identical_to(list(map(type, values)), dict)] = _NO_FIELDS
-                self._inner[key] = JsonObjects(inner.tolist(), path=path)
-            yield from self._inner[key]._places(names)
+        if inner := self.inner(key):
+            yield from inner._places(names)
 
     def _member(self, key: str) -> tuple[list[Any], set[type]]:
         if key not in self._members:

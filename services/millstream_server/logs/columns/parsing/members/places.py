@@ -60,6 +60,8 @@ class Place(NamedTuple):
     inputs: Sequence[Hashable]
     #: The index of each row's input. None if each row has the input at its own index.
     indexes: Integers | None = None
+    #: The keys that lead to the values, if they are members of a layer.
+    path: tuple[str, ...] = ()
 
     @classmethod
     def by_occurrence(
