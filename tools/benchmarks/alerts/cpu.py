@@ -40,6 +40,8 @@ _PROCESSORS_MAX = 0.2
 _LOADING_S_MAX = 5
 # The worker that helps to load exits, and takes its CPU time out of the total.
 _SPARE_EXIT_S = 25
+# A window ends during the outage, so that the rules do not wait for one after loading.
+_DOWN_S = 10
 _TIMEOUT_S = 300
 _SECONDS = integer("SECONDS", 20)
 # A larger backlog is left from the stored lines.
@@ -96,6 +98,7 @@ def _measure_loading(
 ) -> None:
     """Restart the node, so that an evaluator without windows or workers takes over the rules."""
     node.stop()
+    time.sleep(_DOWN_S)
     node.start()
     begin_s, begin_cpu_s = time.monotonic(), _cpu_s(node)
     wait_until(lambda: _are_loaded(channel), "the rules' windows", 0.25, _TIMEOUT_S)
