@@ -590,9 +590,11 @@ class BatchSender:
                 self.drop_topic(queues, deleted_topic(info.name))
             elif queues.unconfirmed or queues.info.topic_id == info.topic_id:
                 queues.unconfirmed = queues.missing = False
-                for queue in queues.partitions[len(info.partitions) :]:
-                    self.fail_queue(queue, _lost_partition(queue))
+                lost = queues.partitions[len(info.partitions) :]
+                # A thread that receives one of these errors must already see the new partitions.
                 self._accumulator.update(queues, info)
+                for queue in lost:
+                    self.fail_queue(queue, _lost_partition(queue))
                 self._retry_under_new_leaders(queues)
 
     def _on_restore(self) -> None:
