@@ -5,9 +5,11 @@ clears afterwards."""
 import contextlib
 import itertools
 import math
+import os
 import re
 import resource
 import shutil
+import signal
 import socket
 import ssl
 import subprocess
@@ -29,6 +31,7 @@ from millstream import (
     DiskFullError,
     MillstreamError,
     NewTopic,
+    Policy,
     Producer,
     TimedOutError,
     TopicPartition,
@@ -36,7 +39,9 @@ from millstream import (
 from millstream_server.backup.format.names import CHUNK
 from millstream_server.local_cluster import ReservedPorts
 from millstream_server.local_cluster.supervisor import LocalCluster
+from millstream_server.policies.rewriting.messages import WORKER_MODULE
 from tests.cluster.dashboards import Viewer, all_panels, expressions, labels_shown
+from tests.cluster.process_status import children
 from tests.cluster.prometheus import DEPLOY, INTERVAL_S, Prometheus
 from tests.cluster.test_full_disk import fill_up, mounted
 from tests.fakes.certificate_authority import Authority
@@ -118,6 +123,27 @@ class Watched:
                     self.unread += 1
                     self.unread -= sum(map(len, consumer.getmany(timeout_ms=100).values()))
                     consumer.commit()
+
+        thread = threading.Thread(target=run, daemon=True)
+        thread.start()
+        try:
+            yield
+        finally:
+            stop.set()
+            thread.join()
+
+    @contextlib.contextmanager
+    def failing_policies(self) -> Iterator[None]:
+        """Kill the brokers' policy workers before they can finish their start."""
+        stop = threading.Event()
+        brokers = [self.cluster.pid(name) for name in ("broker-1", "broker-2")]
+
+        def run() -> None:
+            while not stop.wait(0.05):
+                for pid in itertools.chain.from_iterable(map(children, brokers)):
+                    with contextlib.suppress(OSError):
+                        if WORKER_MODULE in Path(f"/proc/{pid}/cmdline").read_text():
+                            os.kill(pid, signal.SIGKILL)
 
         thread = threading.Thread(target=run, daemon=True)
         thread.start()
@@ -229,6 +255,8 @@ def hurried_rules(*, of_backups: bool = False) -> dict[str, Any]:
             rule["expr"].replace("[1h]", "[20s]").replace("lag_seconds) > 300", "lag_seconds) > 1")
         )
         rule["expr"] = rule["expr"].replace("[10m]", "[10s]").replace("< 6 * 3600", "< 600")
+        if "Policy" in rule["alert"]:
+            rule["expr"] = rule["expr"].replace("[3m]", "[10s]")
         if "Transaction" in rule["alert"]:
             rule["expr"] = re.sub(r"> \d+", "> 1", rule["expr"])
     return rules
@@ -265,9 +293,13 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
             admin.create_topics([NewTopic("deleted", 1, 2)])
             admin.create_alert(AlertRule("orphan", ["deleted"], above=0))
             tiered = TieredTopic(admin, watched.client, "tiered")
+            admin.apply_policies([Policy("words", TOPIC, mask_regexes="line")])
             with watched.traffic(), watched.transaction():
                 check_panels(prometheus, admin)
                 seen |= prometheus.wait_firing("TransactionOpen")
+                with watched.failing_policies():
+                    seen |= prometheus.wait_firing("PolicyFailing")
+            admin.delete_policy("words")
             seen |= break_archive(prometheus, tiered, tmp_path / "archive")
             admin.create_topics([NewTopic("single", 1, 1)])
             admin.delete_topics(["deleted", tiered.name])
