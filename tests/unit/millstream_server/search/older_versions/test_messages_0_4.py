@@ -13,6 +13,7 @@ from msgspec import msgpack
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_protocol.v1.untyped_search_span_pb2 import UntypedSpanRequest, UntypedSpanResponse
+from millstream_server.search.logql.calls import probing
 from millstream_server.search.older_versions.messages_0_4 import ask_leader, serve_untyped
 from millstream_server.search.standing.windows.model import SAMPLES_MAX
 from tests.compatibility import scans
@@ -88,7 +89,9 @@ async def test_a_new_leader_responds_to_an_old_broker_as_an_old_leader_does(name
 
 
 @pytest.mark.parametrize("name", scans.CALLS)
-async def test_a_new_broker_asks_an_old_leader_as_an_old_broker_does(name):
+async def test_a_new_broker_asks_an_old_leader_as_an_old_broker_does(name, monkeypatch):
+    # The probes for warnings are further log queries, which an old broker did not run.
+    monkeypatch.setattr(probing, "_PROBES_MAX", 0)
     pending = recorded_scans(name)
 
     async def old_leader(request, **_):
