@@ -2,7 +2,7 @@
 
 An agent delivers two hours of lines, with a burst of errors at 03:10. The rule's state machine
 replays these hours twice, with the backlog and without it. If only the first replay fires at 03:10,
-nobody has been notified of that burst, so the rule fires now and names the time. The replays apply
+no notification has reported that burst, so the rule fires now and names the time. The replays apply
 ``for_ms``, and they include the timely lines of other senders, as a live window would have.
 """
 

@@ -2,7 +2,7 @@
 
 Alertmanager notifies of the alerts that are firing when a group's timer expires: ``group_wait``
 after a new group's first alert, and then every ``group_interval``. An alert that fires and resolves
-between two of these times pages nobody. Alertmanager sends resolutions only at the same times, so
+between two of these times sends no page. Alertmanager sends resolutions only at the same times, so
 holding one back for less than a period rarely delays it.
 """
 

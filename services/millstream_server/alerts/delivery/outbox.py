@@ -3,7 +3,7 @@
 The notifications of an alert are sent in order. Backoff delays only retries, which take turns, so
 a message that always fails does not delay other alerts. Times are monotonic.
 
-A failed attempt is *unconfirmed* if somebody may have received the message nevertheless, as after a
+A failed attempt is *unconfirmed* if the receiver may have the message nevertheless, as after a
 timeout. Retrying it like an outage would flood a receiver that works, and would keep the resolution
 from it. So such retries are few and far apart, and they end when the alert has a newer message.
 A new firing waits for no such retry at all.

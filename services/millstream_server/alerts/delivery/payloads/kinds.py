@@ -138,7 +138,7 @@ _ROWS = (
         check=pagerduty.check,
         build_request=_singly(pagerduty.request),
         ignores_duplicates=True,
-        # A reminder would open a new incident if somebody has resolved the first one.
+        # A reminder would open a new incident if a responder has resolved the first one.
         takes_reminders=False,
     ),
     DestinationKind(

@@ -41,7 +41,7 @@ _CLOCK_REPORTS_MAX = 16
 
 
 class TopicArrivalState(Struct, frozen=True, omit_defaults=True):
-    """What a new evaluator cannot find in the recent lines of a topic. This class is a part of the
+    """The state that a new evaluator cannot derive from recent lines. This class is a part of the
     format of ``__alert_state``."""
 
     clocks: tuple[WrongClock, ...] = ()
