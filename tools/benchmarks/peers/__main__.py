@@ -10,8 +10,8 @@ Variables:
 - ONLY: the systems to compare, such as ``millstream,kafka``. ``millstream-kafka,kafka`` runs the
   same clients with the same settings against both.
 - ROWS: the measurements to run, such as ``latency,latency-fsync``. The others are ``produce``,
-  ``produce-bulk``, ``produce-1k``, ``produce-1k-bulk``, ``consume``, ``consume-columns`` and
-  ``gap``.
+  ``produce-bulk``, ``produce-1k``, ``produce-1k-bulk``, ``consume``, ``consume-1k``,
+  ``consume-columns`` and ``gap``.
 - PROGRAMS: a folder in which to keep the other systems' programs for the next run.
 
 The systems take turns, each alone on the machine and with fresh servers. By default, everything is
@@ -107,7 +107,7 @@ class Comparison:
 
 def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Exit normally, to stop all servers.
-    records = integer("RECORDS", 200_000)
+    records = integer("RECORDS", 1_000_000)
     repeat = integer("REPEAT", 3)
     seconds = integer("SECONDS", 5)
     reads = integer("READS", 1)

@@ -1,26 +1,26 @@
 """Workloads shared by aiokafka and Millstream's asyncio client."""
 
-import time
+from collections.abc import Collection
 from typing import Any
 
-from tools.benchmarks.peers.client import Rate
 from tools.benchmarks.peers.log_lines import PARTITIONS, Load
 from tools.benchmarks.peers.paced import PacedRecords
+from tools.benchmarks.peers.stopwatch import Rate, Stopwatch
 
 
-async def produce(producer: Any, topic: str, load: Load) -> Rate:
+async def produce(producer: Any, topic: str, load: Load, servers: Collection[int]) -> Rate:
     """Send all records, one per call, and wait for their acknowledgements."""
     await send_first(producer, topic)
     receipts = []
-    begin = time.perf_counter()
+    stopwatch = Stopwatch(servers)
     for chunk in load.chunks():
         for partition, key, value in chunk:
             receipts.append(await producer.send(topic, value, key=key, partition=partition))
     await producer.flush()
-    seconds = time.perf_counter() - begin
+    rate = stopwatch.stop(len(receipts))
     for receipt in receipts:
         receipt.result()
-    return len(receipts), seconds
+    return rate
 
 
 async def send_first(producer: Any, topic: str) -> None:
@@ -30,15 +30,17 @@ async def send_first(producer: Any, topic: str) -> None:
         await producer.send_and_wait(topic, b"", partition=partition)
 
 
-async def consume(consumer: Any, partitions: list[Any], records: int) -> Rate:
+async def consume(
+    consumer: Any, partitions: list[Any], records: int, servers: Collection[int]
+) -> Rate:
     """Read partitions from the start, an object for each record."""
     count = 0
-    begin = time.perf_counter()
+    stopwatch = Stopwatch(servers)
     consumer.assign(partitions)
     while count < records:
         batches = await consumer.getmany(timeout_ms=1000, max_records=10_000)
         count += sum(map(len, batches.values()))
-    return count, time.perf_counter() - begin
+    return stopwatch.stop(count)
 
 
 async def read_paced(consumer: Any, records: PacedRecords) -> None:

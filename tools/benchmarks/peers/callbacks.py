@@ -1,15 +1,15 @@
 """Workloads for producers with delivery callbacks: confluent-kafka's and Millstream's, which have
 the same methods."""
 
-import time
+from collections.abc import Collection
 from typing import Any
 
-from tools.benchmarks.peers.client import Rate
 from tools.benchmarks.peers.log_lines import Load
 from tools.benchmarks.peers.paced import PacedRecords, send_paced_blocking
+from tools.benchmarks.peers.stopwatch import Rate, Stopwatch
 
 
-def produce(producer: Any, topic: str, load: Load) -> Rate:
+def produce(producer: Any, topic: str, load: Load, servers: Collection[int]) -> Rate:
     """Send all records, one per call, and wait for their acknowledgements."""
     delivered = 0
 
@@ -17,7 +17,7 @@ def produce(producer: Any, topic: str, load: Load) -> Rate:
         nonlocal delivered
         delivered += error is None
 
-    begin = time.perf_counter()
+    stopwatch = Stopwatch(servers)
     for chunk in load.chunks():
         for partition, key, value in chunk:
             while True:
@@ -28,7 +28,7 @@ def produce(producer: Any, topic: str, load: Load) -> Rate:
                     producer.poll(0.01)
         producer.poll(0)
     producer.flush()
-    return delivered, time.perf_counter() - begin
+    return stopwatch.stop(delivered)
 
 
 def produce_paced(producer: Any, topic: str, records: PacedRecords) -> None:

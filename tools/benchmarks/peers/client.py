@@ -1,26 +1,26 @@
 """The interface that the benchmark needs from each client library."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Collection
 from typing import Any, TypeAlias, TypeVar
 
 from tools.benchmarks.peers.log_lines import Load
 from tools.benchmarks.peers.paced import PacedRecords
+from tools.benchmarks.peers.stopwatch import Rate
 
 Value = TypeVar("Value")
 # Blocking libraries return a value, the others a coroutine.
 Outcome: TypeAlias = Value | Awaitable[Value]
-# The number of records and the elapsed seconds, measured from the first send to the last
-# acknowledgement, or from subscribing to the last record read.
-Rate = tuple[int, float]
 LINGER_MS = 5
 
 
 class Client(ABC):
-    """A client library. ``connection`` holds the connection settings that the servers provide."""
+    """A client library. ``connection`` holds the connection settings that the servers provide, and
+    ``servers`` the ids of their processes."""
 
-    def __init__(self, connection: dict[str, Any]) -> None:
+    def __init__(self, connection: dict[str, Any], servers: Collection[int] = ()) -> None:
         self.connection = connection
+        self.servers = servers
 
     @abstractmethod
     def create_topic(self, topic: str) -> Outcome[None]:

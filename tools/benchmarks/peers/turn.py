@@ -14,7 +14,7 @@ _RATE = 1000
 # A slow client sends fewer records.
 _PRODUCE_SECONDS_MAX = 5
 _KIB = 1024
-# The measurements that can be selected. Each latency measurement fills three rows of the table.
+# The measurements that can be selected. Most of them fill several rows of the table.
 ROWS = (
     "latency",
     "latency-fsync",
@@ -23,6 +23,7 @@ ROWS = (
     "produce-1k",
     "produce-1k-bulk",
     "consume",
+    "consume-1k",
     "consume-columns",
     "gap",
 )
@@ -65,8 +66,11 @@ class Turn:
             self._produce_and_consume(libraries[0], warm=True)
         for library in libraries if rows & {"produce", "consume", "consume-columns"} else ():
             self._produce_and_consume(library)
+        for library in libraries if rows & {"produce-1k", "consume-1k"} else ():
+            self._produce_and_consume_large(library)
         for library in self._system.libraries:
-            self._produce_only(library)
+            if library.bulk:
+                self._produce_in_bulk(library)
         for library in libraries if "latency" in rows else ():
             self._latency(library, "page_cache")
         if self._servers.can_sync and rows & {"latency-fsync", "gap"}:
@@ -84,27 +88,42 @@ class Turn:
         if not produced:
             return
         records = int(produced["records"])
-        count = self._settings.reads if "consume" in rows else 0
-        reads = [self._run(library, "consume", topic, records=records) for _ in range(count)]
+        consumed = self._consume(library, topic, records) if "consume" in rows else {}
         if warm:
             return
-        self._keep(library, produce_per_s=produced["per_second"])
-        if rates := [row["per_second"] for row in reads if row]:
-            self._keep(library, consume_per_s=median(rates))
+        self._keep_with_cpu(library, "produce", produced, per_s=produced["per_second"])
+        if consumed:
+            self._keep_with_cpu(library, "consume", consumed, per_s=consumed["per_second"])
         in_columns = library.columns and "consume-columns" in rows
         if in_columns and (row := self._run(library, "consume-columns", topic, records=records)):
             self._keep(library, consume_columns_per_s=row["per_second"])
 
-    def _produce_only(self, library: Library) -> None:
-        for name, workload, size, measure, scale in (
-            ("produce-bulk", "produce-bulk", 100, "produce_bulk_per_s", 1),
-            ("produce-1k", "produce", _KIB, "produce_1k_mb_per_s", _KIB / 1e6),
-            ("produce-1k-bulk", "produce-bulk", _KIB, "produce_1k_bulk_mb_per_s", _KIB / 1e6),
+    def _produce_and_consume_large(self, library: Library) -> None:
+        topic = self._new_topic()
+        if not (row := self._produce(library, "produce", topic, _KIB)):
+            return
+        self._keep_with_cpu(library, "produce_1k", row, mb_per_s=row["per_second"] * _KIB / 1e6)
+        wanted = "consume-1k" in self._settings.rows
+        if wanted and (row := self._consume(library, topic, int(row["records"]))):
+            self._keep_with_cpu(library, "consume_1k", row, mb_per_s=row["per_second"] * _KIB / 1e6)
+
+    def _produce_in_bulk(self, library: Library) -> None:
+        for name, size, measure, scale in (
+            ("produce-bulk", 100, "produce_bulk_per_s", 1),
+            ("produce-1k-bulk", _KIB, "produce_1k_bulk_mb_per_s", _KIB / 1e6),
         ):
-            offered = library.bulk if workload == "produce-bulk" else not library.only_bulk
-            wanted = offered and name in self._settings.rows
-            if wanted and (row := self._produce(library, workload, self._new_topic(), size)):
+            wanted = name in self._settings.rows
+            if wanted and (row := self._produce(library, "produce-bulk", self._new_topic(), size)):
                 self._keep(library, **{measure: row["per_second"] * scale})
+
+    def _consume(self, library: Library, topic: str, records: int) -> dict[str, float]:
+        """Read a topic repeatedly. Returns the median of each figure, or nothing if all failed."""
+        reads = [
+            row
+            for _ in range(self._settings.reads)
+            if (row := self._run(library, "consume", topic, records=records))
+        ]
+        return {name: median(row[name] for row in reads) for name in reads[0]} if reads else {}
 
     def _produce(self, library: Library, workload: str, topic: str, size: int) -> dict[str, float]:
         records = self._settings.records // (1 if size < _KIB else 5)
@@ -120,8 +139,7 @@ class Turn:
     def _latency(self, library: Library, mode: str) -> None:
         topic = self._new_topic()
         if row := self._run(library, "latency", topic, rate=_RATE, seconds=self._settings.seconds):
-            figures = {f"{mode}_p50_ms": row["p50_ms"], f"{mode}_p99_ms": row["p99_ms"]}
-            self._keep(library, **figures, **{f"{mode}_cpu_us": row["cpu_us"]})
+            self._keep_with_cpu(library, mode, row, p50_ms=row["p50_ms"], p99_ms=row["p99_ms"])
 
     def _run(
         self, library: Library, workload: str, topic: str, **parameters: Any
@@ -148,6 +166,13 @@ class Turn:
 
     def _keep(self, library: Library, **figures: float) -> None:
         self.results[library.name].update(figures)
+
+    def _keep_with_cpu(
+        self, library: Library, prefix: str, row: dict[str, float], **figures: float
+    ) -> None:
+        """Keep figures and the row's CPU times, under names that begin with ``prefix``."""
+        figures |= {name: row[name] for name in ("client_cpu_us", "servers_cpu_us")}
+        self._keep(library, **{f"{prefix}_{name}": value for name, value in figures.items()})
 
     def _new_topic(self) -> str:
         self._topics += 1

@@ -15,10 +15,11 @@ from typing import Any
 
 from millstream.transport.event_loop import new_event_loop
 from tools.benchmarks.client import percentiles
-from tools.benchmarks.peers.client import Client, Outcome, Rate, Value
+from tools.benchmarks.peers.client import Client, Outcome, Value
 from tools.benchmarks.peers.log_lines import Load
 from tools.benchmarks.peers.paced import PacedRecords
-from tools.benchmarks.peers.sessions import cpu_seconds_of, kill_session, processes_of
+from tools.benchmarks.peers.sessions import kill_session, processes_of
+from tools.benchmarks.peers.stopwatch import Rate, Stopwatch
 
 Parameters = dict[str, Any]
 Row = dict[str, float]
@@ -43,8 +44,14 @@ def _done(outcome: Outcome[Value]) -> Value:
 
 
 def _row(rate: Rate) -> Row:
-    records, seconds = rate
-    return {"records": records, "per_second": records / seconds}
+    return {"records": rate.records, "per_second": rate.records / rate.seconds, **_cpu(rate)}
+
+
+def _cpu(rate: Rate) -> Row:
+    return {
+        "client_cpu_us": rate.client_cpu_s / rate.records * 1e6,
+        "servers_cpu_us": rate.servers_cpu_s / rate.records * 1e6,
+    }
 
 
 def _load(parameters: Parameters) -> Load:
@@ -74,19 +81,18 @@ def consume_columns(client: Client, topic: str, parameters: Parameters) -> Row:
 
 
 def latency(client: Client, topic: str, parameters: Parameters) -> Row:
-    """Measure end-to-end latency at a fixed rate, and the servers' CPU time per record."""
+    """Measure end-to-end latency at a fixed rate, and the CPU time per record."""
     rate = parameters["rate"]
     warm = rate * _WARM_S
     total = warm + rate * parameters["seconds"]
-    servers = processes_of(parameters["sessions"].values())
-    used_s = []
+    started: list[Stopwatch] = []
     records = PacedRecords(
-        rate, total, warm, lambda: used_s.append(cpu_seconds_of(servers)), received=True
+        rate, total, warm, lambda: started.append(Stopwatch(client.servers)), received=True
     )
     _done(client.create_topic(topic))
     _done(client.send_paced(topic, records))
-    cpu_s = cpu_seconds_of(servers) - used_s[0]
-    return {**percentiles(records.latencies_s()), "cpu_us": cpu_s / (total - warm) * 1e6}
+    cpu = _cpu(started[0].stop(total - warm))
+    return {**percentiles(records.latencies_s()), **cpu}
 
 
 def gap(client: Client, topic: str, parameters: Parameters) -> Row:
@@ -124,7 +130,8 @@ def main() -> None:
     # Append the path, so that the project's own package versions take precedence.
     sys.path.append(parameters["packages"])
     module = importlib.import_module(f"tools.benchmarks.peers.clients.{parameters['client']}")
-    client: Client = module.Client(parameters["connection"])
+    servers = processes_of(parameters["sessions"].values())
+    client: Client = module.Client(parameters["connection"], servers)
     row = WORKLOADS[name](client, parameters["topic"], parameters)
     print(json.dumps(row), flush=True)
     # Exit immediately, because client threads may be waiting for a server that was killed.

@@ -1,17 +1,17 @@
 """Kafka's client aiokafka."""
 
 import asyncio
-import time
 from contextlib import AsyncExitStack
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.errors import KafkaError
 
 from tools.benchmarks.peers.awaited import consume, produce, read_paced, send_first
-from tools.benchmarks.peers.client import LINGER_MS, Rate
+from tools.benchmarks.peers.client import LINGER_MS
 from tools.benchmarks.peers.clients.kafka_topics import KafkaClient
 from tools.benchmarks.peers.log_lines import PARTITIONS, Load
 from tools.benchmarks.peers.paced import PacedRecords, send_paced
+from tools.benchmarks.peers.stopwatch import Rate, Stopwatch
 
 # aiokafka's default of 16 KiB halves its throughput.
 _BATCH_BYTES = 128 * 1024
@@ -38,13 +38,13 @@ class Client(KafkaClient):
 
     async def produce(self, topic: str, load: Load) -> Rate:
         async with self._producer(LINGER_MS) as producer:
-            return await produce(producer, topic, load)
+            return await produce(producer, topic, load, self.servers)
 
     async def produce_bulk(self, topic: str, load: Load) -> Rate:
         async with self._producer(LINGER_MS) as producer:
             await send_first(producer, topic)
             count, receipts = 0, []
-            begin = time.perf_counter()
+            stopwatch = Stopwatch(self.servers)
             batches = [producer.create_batch() for _ in range(PARTITIONS)]
             for chunk in load.chunks():
                 for partition, key, value in chunk:
@@ -55,11 +55,11 @@ class Client(KafkaClient):
             for partition, batch in enumerate(batches):
                 receipts.append(await producer.send_batch(batch, topic, partition=partition))
             await asyncio.gather(*receipts)
-            return count, time.perf_counter() - begin
+            return stopwatch.stop(count)
 
     async def consume(self, topic: str, records: int) -> Rate:
         async with self._consumer() as consumer:
-            return await consume(consumer, _partitions(topic), records)
+            return await consume(consumer, _partitions(topic), records, self.servers)
 
     async def send_paced(self, topic: str, records: PacedRecords) -> None:
         async with AsyncExitStack() as stack:

@@ -1,7 +1,6 @@
 """Kafka's client confluent-kafka."""
 
 import threading
-import time
 from contextlib import nullcontext
 from typing import Any
 
@@ -9,10 +8,11 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 
 from tools.benchmarks.peers.background import in_background
 from tools.benchmarks.peers.callbacks import produce, produce_paced
-from tools.benchmarks.peers.client import LINGER_MS, Rate
+from tools.benchmarks.peers.client import LINGER_MS
 from tools.benchmarks.peers.clients.kafka_topics import KafkaClient
 from tools.benchmarks.peers.log_lines import PARTITIONS, Load
 from tools.benchmarks.peers.paced import PacedRecords
+from tools.benchmarks.peers.stopwatch import Rate, Stopwatch
 
 _TIMEOUT_S = 10
 
@@ -57,12 +57,12 @@ class Client(KafkaClient):
         return consumer
 
     def produce(self, topic: str, load: Load) -> Rate:
-        return produce(self._used_producer(topic), topic, load)
+        return produce(self._used_producer(topic), topic, load, self.servers)
 
     def produce_bulk(self, topic: str, load: Load) -> Rate:
         count = 0
         producer = self._used_producer(topic)
-        begin = time.perf_counter()
+        stopwatch = Stopwatch(self.servers)
         for chunk in load.chunks():
             messages: list[dict[str, Any]] = [
                 {"value": value, "key": key, "partition": partition}
@@ -79,19 +79,20 @@ class Client(KafkaClient):
                         message.pop("_error", None)
                     producer.poll(0.01)
         producer.flush()
-        return count, time.perf_counter() - begin
+        return stopwatch.stop(count)
 
     def consume(self, topic: str, records: int) -> Rate:
         consumer = self._consumer(topic)
         count = 0
-        begin = time.perf_counter()
+        stopwatch = Stopwatch(self.servers)
         consumer.assign(_partitions(topic, OFFSET_BEGINNING))
         while count < records:
-            for message in consumer.consume(10_000, 0.1):
+            # The call waits until it has all the records that it asks for.
+            for message in consumer.consume(min(10_000, records - count), 0.1):
                 count += message.error() is None
-        seconds = time.perf_counter() - begin
+        rate = stopwatch.stop(count)
         consumer.close()
-        return count, seconds
+        return rate
 
     def send_paced(self, topic: str, records: PacedRecords) -> None:
         def read(ready: threading.Event, over: threading.Event) -> None:

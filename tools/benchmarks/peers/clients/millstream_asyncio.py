@@ -1,15 +1,15 @@
 """Millstream's asyncio client."""
 
 import asyncio
-import time
 from contextlib import AsyncExitStack
 
 from millstream import AsyncConsumer, AsyncProducer, MillstreamError
 from tools.benchmarks.peers.awaited import consume, produce, read_paced, send_first
-from tools.benchmarks.peers.client import LINGER_MS, Rate
+from tools.benchmarks.peers.client import LINGER_MS
 from tools.benchmarks.peers.clients.millstream_topics import MillstreamClient, partitions_of
 from tools.benchmarks.peers.log_lines import Load
 from tools.benchmarks.peers.paced import PacedRecords, send_paced
+from tools.benchmarks.peers.stopwatch import Rate, Stopwatch
 
 
 class Client(MillstreamClient):
@@ -24,31 +24,31 @@ class Client(MillstreamClient):
 
     async def produce(self, topic: str, load: Load) -> Rate:
         async with self._producer(LINGER_MS) as producer:
-            return await produce(producer, topic, load)
+            return await produce(producer, topic, load, self.servers)
 
     async def produce_bulk(self, topic: str, load: Load) -> Rate:
         async with self._producer(LINGER_MS) as producer:
             await send_first(producer, topic)
             count = 0
-            begin = time.perf_counter()
+            stopwatch = Stopwatch(self.servers)
             for chunk in load.chunks():
                 await producer.send_many(topic, chunk.values, keys=chunk.keys)
                 count += len(chunk)
             await producer.flush()
-            return count, time.perf_counter() - begin
+            return stopwatch.stop(count)
 
     async def consume(self, topic: str, records: int) -> Rate:
         async with self._consumer("earliest") as consumer:
-            return await consume(consumer, partitions_of(topic), records)
+            return await consume(consumer, partitions_of(topic), records, self.servers)
 
     async def consume_columns(self, topic: str, records: int) -> Rate:
         async with self._consumer("earliest") as consumer:
             count = 0
-            begin = time.perf_counter()
+            stopwatch = Stopwatch(self.servers)
             consumer.assign(partitions_of(topic))
             while count < records:
                 count += len(await consumer.consume_batch(1) or ())
-            return count, time.perf_counter() - begin
+            return stopwatch.stop(count)
 
     async def send_paced(self, topic: str, records: PacedRecords) -> None:
         async with AsyncExitStack() as stack:

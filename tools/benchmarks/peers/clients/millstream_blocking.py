@@ -1,16 +1,16 @@
 """Millstream's blocking client, with a callback for each record as with confluent-kafka."""
 
 import threading
-import time
 from contextlib import nullcontext
 
 from millstream import Consumer, Producer
 from tools.benchmarks.peers.background import in_background
 from tools.benchmarks.peers.callbacks import produce, produce_paced
-from tools.benchmarks.peers.client import LINGER_MS, Rate
+from tools.benchmarks.peers.client import LINGER_MS
 from tools.benchmarks.peers.clients.millstream_topics import MillstreamClient, partitions_of
 from tools.benchmarks.peers.log_lines import PARTITIONS, Load
 from tools.benchmarks.peers.paced import PacedRecords
+from tools.benchmarks.peers.stopwatch import Rate, Stopwatch
 
 
 class Client(MillstreamClient):
@@ -30,36 +30,36 @@ class Client(MillstreamClient):
     def produce(self, topic: str, load: Load) -> Rate:
         with self.callback_producer(topic, LINGER_MS) as producer:
             _send_first(producer, topic)
-            return produce(producer, topic, load)
+            return produce(producer, topic, load, self.servers)
 
     def produce_bulk(self, topic: str, load: Load) -> Rate:
         count = 0
         with self.callback_producer(topic, LINGER_MS) as producer:
             _send_first(producer, topic)
-            begin = time.perf_counter()
+            stopwatch = Stopwatch(self.servers)
             for chunk in load.chunks():
                 producer.send_many(topic, chunk.values, keys=chunk.keys)
                 count += len(chunk)
             producer.flush()
-            return count, time.perf_counter() - begin
+            return stopwatch.stop(count)
 
     def consume(self, topic: str, records: int) -> Rate:
         with self._consumer("earliest") as consumer:
             count = 0
-            begin = time.perf_counter()
+            stopwatch = Stopwatch(self.servers)
             consumer.assign(partitions_of(topic))
             while count < records:
                 count += len(consumer.consume(10_000, 1))
-            return count, time.perf_counter() - begin
+            return stopwatch.stop(count)
 
     def consume_columns(self, topic: str, records: int) -> Rate:
         with self._consumer("earliest") as consumer:
             count = 0
-            begin = time.perf_counter()
+            stopwatch = Stopwatch(self.servers)
             consumer.assign(partitions_of(topic))
             while count < records:
                 count += len(consumer.consume_batch(1) or ())
-            return count, time.perf_counter() - begin
+            return stopwatch.stop(count)
 
     def send_paced(self, topic: str, records: PacedRecords) -> None:
         def read(ready: threading.Event, over: threading.Event) -> None:

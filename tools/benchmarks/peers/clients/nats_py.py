@@ -1,7 +1,6 @@
 """NATS' client nats-py: a stream for each partition."""
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
@@ -11,10 +10,10 @@ from nats.errors import Error
 from nats.js import JetStreamContext, api
 
 from tools.benchmarks.peers import client
-from tools.benchmarks.peers.client import Rate
 from tools.benchmarks.peers.log_lines import PARTITIONS, Load
 from tools.benchmarks.peers.paced import PacedRecords, send_paced
 from tools.benchmarks.peers.servers.peer import NODES
+from tools.benchmarks.peers.stopwatch import Rate, Stopwatch
 
 _TIMEOUT_S = 2
 _PENDING_BYTES = 16 * 1024 * 1024
@@ -57,15 +56,15 @@ class Client(client.Client):
         subjects = _subjects(topic)
         async with self._connect() as stream:
             futures = []
-            begin = time.perf_counter()
+            stopwatch = Stopwatch(self.servers)
             for chunk in load.chunks():
                 for partition, _, value in chunk:
                     futures.append(await stream.publish_async(subjects[partition], value))
             await stream.publish_async_completed()
-            seconds = time.perf_counter() - begin
+            rate = stopwatch.stop(len(futures))
             for future in futures:
                 future.result()
-        return len(futures), seconds
+        return rate
 
     async def consume(self, topic: str, records: int) -> Rate:
         count = 0
@@ -78,10 +77,10 @@ class Client(client.Client):
                 over.set()
 
         async with self._connect() as stream:
-            begin = time.perf_counter()
+            stopwatch = Stopwatch(self.servers)
             await _subscribe(stream, topic, receive)
             await over.wait()
-            return count, time.perf_counter() - begin
+            return stopwatch.stop(count)
 
     async def send_paced(self, topic: str, records: PacedRecords) -> None:
         async def receive(message: Msg) -> None:

@@ -1,7 +1,6 @@
 """RabbitMQ's client rstream: a stream for each partition."""
 
 import asyncio
-import time
 from collections.abc import Callable
 from typing import Any
 
@@ -10,10 +9,10 @@ from rstream.exceptions import ClientError
 from rstream.recovery import BackOffRecoveryStrategy
 
 from tools.benchmarks.peers import client
-from tools.benchmarks.peers.client import Rate
 from tools.benchmarks.peers.log_lines import PARTITIONS, Chunk, Load
 from tools.benchmarks.peers.paced import PacedRecords, send_paced
 from tools.benchmarks.peers.servers.peer import NODES
+from tools.benchmarks.peers.stopwatch import Rate, Stopwatch
 
 _TIMEOUT_S = 5
 _RETRY_S = 0.1
@@ -84,21 +83,21 @@ class Client(client.Client):
         streams = streams_of(topic)
         window = Window()
         producer = await self._used_producer(topic)
-        begin = time.perf_counter()
+        stopwatch = Stopwatch(self.servers)
         for chunk in load.chunks():
             for partition, _, value in chunk:
                 await producer.send(streams[partition], value, on_publish_confirm=window.confirmed)
             window.sent += len(chunk)
             await flush(producer, topic)
         await window.wait_for_room(0)
-        seconds = time.perf_counter() - begin
+        rate = stopwatch.stop(window.sent)
         await producer.close()
-        return window.sent, seconds
+        return rate
 
     async def produce_bulk(self, topic: str, load: Load) -> Rate:
         window = Window()
         producer = await self._used_producer(topic)
-        begin = time.perf_counter()
+        stopwatch = Stopwatch(self.servers)
         for chunk in load.chunks():
             for stream, values in zip(streams_of(topic), by_partition(chunk), strict=True):
                 for at in range(0, len(values), _BATCH_RECORDS):
@@ -107,9 +106,9 @@ class Client(client.Client):
                     window.sent += len(batch)
                     await producer.send_batch(stream, batch, on_publish_confirm=window.confirmed)
         await window.wait_for_room(0)
-        seconds = time.perf_counter() - begin
+        rate = stopwatch.stop(window.sent)
         await producer.close()
-        return window.sent, seconds
+        return rate
 
     async def consume(self, topic: str, records: int) -> Rate:
         count = 0
@@ -122,12 +121,12 @@ class Client(client.Client):
                 over.set()
 
         consumer = await self._connect(Consumer)
-        begin = time.perf_counter()
+        stopwatch = Stopwatch(self.servers)
         await _subscribe(consumer, topic, receive)
         await over.wait()
-        seconds = time.perf_counter() - begin
+        rate = stopwatch.stop(count)
         await consumer.close()
-        return count, seconds
+        return rate
 
     async def send_paced(self, topic: str, records: PacedRecords) -> None:
         streams = streams_of(topic)

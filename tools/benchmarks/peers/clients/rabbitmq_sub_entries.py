@@ -1,11 +1,9 @@
 """RabbitMQ's client rstream with sub-entries, which the servers store and confirm as a whole."""
 
-import time
-
-from tools.benchmarks.peers.client import Rate
 from tools.benchmarks.peers.clients import rabbitmq_rstream
 from tools.benchmarks.peers.clients.rabbitmq_rstream import Window, by_partition, flush, streams_of
 from tools.benchmarks.peers.log_lines import Load
+from tools.benchmarks.peers.stopwatch import Rate, Stopwatch
 
 # rstream builds a sub-entry by repeated concatenation, so much larger ones are slower.
 _ENTRY_BYTES = 32 * 1024
@@ -19,7 +17,7 @@ class Client(rabbitmq_rstream.Client):
     async def produce_bulk(self, topic: str, load: Load) -> Rate:
         count, window = 0, Window()
         producer = await self._used_producer(topic)
-        begin = time.perf_counter()
+        stopwatch = Stopwatch(self.servers)
         for chunk in load.chunks():
             step = _ENTRY_BYTES // len(chunk.values[0])
             for stream, values in zip(streams_of(topic), by_partition(chunk), strict=True):
@@ -33,6 +31,6 @@ class Client(rabbitmq_rstream.Client):
                 await window.wait_for_room(_WINDOW_ENTRIES)
             count += len(chunk)
         await window.wait_for_room(0)
-        seconds = time.perf_counter() - begin
+        rate = stopwatch.stop(count)
         await producer.close()
-        return count, seconds
+        return rate

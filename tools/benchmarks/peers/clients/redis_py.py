@@ -12,10 +12,10 @@ from redis.sentinel import Sentinel
 
 from tools.benchmarks.peers import client
 from tools.benchmarks.peers.background import in_background
-from tools.benchmarks.peers.client import Rate
 from tools.benchmarks.peers.log_lines import PARTITIONS, Load
 from tools.benchmarks.peers.paced import PacedRecords, send_paced_blocking
 from tools.benchmarks.peers.servers.peer import NODES
+from tools.benchmarks.peers.stopwatch import Rate, Stopwatch
 
 _PIPELINE_RECORDS = 1000
 _READ_RECORDS = 2000
@@ -55,7 +55,7 @@ class Client(client.Client):
         primary = self._primary()
         primary.ping()
         count = 0
-        begin = time.perf_counter()
+        stopwatch = Stopwatch(self.servers)
         pipeline = primary.pipeline(transaction=False)
         for chunk in load.chunks():
             for partition, _, value in chunk:
@@ -64,18 +64,18 @@ class Client(client.Client):
                 if count % _PIPELINE_RECORDS == 0:
                     self._execute(pipeline, NODES - 1)
         self._execute(pipeline, NODES - 1)
-        return count, time.perf_counter() - begin
+        return stopwatch.stop(count)
 
     def consume(self, topic: str, records: int) -> Rate:
         primary = self._primary()
         primary.ping()
         count = 0
-        begin = time.perf_counter()
+        stopwatch = Stopwatch(self.servers)
         for values in _read(primary, topic):
             count += len(values)
             if count >= records:
                 break
-        return count, time.perf_counter() - begin
+        return stopwatch.stop(count)
 
     def send_paced(self, topic: str, records: PacedRecords) -> None:
         waiting: queue.SimpleQueue[int] = queue.SimpleQueue()
