@@ -1,28 +1,27 @@
 """The single entry point for writes: validates the batches for one partition and appends them.
 
-`Produce`, `Publish` and all other writes go through ``Appender.submit``. Payloads that are slow to
-validate are validated on a thread. Later appends to the same partition then queue behind them,
-which preserves their order (invariant 20, offsets). In the same way, the appends of a topic with
-policies then queue for the worker that rewrites them.
+`Produce`, `Publish` and all other writes go through ``Appender.submit``. Small appends that arrive
+together are validated as a group. Payloads that are slow to validate are validated on a thread.
+Later appends to the same partition then queue behind them, which preserves their order (invariant
+20, offsets). In the same way, the appends of a topic with policies then queue for the worker that
+rewrites them.
 """
 
+from collections import deque
 from collections.abc import Sequence
 from functools import partial
 
-from millstream.record import CODEC_NUMBERS, build_batch, compress, decompress, parse_header
-from millstream.record.batch import ATTRIBUTE_CONTROL, ATTRIBUTE_TRANSACTIONAL, CODEC_MASK
-from millstream.record.compression import NONE
+from millstream.record import build_batch, compress, decompress, parse_header
+from millstream.record.batch import ATTRIBUTE_CONTROL, CODEC_MASK
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC, ERASURES_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.features.policies import PolicyFeature
 from millstream_server.broker.produce import kafka_intake
+from millstream_server.broker.produce.group_validation import codec_of, failure_of, validate_group
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.validation import (
-    any_slow_to_check,
-    check_headers,
     check_payloads,
-    parse_batches,
 )
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
@@ -32,20 +31,10 @@ from millstream_server.broker.transactions.admission import Admission
 from millstream_server.broker.transactions.joins import TransactionJoiner
 from millstream_server.storage.model.appends import IncomingBatch
 
-# The codec for each value of the topic setting compression.type, except "producer".
-_CODECS = {**CODEC_NUMBERS, "uncompressed": NONE}
-
-
-def _passes_quickly(append: Append, record_bytes_max: int, codec: int | None) -> bool:
-    """Validate the payloads, or return False if that needs a thread. Raises ServiceError."""
-    if append.from_kafka:
-        return kafka_intake.passes_quickly(append.batches, record_bytes_max, codec)
-    if codec is None and append.has_valid_batches:
-        return True
-    if codec is not None or any_slow_to_check(append.batches):
-        return False
-    check_payloads(append.batches, record_bytes_max)
-    return True
+# A group that reaches one of these limits is processed at once, within the time budget of the
+# client that has filled it. So little work remains for the end of the iteration.
+_GROUP_APPENDS_MAX = 32
+_GROUP_BYTES_MAX = 32 * 1024
 
 
 class Appender:
@@ -63,9 +52,14 @@ class Appender:
         self.soon = self._context.soon
         self.budget = ByteBudget(self.config.inflight_bytes_max, "broker")
         self._closed = False
+        # The appends that will be validated together, and their size.
+        self._group: list[Append] = []
+        self._group_bytes = 0
+        self._validated: deque[Append] = deque()
 
     def close(self) -> None:
         """Reject all new appends. Appends that were already accepted continue."""
+        self._process_group()
         self._closed = True
 
     def check_open(self) -> None:
@@ -78,29 +72,56 @@ class Appender:
         return self._replicas.newest_epoch(topic_id, partition)
 
     def submit(self, append: Append) -> None:
-        """Validate and append. ``append.done`` is called once, with a ServiceError on failure."""
-        try:
-            # The broker may have begun to stop while a `Publish` was waiting for a leader.
-            self.check_open()
-            replica = self._replicas.find_any(append.topic_id, append.partition)
-            replica.check_append(append)
-            self._check_batches(replica, append)
-            wanted = replica.settings.compression_type
-            codec = None if wanted == "producer" or replica.internal else _CODECS[wanted]
-            record_bytes_max = replica.settings.max_message_bytes
-            bounds = replica.settings.timestamp_bounds
-            is_next = replica.checking == 0
-            if is_next and bounds is None and _passes_quickly(append, record_bytes_max, codec):
-                if replica.rewriting or append.topic_id in self._policies.topic_ids:
-                    self._rewrite(replica, append)
-                elif append.transactional_id:
-                    self._admission.admit(replica, append)
-                else:
-                    self._append(replica, append)
-                return
-        except ServiceError as error:
-            append.done(append, without_tracebacks(error))
-            return
+        """Validate and append, now or at the end of this event loop iteration. ``append.done`` is
+        called once, with a ServiceError on failure."""
+        group = self._group
+        if not group:
+            self.soon.add(self._process_group)
+        group.append(append)
+        self._group_bytes += len(append.kafka_records) or sum(map(len, append.encoded))
+        if len(group) >= _GROUP_APPENDS_MAX or self._group_bytes >= _GROUP_BYTES_MAX:
+            self._process_group()
+
+    def _process_group(self) -> None:
+        group = self._group
+        self._group = []
+        self._group_bytes = 0
+        validate_group(group, self._replicas.by_key)
+        # A callback may submit more appends. The shared queue keeps them behind these.
+        validated = self._validated
+        validated += group
+        while validated:
+            append = validated.popleft()
+            try:
+                self._accept(append)
+            except Exception as error:  # noqa: BLE001 - after a bug, the other appends continue
+                if validated:
+                    self.soon.add(self._process_group)  # in case the callback has a bug too
+                append.done(append, failure_of(error, indeterminate=True))
+
+    def _accept(self, append: Append) -> None:
+        """Append now, or begin the work that must come first. Raises ServiceError."""
+        # The broker may have begun to stop while a `Publish` was waiting for a leader.
+        self.check_open()
+        replica = self._replicas.find_any(append.topic_id, append.partition)
+        replica.check_append(append)
+        if append.fault is not None:
+            raise append.fault
+        if replica.internal:
+            self._check_internal(replica, append)
+        if replica.checking or not append.has_valid_payloads:
+            self._check_on_thread(replica, append)
+        elif replica.rewriting or append.topic_id in self._policies.topic_ids:
+            self._rewrite(replica, append)
+        elif append.transactional_id:
+            self._admission.admit(replica, append)
+        else:
+            self._append(replica, append)
+
+    def _check_on_thread(self, replica: Replica, append: Append) -> None:
+        codec = codec_of(replica)
+        record_bytes_max = replica.settings.max_message_bytes
+        bounds = replica.settings.timestamp_bounds
         if append.transactional_id:
             self._admission.prepare(replica, append)
         replica.checking += 1
@@ -119,24 +140,6 @@ class Appender:
             return checked
 
         self._context.checks.submit(job, partial(self._checked, replica, append))
-
-    def _check_batches(self, replica: Replica, append: Append) -> None:
-        append.batches = parse_batches(append.encoded)
-        append.encoded = ()
-        # Kafka ignores the transactional id of a request for its other batches.
-        attributes = append.batches[0].header.attributes
-        if append.from_kafka and not attributes & ATTRIBUTE_TRANSACTIONAL:
-            append.transactional_id = ""
-        if not append.has_valid_batches:
-            check_headers(
-                append.batches,
-                control_allowed=replica.internal,
-                acks_all=append.acks_all,
-                from_kafka=append.from_kafka,
-                transactional=append.transactional_id != "",
-            )
-        if replica.internal:
-            self._check_internal(replica, append)
 
     def _check_internal(self, replica: Replica, append: Append) -> None:
         """Check that the writer owns the partition's shard (invariant 28, shard ownership). The
@@ -189,16 +192,15 @@ class Appender:
         error: BaseException | None,
     ) -> None:
         replica.checking -= 1
-        if error is not None and not isinstance(error, ServiceError):
-            message = f"{type(error).__name__}: {error}"
-            error = ServiceError(Reason.INTERNAL, message, indeterminate=False)
-        if error is None:
-            assert batches is not None
-            append.batches = batches
-            if replica.rewriting or append.topic_id in self._policies.topic_ids:
-                self._rewrite(replica, append)
-                return
-        self._resume(replica, append, error)
+        if error is not None:
+            append.done(append, failure_of(error, indeterminate=False))
+            return
+        assert batches is not None
+        append.batches = batches
+        if replica.rewriting or append.topic_id in self._policies.topic_ids:
+            self._rewrite(replica, append)
+        else:
+            self._resume(replica, append, None)
 
     def _rewrite(self, replica: Replica, append: Append) -> None:
         if append.transactional_id:

@@ -50,15 +50,21 @@ class Append(Struct, eq=False):
     leader_epoch: int | None = None
     # True if the caller is a node of the cluster. Only nodes may write to internal topics.
     from_node: bool = False
-    # True if ``kafka_intake.wrap`` created the batches.
+    # True if the append has ``kafka_records`` instead of ``encoded`` batches.
     from_kafka: bool = False
     # Empty unless the batches are transactional.
     transactional_id: str = ""
     # True if this broker built the batches, from records whose sizes and times it has checked.
     has_valid_batches: bool = False
+    # The ``records`` of a partition in Kafka's Produce request, until they are wrapped.
+    kafka_records: bytes | memoryview = b""
 
     # The broker sets the remaining fields.
     batches: Sequence[IncomingBatch] = ()
+    # The reason why the batches are invalid. An error of the partition takes precedence.
+    fault: ServiceError | None = None
+    # True if the payloads need no validation or conversion on a thread.
+    has_valid_payloads: bool = False
     # True if a policy has replaced the batches of a Kafka producer with columnar ones.
     was_converted: bool = False
     # The number of records that policies have removed from the batches.

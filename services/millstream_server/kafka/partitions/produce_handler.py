@@ -15,7 +15,6 @@ from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.broker.produce.appender import Appender
-from millstream_server.broker.produce.kafka_intake import wrap
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.state.appends import Append
 from millstream_server.broker.state.record_times import InvalidTimestamp
@@ -183,18 +182,12 @@ class ProduceHandler:
         number = part.result.index
         records, part.records = part.records, None  # The append gets its own copy.
         part.sequences = sequences = sequences_of(records)
-        try:
-            if part.is_named_twice:
-                raise ServiceError(Reason.INVALID_REQUEST, "the request names the partition twice")
-            if sequences is not None and (earlier := self._gaps.take(part.name, sequences)):
-                raise earlier
-            try:
-                encoded = wrap(records or b"")
-            except ServiceError:
-                self._leaders.find(topic_id, number)  # An error of the partition takes precedence.
-                raise
-        except ServiceError as refusal:
+        if part.is_named_twice:
+            refusal = ServiceError(Reason.INVALID_REQUEST, "the request names the partition twice")
             self._done(part, None, refusal)
+            return
+        if sequences is not None and (earlier := self._gaps.take(part.name, sequences)):
+            self._done(part, None, earlier)
             return
         if sequences is not None and (replica := self._leaders.by_key.get((topic_id, number))):
             checked_by_ms = self._leaders.context.clock.monotonic_ms() + _CHECK_MS_MAX
@@ -203,13 +196,14 @@ class ProduceHandler:
             Append(
                 topic_id,
                 number,
-                encoded,
+                (),
                 acks=_ACKS[pending.acks],
                 timeout_ms=max(0, pending.timeout_ms),
                 received_at_s=pending.received_at_s,
                 done=partial(self._done, part),
                 from_kafka=True,
                 transactional_id=pending.transactional_id,
+                kafka_records=records or b"",
             )
         )
 

@@ -314,12 +314,13 @@ def submit(broker, topic_id, data, from_kafka=True):
     append = Append(
         topic_id,
         0,
-        wrap(data),
+        () if from_kafka else wrap(data),
         acks=pb.ACKS_ALL,
         timeout_ms=0,
         received_at_s=0.0,
         done=lambda _, refusal: ended.set_result(refusal),
         from_kafka=from_kafka,
+        kafka_records=data if from_kafka else b"",
     )
     broker.app.appender.submit(append)
     return ended
