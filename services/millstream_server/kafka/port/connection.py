@@ -29,7 +29,7 @@ from millstream_server.kafka.port.request_memory import RequestMemory
 from millstream_server.kafka.port.routes import Routes
 from millstream_server.kafka.port.session import Session
 from millstream_server.kafka.protocol.encoding.api import REQUEST_HEAD
-from millstream_server.kafka.protocol.encoding.wire import MalformedRequestError
+from millstream_server.kafka.protocol.encoding.wire import MalformedRequestError, Pieces
 from millstream_server.kafka.protocol.messages import (
     consumer_group_heartbeat,
     heartbeat,
@@ -45,6 +45,7 @@ from millstream_server.runtime.network.tls_principals import PrincipalMapping
 from millstream_server.runtime.rpc.callers import Caller, Login
 from millstream_server.runtime.rpc.listener_policy import ListenerPolicy
 from millstream_server.runtime.system.platform import set_socket_option
+from millstream_server.runtime.system.soon import Soon
 from millstream_server.runtime.transport.certificate_expiry import (
     EXPIRED,
     GRACE_S,
@@ -75,6 +76,9 @@ _URGENT_KEYS = frozenset(
 _LINGER_S = 1.0
 # Pieces that are smaller on average are cheaper to join than to send one by one.
 _PIECE_BYTES_MIN = 2048
+# Up to this many bytes of responses wait for the end of the event loop iteration. They then share a
+# write, and the system calls of all connections do not interrupt the work on the other responses.
+_DEFERRED_BYTES_MAX = 4096
 # A connection's requests count against the memory limits only if their total size is at least this.
 # A smaller amount is negligible compared with the memory that the connection itself uses.
 _COUNTED_BYTES_MIN = 1024
@@ -86,6 +90,7 @@ class Port(Protocol):
     listener: ListenerPolicy
     limits: Limits
     budget: TimeBudget
+    soon: Soon
     request_memory: RequestMemory
     reconnect_pauses: ReconnectPauses
     routes: Routes
@@ -132,6 +137,9 @@ class Connection(asyncio.BufferedProtocol):
         self._exchanges: deque[Exchange] = deque()
         # The request that the next request waits for.
         self._current: Exchange | None = None
+        # The responses that have not been passed to the transport yet.
+        self._unwritten: Pieces = []
+        self._unwritten_bytes = 0
         self.held_bytes = 0
         self._unsent_bytes = 0
         self._active_s = self._loop.time()
@@ -342,6 +350,7 @@ class Connection(asyncio.BufferedProtocol):
         self._active_s = self._loop.time()
         if frames.problem:
             if self._screen is not None and not (self._closing or self._exchanges):
+                self._write_responses()
                 head = frames.peek(REQUEST_HEAD.size)
                 self._transport.write(self._screen.response_to_oversized(head, frames.problem))
             self.refuse(frames.problem)
@@ -454,17 +463,27 @@ class Connection(asyncio.BufferedProtocol):
                 self._current = None
             if self._waiting:
                 self.ask_for_turn()
-            if not response or self._client_left or self._transport.is_closing():
-                continue
-            if int.from_bytes(response[0][:4]) < _PIECE_BYTES_MIN * len(response):
-                self._transport.write(b"".join(response))
+            if response:
+                self._unwritten += response
+                self._unwritten_bytes += int.from_bytes(response[0][:4])
+        if self._unwritten_bytes > _DEFERRED_BYTES_MAX:
+            self._write_responses()
+        else:
+            self._port.soon.add(self._write_responses)
+        if self._closing and not exchanges and not self._closed:
+            self._hang_up()
+
+    def _write_responses(self) -> None:
+        pieces, size = self._unwritten, self._unwritten_bytes
+        self._unwritten, self._unwritten_bytes = [], 0
+        if pieces and not (self._client_left or self._transport.is_closing()):
+            if size < _PIECE_BYTES_MIN * len(pieces):
+                self._transport.write(b"".join(pieces))
             else:
-                self._transport.writelines(response)
+                self._transport.writelines(pieces)
         self._active_s = self._loop.time()
         if self.held_bytes or not self._writing:
             self._count_held()
-        if self._closing and not exchanges and not self._closed:
-            self._hang_up()
 
     def answer_and_continue(self, exchange: Exchange, response: object | None) -> None:
         """Set a response. If the time budget allows it, begin the next requests in this call."""
@@ -556,6 +575,7 @@ class Connection(asyncio.BufferedProtocol):
     def _hang_up(self) -> None:
         """Close after the responses. Closing a socket with unread input resets the connection, and
         a client that then misses a response would send a stored batch again."""
+        self._write_responses()
         transport = self._transport
         if self._fell_behind:
             self._port.reconnect_pauses.begin(self._address[0], self._loop.time())
@@ -582,5 +602,6 @@ class Connection(asyncio.BufferedProtocol):
     def abort(self) -> None:
         """Close at once."""
         if not self._closed:
+            self._write_responses()
             self._transport.abort()
             self._end()

@@ -15,6 +15,7 @@ from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.port.request_memory import RequestMemory
 from millstream_server.kafka.port.routes import Routes
 from millstream_server.runtime.rpc.listener_policy import DEFAULT_LISTENER, ListenerPolicy
+from millstream_server.runtime.system.soon import Soon
 from millstream_server.runtime.transport.connection_limiter import ConnectionLimiter
 from millstream_server.runtime.transport.listener import TcpListener, TlsContext
 from millstream_server.runtime.transport.time_budget import TimeBudget
@@ -41,6 +42,7 @@ class KafkaServer:
         self.listener = listener
         self.limits = limits
         self.budget = budget
+        self.soon = Soon()
         self.on_refused = on_refused
         self.routes = Routes(())
         self.guard: Guard | None = None

@@ -130,6 +130,17 @@ def answer(exchange, size=0):
     exchange.answer(sync_group.SyncGroupResponse(assignment=bytes(size)))
 
 
+@pytest.mark.parametrize("ending", ["abort", "shut_down"])
+async def test_a_response_is_written_although_its_connection_closes_at_once(open_port, ending):
+    port = open_port()
+    reader = await port.send(held(1))
+    (exchange,) = await port.begun(1)
+    answer(exchange)
+    getattr(exchange.connection, ending)()
+    await response(reader)
+    assert await closed(reader)
+
+
 @pytest.mark.parametrize("seed", range(5))
 def test_requests_come_out_whole_however_their_bytes_arrive(seed):
     random = Random(seed)
