@@ -5,6 +5,7 @@ import socket
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import groupby
 from typing import cast
 from weakref import WeakKeyDictionary
 
@@ -58,7 +59,9 @@ FRAME_BYTES_MAX = 1024 * 1024
 _READ_BYTES = 256 * 1024
 # The most bytes of large messages that are written in one event loop iteration. This limits how
 # long a small message waits behind them.
-_BULK_BYTES = 128 * 1024
+_BULK_BYTES = 256 * 1024
+# A part of at least this size is cheaper to write separately than to join with its frame's header.
+_SEPARATE_BYTES_MIN = 64 * 1024
 # Writing pauses when the transport has buffered more than this, and resumes below a quarter of it.
 _BUFFERED_BYTES_MAX = 128 * 1024
 # The kernel reports a socket as writable only when less than this waits to be sent.
@@ -218,9 +221,10 @@ class Connection(asyncio.BufferedProtocol):
         transport = self.transport
         if transport is None or transport.is_closing() or self.outbox.full:
             return
-        parts = self.outbox.take(self._bulk_bytes)
-        if parts:
-            self._write(b"".join(parts) if len(parts) > 1 else parts[0])
+        # ``writelines`` does not pause the protocol in some releases of Python 3.12 and 3.13.
+        for is_large, parts in groupby(self.outbox.take(self._bulk_bytes), _is_large):
+            for part in parts if is_large else (b"".join(parts),):
+                self._write(part)
         if self.outbox.pending:
             self._wake()
 
@@ -520,6 +524,10 @@ class Connection(asyncio.BufferedProtocol):
 
     def _lost(self, reason: str) -> None:
         """Called after the connection has been closed."""
+
+
+def _is_large(part: Part) -> bool:
+    return len(part) >= _SEPARATE_BYTES_MIN
 
 
 def _set_options(endpoint: socket.socket) -> None:

@@ -26,7 +26,7 @@ from millstream.transport.messages import PREFIX_BYTES, prefix
 _SMALL_BYTES = 4 * 1024
 # The largest frame that is sent, even if the peer accepts more, because other streams wait until a
 # frame is complete.
-_FRAME_BYTES_MAX = 64 * 1024
+_FRAME_BYTES_MAX = 256 * 1024
 # The header of a DATA frame without flags (length << 8, then stream id), and its message's prefix.
 _small = struct.Struct(">IxIxI").pack
 Part = bytes | memoryview

@@ -232,10 +232,12 @@ class PushQueue(Generic[P]):
             loaded = cursor.loaded
             cursor.loaded = None
             return loaded
+        offset = cursor.read_offset
+        if not cursor.replica.log.reads_from_memory(offset):
+            space = self._message_bytes  # The result of a read on the pool begins a later message.
         size = self.read_size(cursor, space) if cursor.has_records else 0
         if not size:
             return None
-        offset = cursor.read_offset
         try:
             run = self._reader.read_now(cursor.replica, offset, cursor.read_at_once, offset, size)
             if run is None and not cursor.prepare():

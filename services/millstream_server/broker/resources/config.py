@@ -78,9 +78,9 @@ class BrokerConfig(Struct, frozen=True):
     # assumes that it has been replaced as leader.
     stall_ms: int = 500
 
-    # Bytes of batches in one fetch message. This is large enough to amortise the cost of a message,
-    # and small enough to be allocated on the heap.
-    fetch_message_bytes: int = 256 * 1024
+    # Bytes of batches in one fetch message. This amortises the cost of a message, and of the read
+    # on a thread that old records need.
+    fetch_message_bytes: int = 1024 * 1024
     # Memory for batches that were converted for consumers of the other protocol.
     conversion_cache_bytes: int = 64 * _MIB
     # Maximum partitions in one fetch stream.

@@ -177,6 +177,15 @@ async def test_old_records_are_read_two_at_a_time_and_go_first(broker: Any) -> N
     assert names(queue, 3) == "cbd"
 
 
+async def test_a_read_of_old_records_fills_a_whole_message(broker: Any) -> None:
+    queue = queue_of(
+        broker, Partition("a", 3), Partition("b", cold=True), message_bytes=10 * len(FRAME)
+    )
+    assert message(queue) == [("a", 3)]
+    broker.end_read()
+    assert message(queue) == [("b", 10)]
+
+
 async def test_a_partition_whose_old_records_cannot_be_read_is_lost(broker: Any) -> None:
     one = Partition("a", cold=True)
     queue = queue_of(broker, one)
