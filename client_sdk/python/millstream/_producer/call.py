@@ -6,8 +6,7 @@ from operator import itemgetter
 from millstream._producer.batch import Batch
 from millstream._producer.partition_queue import PartitionQueue
 from millstream._producer.wire import encode_produce_request
-from millstream.record import build_batch
-from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
+from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL, batch_head
 
 # After this epoch a new producer id is used.
 PRODUCER_EPOCH_MAX = 32_767
@@ -53,8 +52,8 @@ class ProduceCall:
         # A batch that has failed since it was added has no records anymore.
         for queue, batch in self.waiting.values():
             batch.encode(codec)
-            data = build_batch(
-                batch.payload,
+            head = batch_head(
+                (batch.payload,),
                 record_count=batch.count,
                 base_timestamp_ms=batch.timestamps[0][1],
                 max_timestamp_ms=max(map(_TIMESTAMP, batch.timestamps)),
@@ -63,7 +62,8 @@ class ProduceCall:
                 producer_epoch=epoch,
                 base_sequence=batch.base_sequence if producer_id else 0,
             )
-            entries.append((queue.topic.info.topic_id, queue.number, queue.leader_epoch, data))
+            topic_id = queue.topic.info.topic_id
+            entries.append((topic_id, queue.number, queue.leader_epoch, head, batch.payload))
         return encode_produce_request(
             self.correlation_id, acks, timeout_ms, entries, transactional_id
         )

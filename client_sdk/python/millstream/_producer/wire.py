@@ -13,8 +13,8 @@ _TRANSACTIONAL_ID = b"\x2a"
 # ProducePartition: topic_id, partition, leader_epoch, batches.
 _TOPIC_ID, _PARTITION, _LEADER_EPOCH, _BATCHES = b"\x0a", b"\x10", b"\x18", b"\x7a"
 
-# One batch for one partition: topic id, partition, leader epoch, batch.
-ProduceEntry = tuple[bytes, int, int, bytes]
+# One batch for one partition: topic id, partition, leader epoch, the batch's head and its payload.
+ProduceEntry = tuple[bytes, int, int, bytes, bytes]
 
 
 def encode_produce_request(
@@ -26,9 +26,10 @@ def encode_produce_request(
 ) -> bytes:
     """The serialised request."""
     out = [_CORRELATION_ID, encode_varint(correlation_id), _settings(acks, timeout_ms)]
-    for topic_id, partition, leader_epoch, batch in entries:
-        head = _partition_head(topic_id, partition, leader_epoch) + encode_varint(len(batch))
-        out += (_PARTITIONS, encode_varint(len(head) + len(batch)), head, batch)
+    for topic_id, partition, leader_epoch, batch_head, payload in entries:
+        batch_bytes = len(batch_head) + len(payload)
+        head = _partition_head(topic_id, partition, leader_epoch) + encode_varint(batch_bytes)
+        out += (_PARTITIONS, encode_varint(len(head) + batch_bytes), head, batch_head, payload)
     if transactional_id:
         name = transactional_id.encode()
         out += (_TRANSACTIONAL_ID, encode_varint(len(name)), name)

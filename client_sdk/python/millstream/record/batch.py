@@ -150,7 +150,7 @@ def _header_error(batch: bytes | memoryview) -> CorruptBatchError:
 
 def verify_crc(batch: bytes | memoryview, header: BatchHeader) -> None:
     """Check the producer's checksum. Raises CorruptBatchError if it does not match."""
-    if google_crc32c.value(bytes(batch[BROKER_BYTES:])) != header.crc:
+    if google_crc32c.value(memoryview(batch)[BROKER_BYTES:]) != header.crc:
         raise CorruptBatchError("crc does not match")
 
 
@@ -187,6 +187,33 @@ def build_batch(
     payload may be given in pieces.
     """
     pieces = payload if isinstance(payload, tuple) else (bytes(payload),)
+    head = batch_head(
+        pieces,
+        record_count=record_count,
+        base_timestamp_ms=base_timestamp_ms,
+        max_timestamp_ms=max_timestamp_ms,
+        attributes=attributes,
+        producer_id=producer_id,
+        producer_epoch=producer_epoch,
+        base_sequence=base_sequence,
+        last_offset_delta=last_offset_delta,
+    )
+    return b"".join((head, *pieces))
+
+
+def batch_head(
+    pieces: tuple[bytes, ...],
+    *,
+    record_count: int,
+    base_timestamp_ms: int,
+    max_timestamp_ms: int,
+    attributes: int,
+    producer_id: int,
+    producer_epoch: int,
+    base_sequence: int,
+    last_offset_delta: int | None = None,
+) -> bytes:
+    """Return the bytes that ``build_batch`` puts before the pieces of the payload."""
     length = sum(map(len, pieces))
     last_delta = record_count - 1 if last_offset_delta is None else last_offset_delta
     fields = b"".join(
@@ -203,8 +230,7 @@ def build_batch(
     crc = google_crc32c.value(fields)
     for piece in pieces:
         crc = google_crc32c.extend(crc, piece)
-    head = _BROKER.pack(0x0D, 0, 0x11, 0, 0x19, 0, 0x25, 0, 0x29, 0, 0x35, crc)
-    return b"".join((head, fields, *pieces))
+    return _BROKER.pack(0x0D, 0, 0x11, 0, 0x19, 0, 0x25, 0, 0x29, 0, 0x35, crc) + fields
 
 
 def broker_head(

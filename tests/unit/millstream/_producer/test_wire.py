@@ -13,8 +13,8 @@ def test_the_generated_message_reads_what_was_joined_by_hand() -> None:
         for value in (b"a", b"b" * 300_000)
     ]
     entries = [
-        (b"\x01" * 16, 0, 0, batches[0]),
-        (b"\x02" * 16, 70_000, 129, batches[1]),
+        (b"\x01" * 16, 0, 0, batches[0][:96], batches[0][96:]),
+        (b"\x02" * 16, 70_000, 129, batches[1][:98], batches[1][98:]),
     ]
     data = encode_produce_request(1 << 40, pb.ACKS_ALL, 27_000, entries)
     request = pb.ProduceRequest.FromString(data)
@@ -22,4 +22,4 @@ def test_the_generated_message_reads_what_was_joined_by_hand() -> None:
     for entry, part in zip(entries, request.partitions, strict=True):
         assert (part.topic_id, part.partition, part.leader_epoch) == entry[:3]
         assert part.HasField("leader_epoch")
-        assert [batch.SerializeToString() for batch in part.batches] == [entry[3]]
+        assert [batch.SerializeToString() for batch in part.batches] == [entry[3] + entry[4]]
