@@ -14,6 +14,7 @@ from typing import Any
 import grpc
 import grpc.aio
 
+from millstream._fetch.response import ReceivedBatch
 from millstream.record.batch import broker_head, build_batch, frame, parse_header
 from millstream.record.columns import encode_records
 from millstream.record.compression import compress
@@ -33,6 +34,11 @@ PUSH_BYTES = 256 * 1024
 def reason(name: str) -> Any:
     """Number of a reason such as ``"NOT_LEADER"``."""
     return errors_pb2.ErrorReason.Value(f"ERROR_REASON_{name}")
+
+
+def received(batch: bytes) -> ReceivedBatch:
+    """Return a batch as a consumer buffers it, between other bytes of its message."""
+    return b"before" + batch + b"after", len(b"before"), len(b"before") + len(batch)
 
 
 def stored_batch(

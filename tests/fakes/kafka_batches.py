@@ -96,7 +96,7 @@ def read_by_sdk(frames):
         for frame in iterate_frames(frames)
         for one in decode_batch(
             TopicPartition("logs", 0),
-            frames[frame.batch_start : frame.end],
+            (frames, frame.batch_start, frame.end),
             0,
             log_append_time=False,
             check_crcs=True,

@@ -349,7 +349,11 @@ class Reader:
     def _take_batch(self, data: bytes) -> None:
         try:
             decoded = decode_batch(
-                self._key, data, self.next_offset, log_append_time=False, check_crcs=True
+                self._key,
+                (data, 0, len(data)),
+                self.next_offset,
+                log_append_time=False,
+                check_crcs=True,
             )
         except BatchDamage as error:
             self.history.note_anomaly("corrupt-read", f"{self._key}: {error}")

@@ -160,6 +160,7 @@ class AsyncConsumer(UnsupportedConsumerNames):
             pass  # The next owner of the partitions reads the uncommitted records again.
         finally:
             self._stop_listening()
+            self._core.fetcher.recycler.clear()
             await self._driver.stop()
             await self._client.close()
             self._waiters.close()  # Pending calls return the records that they have, or fail.

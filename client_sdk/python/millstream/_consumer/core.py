@@ -48,6 +48,7 @@ from millstream._fetch.decode import Deserializers
 from millstream._fetch.fetcher import Fetcher
 from millstream._fetch.nearest import FetchSource, choose_source
 from millstream._fetch.partition import FetchedPartition, FetchPhase, OffsetAndEpoch
+from millstream._fetch.response import FetchedEntry
 from millstream._fetch.session import FetchLimits, FetchSession
 from millstream._group.commits import CommitTicket, OffsetsToCommit, offset_messages
 from millstream._group.session import GroupSession
@@ -519,6 +520,7 @@ class ConsumerCore:
     def begin_poll(self, now_ms: int) -> None:
         """Begin a poll, which marks all records of earlier polls as processed."""
         self.delivery.mark_processed()
+        self.fetcher.recycler.begin_poll()
         if not self.config.group_id:
             return
         transactions = self.transaction_offsets
@@ -579,7 +581,7 @@ class ConsumerCore:
 
     # --- the network ------------------------------------------------------------------------------
 
-    def fetched(self, stream_id: int, response: object, now_ms: int) -> None:
+    def fetched(self, stream_id: int, response: list[FetchedEntry], now_ms: int) -> None:
         """Process a response that arrived on a fetch stream."""
         session = self._fetch_streams.get(stream_id)
         if session is not None:

@@ -23,7 +23,7 @@ from millstream._consumer.effects import (
 )
 from millstream._consumer.stream import ConsumerStream
 from millstream._errors import MillstreamError, UnavailableError
-from millstream.record.wire import RawFetchResponse
+from millstream._fetch.response import FetchedEntry, parse_response
 from millstream.v1 import broker_service_pb2, group_coordinator_service_pb2
 
 
@@ -181,7 +181,7 @@ class ConsumerDriver:
     def _open_fetch(self, stream_id: int, address: str) -> None:
         core, client = self._core, self._client
 
-        def received(message: Any) -> None:
+        def received(message: list[FetchedEntry]) -> None:
             core.fetched(stream_id, message, client.now_ms())
             if core.has_effects:
                 self.pump()
@@ -202,7 +202,7 @@ class ConsumerDriver:
                 methods.FETCH_PATH,
                 address,
                 broker_service_pb2.FetchRequest.SerializeToString,
-                RawFetchResponse.FromString,
+                parse_response,
             ),
             received,
             broken,

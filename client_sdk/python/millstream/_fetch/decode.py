@@ -8,6 +8,8 @@ from typing import Any, NamedTuple, TypeVar
 from millstream._client.offsets import TopicPartition
 from millstream._fetch.arrow import decode_arrow
 from millstream._fetch.records import ConsumerBatch, ConsumerRecord, Headers
+from millstream._fetch.recycling import RECORDS_MIN, RecordRecycler
+from millstream._fetch.response import ReceivedBatch
 from millstream.record.batch import (
     ATTRIBUTE_CONTROL,
     ATTRIBUTE_KAFKA,
@@ -77,12 +79,13 @@ class DecodedBatch(NamedTuple):
 
 def decode_batch(
     partition: TopicPartition,
-    batch: bytes,
+    batch: ReceivedBatch,
     position: int,
     *,
     log_append_time: bool,
     check_crcs: bool,
     deserializers: Deserializers = _AS_BYTES,
+    recycler: RecordRecycler | None = None,
 ) -> DecodedBatch:
     """Decode the records of a batch at or after ``position``.
 
@@ -106,7 +109,12 @@ def decode_batch(
             )
             _attach_record(failure, record)
             offsets = offsets[:good]
-    found = list(_records(partition, epoch, offsets, timestamps, columns))
+    records = _records(partition, epoch, offsets, timestamps, columns)
+    # The results of deserializers belong to the application, which decides how long they live.
+    if recycler is None or header.record_count < RECORDS_MIN or deserializers != _AS_BYTES:
+        found = list(records)
+    else:
+        found = recycler.create(records, size // header.record_count)
     if position > header.base_offset:
         del found[: _skipped(offsets, position)]
     return tuple.__new__(DecodedBatch, (found, next_offset, epoch, size, failure))
@@ -146,7 +154,7 @@ def _attach_record(error: Exception, record: ConsumerRecord) -> None:
 
 def decode_columns(
     partition: TopicPartition,
-    batch: bytes,
+    batch: ReceivedBatch,
     position: int,
     *,
     log_append_time: bool,
@@ -204,7 +212,7 @@ def concatenate(batches: Sequence[ConsumerBatch]) -> ConsumerBatch:
 
 def decode_to_arrow(
     partition: TopicPartition,
-    batch: bytes,
+    batch: ReceivedBatch,
     position: int,
     *,
     log_append_time: bool,
@@ -214,7 +222,8 @@ def decode_to_arrow(
     header = _checked_header(batch, check_crcs)
     made, payload = None, b""
     if not header.is_control and header.next_offset > position and header.record_count:
-        payload = decompress(header.codec, batch[header.payload_start :])
+        data, start, end = batch
+        payload = decompress(header.codec, data[start + header.payload_start : end])
         made = decode_arrow(partition, header, payload, position, log_append_time=log_append_time)
     return made, header.next_offset, header.leader_epoch, len(payload)
 
@@ -246,11 +255,12 @@ def _deserialize(
     return columns._replace(keys=made[0], values=made[1]), good, failure
 
 
-def _checked_header(batch: bytes, check_crcs: bool) -> BatchHeader:
-    header = parse_header(batch)
+def _checked_header(batch: ReceivedBatch, check_crcs: bool) -> BatchHeader:
+    data, start, end = batch
+    header = parse_header(data, start, end)
     is_kafka = header.attributes & ATTRIBUTE_KAFKA
     if check_crcs or is_kafka:
-        verify_batch(batch, header)
+        verify_batch(memoryview(data)[start:end], header)
     if is_kafka:  # current brokers convert such batches
         raise NewerBatchError(
             f"unknown attribute bits in {header.attributes:#x}: upgrade to read this batch"
@@ -261,14 +271,18 @@ def _checked_header(batch: bytes, check_crcs: bool) -> BatchHeader:
 
 
 def _columns(
-    batch: bytes, header: BatchHeader, keys: bool = True, headers: bool = True
+    batch: ReceivedBatch, header: BatchHeader, keys: bool = True, headers: bool = True
 ) -> tuple[Columns, int]:
     """Return the columns and the size of the uncompressed payload."""
-    codec, data, start = header.attributes & CODEC_MASK, batch, header.payload_start
+    data, start, end = batch
+    start += header.payload_start
+    codec = header.attributes & CODEC_MASK
     if codec != NONE or header.size > UNCOMPRESSED_BYTES_MAX:
-        data, start = decompress(codec, batch[start:]), 0
-    columns = decode_records(data, header.record_count, start=start, keys=keys, headers=headers)
-    return columns, len(data) - start
+        data = decompress(codec, data[start:end])
+        start, end = 0, len(data)
+    count = header.record_count
+    columns = decode_records(data, count, start=start, end=end, keys=keys, headers=headers)
+    return columns, end - start
 
 
 def _offsets(header: BatchHeader, columns: Columns) -> range | list[int]:

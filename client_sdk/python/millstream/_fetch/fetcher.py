@@ -8,6 +8,7 @@ This module does no I/O, and receives the monotonic time as ``now_ms``.
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from struct import Struct
 from typing import Any
 
@@ -44,7 +45,9 @@ from millstream._fetch.partition import (
     RecordChunk,
 )
 from millstream._fetch.records import ConsumerBatch, ConsumerRecord
-from millstream._fetch.session import FetchLimits, FetchSession, PartitionKey, pushed_bytes
+from millstream._fetch.recycling import RecordRecycler
+from millstream._fetch.response import FetchedEntry, ReceivedBatch, framed_bytes
+from millstream._fetch.session import FetchLimits, FetchSession, PartitionKey
 from millstream._loggers import get_logger
 
 _log = get_logger("millstream.reach")
@@ -93,6 +96,7 @@ class Fetcher:
         self._limits = limits
         # No further batch is added to a delivery once its uncompressed payloads have this size.
         self.delivery_bytes = int(limits.window_bytes * _CHUNK_WINDOW_PART)
+        self.recycler = RecordRecycler(2 * limits.window_bytes)
         self._backoff_ms = backoff_ms
         self._token = 0
         # The partitions that may have records to deliver.
@@ -287,12 +291,11 @@ class Fetcher:
 
     # --- received batches ------------------------------------------------------------------------
 
-    def received(self, session: FetchSession, response: Any, now_ms: int) -> None:
-        """Process a ``RawFetchResponse`` that arrived on an open session."""
-        for entry in response.partitions:
-            batches = entry.batches[:]
+    def received(self, session: FetchSession, response: list[FetchedEntry], now_ms: int) -> None:
+        """Process a response that arrived on an open session."""
+        for entry, batches in response:
             # Older brokers do not send the size.
-            size = entry.cost_bytes or pushed_bytes(batches)
+            size = entry.cost_bytes or sum(map(framed_bytes, batches))
             key = (entry.topic_id, entry.partition)
             session.received(size)
             partition = self._by_key.get(key)
@@ -322,8 +325,9 @@ class Fetcher:
     def _buffer(self, partition: FetchedPartition, push: PushedBatches) -> None:
         # The header is verified when the batch is decoded, so wrong values here only cause another
         # fetch.
-        last = push.batches[-1].ljust(_PLACE_IN_LOG.size, b"\0")
-        base_offset, epoch, last_delta = _PLACE_IN_LOG.unpack_from(last)
+        data, start, _ = push.batches[-1]
+        head = data[start : start + _PLACE_IN_LOG.size].ljust(_PLACE_IN_LOG.size, b"\0")
+        base_offset, epoch, last_delta = _PLACE_IN_LOG.unpack(head)
         partition.fetched = OffsetAndEpoch(base_offset + last_delta + 1, epoch)
         partition.buffer.append(push)
         self._queue(partition)
@@ -402,6 +406,7 @@ class Fetcher:
                 log_append_time=item.log_append_time,
                 check_crcs=self._check_crcs,
                 deserializers=self._deserializers,
+                recycler=self.recycler,
             )
         except (*BatchDamage, NoCodec) as error:
             self._damaged(partition, error)
@@ -430,8 +435,9 @@ class Fetcher:
         if self._deserializers != Deserializers():
             return position
         parts = [records]
+        decode = partial(decode_batch, recycler=self.recycler)
         position, _ = self._take_following(
-            partition, decode_batch, parts, decoded.payload_bytes, position, _CHUNK_RECORDS
+            partition, decode, parts, decoded.payload_bytes, position, _CHUNK_RECORDS
         )
         for part in parts[1:]:
             records += part
@@ -459,7 +465,7 @@ class Fetcher:
             push = buffer[0]
             if (
                 not isinstance(push, PushedBatches)
-                or size + len(push.batches[0]) > self.delivery_bytes
+                or size + framed_bytes(push.batches[0]) > self.delivery_bytes
             ):
                 break
             try:
@@ -482,7 +488,7 @@ class Fetcher:
                 size += payload_bytes  # This is the size after decompression.
         return OffsetAndEpoch(offset, position.epoch), size
 
-    def _next_batch(self, partition: FetchedPartition, push: PushedBatches) -> bytes:
+    def _next_batch(self, partition: FetchedPartition, push: PushedBatches) -> ReceivedBatch:
         batch = push.take()
         if push.session.due_grant():
             self.credit_due = True

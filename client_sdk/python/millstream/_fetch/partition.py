@@ -17,7 +17,8 @@ from typing import NamedTuple
 
 from millstream._client.offsets import TopicPartition
 from millstream._fetch.records import ConsumerRecord
-from millstream._fetch.session import FetchSession, PartitionKey, pushed_bytes
+from millstream._fetch.response import ReceivedBatch, framed_bytes
+from millstream._fetch.session import FetchSession, PartitionKey
 
 
 class FetchPhase(Enum):
@@ -47,15 +48,15 @@ class PushedBatches:
     """Batches that arrived and are not decoded yet, in order. They still use credit."""
 
     session: FetchSession
-    batches: deque[bytes]
+    batches: deque[ReceivedBatch]
     log_append_time: bool
     # The credit that the batches use, in bytes.
     cost: int
 
-    def take(self) -> bytes:
+    def take(self) -> ReceivedBatch:
         """Remove and return the next batch, and release its credit."""
         batch = self.batches.popleft()
-        released = min(self.cost, pushed_bytes((batch,))) if self.batches else self.cost
+        released = min(self.cost, framed_bytes(batch)) if self.batches else self.cost
         self.cost -= released
         self.session.released(released)
         return batch

@@ -5,10 +5,10 @@ it has pushed and the consumer has not consumed yet. Together they never exceed 
 that are consumed or dropped are granted again. A single batch that is larger than the credit makes
 ``outstanding`` negative until it is consumed.
 
-The broker and the consumer both count bytes as ``pushed_bytes`` does. This module does no I/O.
+The broker and the consumer both count each batch with its tag and length, as in the broker's
+segment file. This module does no I/O.
 """
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 
 from millstream.v1 import broker_service_pb2
@@ -18,14 +18,6 @@ PartitionKey = tuple[bytes, int]
 # The largest batch that a broker accepts. If less than this is outstanding and nothing is held, all
 # credit is granted immediately: the broker may then push even an oversized batch.
 _BATCH_BYTES_MAX = 8 * 1024 * 1024
-
-
-def pushed_bytes(batches: Iterable[bytes]) -> int:
-    """Return the credit that a push uses.
-
-    This is the size of its batches, each with its tag and length, as in the broker's segment file.
-    """
-    return sum([len(batch) + 1 + (len(batch).bit_length() + 6) // 7 for batch in batches])
 
 
 def isolation_level(*, read_committed: bool) -> "broker_service_pb2.IsolationLevel.ValueType":

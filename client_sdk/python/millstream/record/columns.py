@@ -217,6 +217,7 @@ def decode_records(
     count: int,
     *,
     start: int = 0,
+    end: int | None = None,
     name_errors: str = "replace",
     keys: bool = True,
     values: bool = True,
@@ -224,15 +225,17 @@ def decode_records(
 ) -> Columns:
     """Decode an uncompressed payload of ``count`` records. Raises CorruptRecordsError.
 
-    The bytes before ``start`` are ignored. Header names that are not valid UTF-8 are handled as in
+    Only ``payload[start:end]`` is read. Header names that are not valid UTF-8 are handled as in
     ``bytes.decode``. The keys, values or headers are left out if their argument is False.
     """
-    if len(payload) >= _LARGE_BYTES and (found := _find_values(payload, start)):
-        tag_at, values_at, end = found
-        records, fields = _parse(payload[start:tag_at] + payload[end:], count, end - values_at)
+    end = len(payload) if end is None else end
+    if end - start >= _LARGE_BYTES and (found := _find_values(payload, start, end)):
+        tag_at, values_at, values_end = found
+        others = payload[start:tag_at] + payload[values_end:end]
+        records, fields = _parse(others, count, values_end - values_at)
         value_data = payload
     else:
-        records, fields = _parse(payload[start:], count)
+        records, fields = _parse(payload[start:end], count)
         value_data, values_at = fields[4], 0
     key_ends, key_data, null_keys, value_ends, _, null_values, timestamps, offsets = fields
     headers = headers and records.HasField("headers")
@@ -246,25 +249,25 @@ def decode_records(
     return tuple.__new__(Columns, columns)
 
 
-def _find_values(payload: bytes, at: int) -> tuple[int, int, int] | None:
+def _find_values(payload: bytes, at: int, end: int) -> tuple[int, int, int] | None:
     """Return the positions of the values' tag, of their first byte and of their end.
 
-    Returns None unless the fields from ``at`` on are laid out as ``encode_records`` writes them:
+    Returns None unless the fields in [at, end) are laid out as ``encode_records`` writes them:
     length-delimited and in ascending order. Protobuf then parses or rejects the whole payload.
     """
-    found, previous, size = None, 0, len(payload)
-    while at < size:
+    found, previous = None, 0
+    while at < end:
         number, wire_type = divmod(payload[at], 8)
         if wire_type != 2 or not previous < number < len(_TAGS):
             return None
         try:
-            length, begin = decode_varint(payload, at + 1, size)
+            length, begin = decode_varint(payload, at + 1, end)
         except ValueError:
             return None
         if number == _VALUES:
             found = at, begin, begin + length
         previous, at = number, begin + length
-    return found if at == size else None
+    return found if at == end else None
 
 
 def decode_keys(payload: bytes, count: int) -> tuple[list[bytes | None] | None, list[int] | None]:

@@ -23,9 +23,9 @@ from typing import Self
 from msgspec import Struct
 
 from millstream.record.columns import RecordHeaders
+from millstream.record.protobuf_fields import delimited_tag
 from millstream.record.wire import encode_varint
 from millstream.v1.record_pb2 import HeaderColumns
-from millstream_server.runtime.rpc.protobuf_fields import delimited_tag
 
 _TAGS = {
     field.name: encode_varint(delimited_tag(field.number))

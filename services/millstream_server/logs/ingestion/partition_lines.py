@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from msgspec import Struct, field
 
 from millstream.record import encode_records
+from millstream.record.protobuf_fields import delimited_tag
 from millstream.record.wire import encode_varint
 from millstream.v1.record_pb2 import Records
 from millstream_server.logs.ingestion.encoded_headers import LineHeaders
-from millstream_server.runtime.rpc.protobuf_fields import delimited_tag
 
 _HEADERS_TAG = encode_varint(delimited_tag(Records.HEADERS_FIELD_NUMBER))
 

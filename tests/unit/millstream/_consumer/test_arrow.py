@@ -11,6 +11,7 @@ from millstream.record import build_batch, encode_records
 from millstream.record.batch import broker_head
 from millstream.record.columns import CorruptRecordsError
 from millstream.testing import Cluster
+from tests.fakes.fetch_broker import received
 
 arrow = pytest.importorskip("pyarrow")
 P0 = TopicPartition("logs", 0)
@@ -54,8 +55,8 @@ def _stored(payload: bytes, count: int) -> bytes:
 def test_both_ways_to_arrow_say_the_same(columns: dict[str, Any], position: int) -> None:
     batch = _batch(**columns)
     options = {"log_append_time": False, "check_crcs": True}
-    objects, *after = decode_columns(P0, batch, position, **options)
-    made, *after_too = decode_to_arrow(P0, batch, position, **options)
+    objects, *after = decode_columns(P0, received(batch), position, **options)
+    made, *after_too = decode_to_arrow(P0, received(batch), position, **options)
     assert after == after_too
     if objects is None:
         assert made is None
@@ -72,7 +73,7 @@ def test_a_batch_with_wrong_ends_is_refused() -> None:
     assert payload.count(good) == 1
     bad = payload.replace(good, (2**31).to_bytes(4, "little") + (6).to_bytes(4, "little"))
     with pytest.raises(CorruptRecordsError):
-        decode_to_arrow(P0, _stored(bad, 3), 0, log_append_time=False, check_crcs=True)
+        decode_to_arrow(P0, received(_stored(bad, 3)), 0, log_append_time=False, check_crcs=True)
 
 
 def test_columns_go_in_and_come_out() -> None:

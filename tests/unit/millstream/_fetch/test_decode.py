@@ -12,7 +12,7 @@ from millstream._fetch.decode import (
 from millstream._fetch.records import ConsumerRecord
 from millstream.record.batch import broker_head, build_batch, parse_header
 from millstream.record.columns import encode_records
-from tests.fakes.fetch_broker import stored_batch
+from tests.fakes.fetch_broker import received, stored_batch
 
 LOGS = TopicPartition("logs", 2)
 CODECS = {"none": 0, "lz4": 3, "zstd": 4}
@@ -20,7 +20,7 @@ CODECS = {"none": 0, "lz4": 3, "zstd": 4}
 
 def decode(batch: bytes, position: int = 0, **how: object) -> list[ConsumerRecord]:
     settings = {"log_append_time": False, "check_crcs": True, **how}
-    return decode_batch(LOGS, batch, position, **settings).records  # type: ignore[arg-type]
+    return decode_batch(LOGS, received(batch), position, **settings).records  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("codec", CODECS.values(), ids=CODECS)
@@ -68,7 +68,7 @@ def test_gaps_left_by_compaction_keep_their_offsets() -> None:
     payload = encode_records([b"a", b"b"])
     deltas = b"\x4a\x08" + (1).to_bytes(4, "little") + (4).to_bytes(4, "little")
     batch = restamped(payload + deltas, count=2, last_delta=5, base_offset=100)
-    decoded = decode_batch(LOGS, batch, 0, log_append_time=False, check_crcs=True)
+    decoded = decode_batch(LOGS, received(batch), 0, log_append_time=False, check_crcs=True)
     assert [record.offset for record in decoded.records] == [101, 104]
     assert decoded.next_offset == 106
     assert [record.offset for record in decode(batch, 102)] == [104]
@@ -91,7 +91,7 @@ def restamped(payload: bytes, *, count: int, last_delta: int, base_offset: int) 
 
 def test_control_batches_are_passed_over() -> None:
     batch = stored_batch([b"marker"], base_offset=5, attributes=0x20)
-    decoded = decode_batch(LOGS, batch, 5, log_append_time=False, check_crcs=True)
+    decoded = decode_batch(LOGS, received(batch), 5, log_append_time=False, check_crcs=True)
     assert (decoded.records, decoded.next_offset) == ([], 6)
 
 
@@ -150,7 +150,7 @@ def test_a_decompression_bomb_is_refused() -> None:
 def test_columns_hold_the_same_as_records() -> None:
     batch = stored_batch([b"a", None, b"c"], base_offset=10, keys=[None, b"k", b""])
     columns, next_offset, epoch, _ = decode_columns(
-        LOGS, batch, 11, log_append_time=False, check_crcs=True
+        LOGS, received(batch), 11, log_append_time=False, check_crcs=True
     )
     assert columns is not None
     assert (list(columns.offsets), columns.values, columns.keys) == (
@@ -159,7 +159,7 @@ def test_columns_hold_the_same_as_records() -> None:
         [b"k", b""],
     )
     assert (len(columns), next_offset, epoch) == (2, 13, 1)
-    nothing = decode_columns(LOGS, batch, 13, log_append_time=False, check_crcs=True)
+    nothing = decode_columns(LOGS, received(batch), 13, log_append_time=False, check_crcs=True)
     assert nothing == (None, 13, 1, 0)
 
 
@@ -174,7 +174,7 @@ def test_a_record_that_cannot_be_deserialized_keeps_those_before_it() -> None:
     batch = stored_batch([b"1", b"2", b"x", b"4"], base_offset=10)
     decoded = decode_batch(
         LOGS,
-        batch,
+        received(batch),
         10,
         log_append_time=False,
         check_crcs=True,

@@ -8,6 +8,7 @@ from millstream._errors.status import from_reason
 from millstream._fetch.fetcher import Fetcher
 from millstream._fetch.nearest import AVOID_MS, FetchSource, choose_source
 from millstream._fetch.partition import OffsetAndEpoch
+from millstream._fetch.response import parse_response
 from millstream._fetch.session import FetchLimits
 from millstream.record.wire import RawFetchedPartition, RawFetchResponse
 from tests.fakes.fetch_broker import reason
@@ -81,7 +82,9 @@ def test_a_consumer_falls_back_to_the_leader_and_returns_after_a_while() -> None
     entry = RawFetchedPartition(
         topic_id=bytes(16), token=one.token, error=reason("OFFSET_NOT_AVAILABLE")
     )
-    fetcher.received(session, RawFetchResponse(partitions=[entry]), 10)
+    fetcher.received(
+        session, parse_response(RawFetchResponse(partitions=[entry]).SerializeToString()), 10
+    )
     fetcher.assign_streams(one.retry_at_ms, find)
     assert one.session is fetcher.sessions[1]
     fetcher.leaders_changed(one.retry_at_ms, find)

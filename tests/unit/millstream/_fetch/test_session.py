@@ -11,7 +11,8 @@ from millstream._errors.status import from_reason
 from millstream._fetch.fetcher import Fetcher
 from millstream._fetch.nearest import FetchSource
 from millstream._fetch.partition import FetchPhase, OffsetAndEpoch
-from millstream._fetch.session import FetchLimits, FetchSession, pushed_bytes
+from millstream._fetch.response import framed_bytes, parse_response
+from millstream._fetch.session import FetchLimits, FetchSession
 from millstream.record.batch import frame
 from millstream.record.wire import RawFetchedPartition, RawFetchResponse
 from tests.fakes.fetch_broker import reason, stored_batch
@@ -126,7 +127,7 @@ def test_a_removed_partition_is_named_once_and_not_if_added_again() -> None:
 def test_a_push_costs_what_its_frames_take_in_the_file() -> None:
     for size in (1, 126, 127, 128, 16_383, 16_384, 300_000):
         batch = bytes(size)
-        assert pushed_bytes([batch]) == len(frame(batch))
+        assert framed_bytes((batch, 0, size)) == len(frame(batch))
 
 
 class ModelBroker:
@@ -218,7 +219,8 @@ class World:
     def deliver_to_client(self) -> None:
         session = self.session
         if self.to_client and session is not None and session.is_open:
-            self.fetcher.received(session, self.to_client.popleft(), self.now_ms)
+            message = self.to_client.popleft().SerializeToString()
+            self.fetcher.received(session, parse_response(message), self.now_ms)
 
     def do(self, action: str, number: int, size: int) -> None:
         partition = self.fetcher.partitions[self.names[number]]
@@ -256,7 +258,7 @@ class World:
             return
         on_the_way_out = sum(request.credit_bytes for request in self.to_broker)
         on_the_way_in = sum(
-            entry.cost_bytes or pushed_bytes(entry.batches)
+            entry.cost_bytes or sum(len(frame(batch)) for batch in entry.batches)
             for message in self.to_client
             for entry in message.partitions
         )

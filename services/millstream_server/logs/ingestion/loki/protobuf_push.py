@@ -23,6 +23,7 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from millstream.record.protobuf_fields import delimited_tag, fields
 from millstream_server.logs.ingestion.loki.headers import Pairs
 from millstream_server.logs.ingestion.loki.labels import parse_labels
 from millstream_server.logs.ingestion.loki.push import (
@@ -32,7 +33,6 @@ from millstream_server.logs.ingestion.loki.push import (
     checked_time,
     need_no_correction,
 )
-from millstream_server.runtime.rpc.protobuf_fields import delimited_tag, fields
 
 # The field of a push.
 _STREAM = delimited_tag(1)

@@ -19,6 +19,7 @@ from opentelemetry.proto.common.v1.common_pb2 import InstrumentationScope
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
+from millstream.record.protobuf_fields import fields
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.otlp.conversion import (
@@ -53,7 +54,6 @@ from millstream_server.logs.ingestion.writer import (
 )
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.protobuf_fields import fields
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
 
 EXPORT = otlp.DESCRIPTOR.services_by_name["LogsService"].methods_by_name["Export"]

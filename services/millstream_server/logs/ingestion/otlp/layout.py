@@ -26,10 +26,10 @@ from typing import Any
 from google.protobuf.message import DecodeError
 from msgspec import Struct
 
+from millstream.record.protobuf_fields import delimited_tag, fields
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.otlp.message_views import ExportOutline, ScopeOutline
 from millstream_server.logs.ingestion.otlp.values import as_list
-from millstream_server.runtime.rpc.protobuf_fields import delimited_tag, fields
 
 # Collectors send large batches, and drop a batch that is rejected.
 EXPORT_BYTES_MAX = 64 * 1024 * 1024

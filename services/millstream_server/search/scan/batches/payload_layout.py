@@ -12,8 +12,8 @@ import numpy as np
 
 from millstream.record import BatchHeader
 from millstream.record.batch import CODEC_MASK
+from millstream.record.protobuf_fields import delimited_tag, fields
 from millstream.v1.record_pb2 import Records
-from millstream_server.runtime.rpc.protobuf_fields import delimited_tag, fields
 from millstream_server.sealing.rows.decoding import DecodedBatch, PackedStrings, decode_batch
 
 # A smaller payload is copied faster than its columns are located.

@@ -15,7 +15,7 @@ def delimited_tag(number: int) -> int:
 
 
 def fields(
-    data: memoryview, at: int = 0, size: int | None = None
+    data: bytes | memoryview, at: int = 0, size: int | None = None
 ) -> Iterator[tuple[int, int, int]]:
     """Yield the tag of each field in ``data[at:size]``, and the start and end positions of its
     value in ``data``. Raises ValueError."""
@@ -50,7 +50,7 @@ def fields(
         at = end
 
 
-def _varint(data: memoryview, at: int, size: int) -> tuple[int, int]:
+def _varint(data: bytes | memoryview, at: int, size: int) -> tuple[int, int]:
     """Return a varint and the position after it. Padded varints are accepted, because some encoders
     pad lengths."""
     value = shift = 0
