@@ -3,20 +3,23 @@
 from collections.abc import Iterable
 
 from millstream._client.cluster import ClusterCache
-from millstream._client.config import ClientConfig
+from millstream._client.config import ClientConfig, ConsumerConfig
 
 # The maximum number of topics in a watch. A client that uses more watches all topics.
 _WATCHED_TOPICS_MAX = 1_000
 #: How long a channel may keep failing before it is replaced. A new channel connects immediately,
 #: and uses renewed certificates.
 FAILING_MS_MAX = 1_000
+# The window of a consumer's streams. A broker sends the next responses of 1 MiB while the consumer
+# decodes the first. Other clients may leave streams unread, which would fill their connection.
+_CONSUMER_WINDOW_BYTES = 4 * 1024 * 1024
 # Kafka allows 10 s to set up a connection; we try another broker sooner.
 _CONNECT_TIMEOUT_MS = 5_000
 
 
 def channel_options(config: ClientConfig) -> list[tuple[str, int | str]]:
     """Return the gRPC channel arguments for every connection."""
-    return [
+    options: list[tuple[str, int | str]] = [
         ("grpc.max_receive_message_length", config.message_max_bytes),
         ("grpc.max_send_message_length", config.message_max_bytes),
         # Detect a dead peer or a broken network without waiting for TCP to time out.
@@ -29,6 +32,9 @@ def channel_options(config: ClientConfig) -> list[tuple[str, int | str]]:
         ("grpc.client_idle_timeout_ms", config.connections_max_idle_ms),
         ("grpc.primary_user_agent", f"{config.client_id} millstream-python"),
     ]
+    if isinstance(config, ConsumerConfig):
+        options.append(("grpc.http2.lookahead_bytes", _CONSUMER_WINDOW_BYTES))
+    return options
 
 
 class AddressBook:

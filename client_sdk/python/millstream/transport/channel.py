@@ -17,7 +17,7 @@ import grpc
 
 from millstream.transport.client_call import ClientCall
 from millstream.transport.client_connection import ClientConnection
-from millstream.transport.connection import Limits
+from millstream.transport.connection import STREAM_WINDOW_BYTES, Limits
 from millstream.transport.header_fields import Metadata, encode_fields, metadata_fields
 from millstream.transport.resolver import resolve, split_address
 from millstream.transport.windows import HeldBytes
@@ -31,8 +31,6 @@ _NO_SETTINGS_HINT = (
     "the peer sent no HTTP/2 settings, so the TLS settings of client and server may differ, or the "
     "address may be the Kafka port or the admin port instead of the gRPC port"
 )
-# A fetch response has up to 1 MiB. The broker sends the next ones while the client decodes it.
-_STREAM_WINDOW_BYTES = 4 * 1024 * 1024
 _held = HeldBytes(1024 * 1024 * 1024)
 
 
@@ -67,7 +65,7 @@ class Channel(grpc.aio.Channel):
         self._fields = metadata_fields(tuple(metadata))
         self._limits = Limits(
             message_bytes_max=settings.get("grpc.max_receive_message_length", 4 * 1024 * 1024),
-            stream_window=_STREAM_WINDOW_BYTES,
+            stream_window=settings.get("grpc.http2.lookahead_bytes", STREAM_WINDOW_BYTES),
             keepalive_s=settings.get("grpc.keepalive_time_ms", 0) / 1000,
             keepalive_timeout_s=settings.get("grpc.keepalive_timeout_ms", 20_000) / 1000,
         )

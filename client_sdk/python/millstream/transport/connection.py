@@ -55,6 +55,7 @@ from millstream.transport.windows import ConnectionWindow, HeldBytes
 # The largest DATA frame that is accepted. It may be larger than the read buffer. Other frames are
 # limited to ``FIRST_FRAME_MAX`` bytes.
 FRAME_BYTES_MAX = 1024 * 1024
+STREAM_WINDOW_BYTES = 1024 * 1024
 # The size of the read buffer, which all connections of an event loop share.
 _READ_BYTES = 256 * 1024
 # The most bytes of large messages that are written in one event loop iteration. This limits how
@@ -97,7 +98,7 @@ class Limits:
         default_factory=lambda: {b"gzip": gunzip, b"deflate": gunzip}
     )
     # How many bytes the peer may send on a stream before the application reads them.
-    stream_window: int = 1024 * 1024
+    stream_window: int = STREAM_WINDOW_BYTES
     # How many bytes a connection may buffer. Beyond this, only its oldest incomplete message may
     # continue to arrive.
     connection_bytes: int = 16 * 1024 * 1024
