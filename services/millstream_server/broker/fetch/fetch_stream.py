@@ -83,6 +83,7 @@ class FetchStream:
         errors have not been sent yet."""
         if self._settings is None:
             self._take_settings(request.settings)
+        self._pushes.message_bytes = self._message_bytes()
         for removal in request.removals:
             self._remove((removal.topic_id, removal.partition))
         for position in request.positions:
@@ -96,6 +97,15 @@ class FetchStream:
         self._settings = settings
         if settings.max_partition_bytes:
             self._pushes.turn_bytes_max = settings.max_partition_bytes
+
+    def _message_bytes(self) -> int:
+        """Return the size of the next messages. A client's limit per partition shows that it
+        accepts messages of that size."""
+        config = self._config
+        if self._context.counters.streams["fetch"] > config.large_fetch_streams_max:
+            return config.fetch_message_bytes
+        accepted_bytes = min(self._pushes.turn_bytes_max, config.large_fetch_message_bytes)
+        return max(config.fetch_message_bytes, accepted_bytes)
 
     def _place(self, position: pb.FetchPosition) -> None:
         key = (position.topic_id, position.partition)

@@ -131,9 +131,9 @@ class PushQueue(Generic[P]):
         # Partitions that may have records to push, in order, and those that wait for ``_feed``.
         self.ready: OrderedDict[P, None] = OrderedDict()
         self._starved: OrderedDict[P, None] = OrderedDict()
-        # The maximum size of one turn.
+        # The maximum sizes of one turn and of one message.
         self.turn_bytes_max = message_bytes
-        self._message_bytes = message_bytes
+        self.message_bytes = message_bytes
         self._context = context
         self._reader = reader
         self._throttled = throttled
@@ -177,9 +177,9 @@ class PushQueue(Generic[P]):
         """Yield the runs for one message, and spend their credit. The caller must advance the
         partition of each run before it takes the next run, and must call this again while
         ``ready`` is not empty."""
-        space = self._message_bytes
+        space = self.message_bytes
         # A small remainder stays empty, because filling it would cost a read and a turn.
-        while self.ready and space > self._message_bytes // 8:
+        while self.ready and space > self.message_bytes // 8:
             cursor, _ = self.ready.popitem(last=False)
             cursor.queued = False
             if cursor.loaded is None:
@@ -194,7 +194,7 @@ class PushQueue(Generic[P]):
             if run is None or not run.data:
                 continue
             size = len(run.data)
-            if space < size and space < self._message_bytes:
+            if space < size and space < self.message_bytes:
                 cursor.loaded = run
                 self.add(cursor, first=True)
                 return
@@ -234,7 +234,7 @@ class PushQueue(Generic[P]):
             return loaded
         offset = cursor.read_offset
         if not cursor.replica.log.reads_from_memory(offset):
-            space = self._message_bytes  # The result of a read on the pool begins a later message.
+            space = self.message_bytes  # The result of a read on the pool begins a later message.
         size = self.read_size(cursor, space) if cursor.has_records else 0
         if not size:
             return None

@@ -78,9 +78,12 @@ class BrokerConfig(Struct, frozen=True):
     # assumes that it has been replaced as leader.
     stall_ms: int = 500
 
-    # Bytes of batches in one fetch message. This amortises the cost of a message, and of the read
-    # on a thread that old records need.
-    fetch_message_bytes: int = 1024 * 1024
+    # Bytes of batches in one fetch message. This is large enough to amortise the cost of a message.
+    fetch_message_bytes: int = 256 * 1024
+    # A consumer with a higher limit per partition gets messages up to this size, which are cheaper
+    # still. A stalled stream holds up to three, so this applies only while few streams are open.
+    large_fetch_message_bytes: int = _MIB
+    large_fetch_streams_max: int = 64
     # Memory for batches that were converted for consumers of the other protocol.
     conversion_cache_bytes: int = 64 * _MIB
     # Maximum partitions in one fetch stream.

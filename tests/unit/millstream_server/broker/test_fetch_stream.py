@@ -235,6 +235,28 @@ async def test_partitions_take_turns(start_broker: StartBroker) -> None:
     await fetching.stop()
 
 
+@pytest.mark.parametrize(
+    ("partition_bytes", "streams_max", "batch_count"),
+    [(0, 64, 2), (550_000, 64, 5), (8 * MIB, 64, 10), (MIB, 0, 2)],
+)
+async def test_large_messages_need_a_high_partition_limit_and_few_streams(
+    start_broker: StartBroker, partition_bytes: int, streams_max: int, batch_count: int
+) -> None:
+    node = await start_broker(config=with_config(large_fetch_streams_max=streams_max))
+    topic_id = await node.lead("logs", 2)
+    for partition in range(2):
+        await append(node, topic_id, *[batch_of(b"v" * 100_000)] * 12, partition=partition)
+    call = node.stub.Fetch()
+    positions = [at(topic_id, partition=number) for number in range(2)]
+    settings = pb.FetchSettings(max_partition_bytes=partition_bytes)
+    await call.write(pb.FetchRequest(settings=settings, positions=positions, credit_bytes=8 * MIB))
+    counts: list[int] = []
+    while sum(counts) < 24:
+        counts.append(sum(len(entry.batches) for entry in (await call.read()).partitions))
+    call.cancel()
+    assert max(counts) == batch_count
+
+
 async def test_a_stop_offset_is_not_passed_but_for_the_batch_that_holds_it(
     broker: BrokerNode,
 ) -> None:
