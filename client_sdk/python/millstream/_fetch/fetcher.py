@@ -155,6 +155,9 @@ class Fetcher:
         kept = sum(p.buffered_bytes() for p in self.partitions.values() if p.paused)
         if 2 * kept > self._limits.window_bytes:
             self._refetch(partition)
+        for item in partition.buffer:
+            if isinstance(item, PushedBatches):
+                item.detach()
 
     def resume(self, partition: FetchedPartition) -> None:
         """Deliver records of a paused partition again."""

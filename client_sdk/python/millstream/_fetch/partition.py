@@ -61,6 +61,10 @@ class PushedBatches:
         self.session.released(released)
         return batch
 
+    def detach(self) -> None:
+        """Copy the batches out of their message, so that the rest of the message can be freed."""
+        self.batches = deque((data[start:end], 0, end - start) for data, start, end in self.batches)
+
 
 @dataclass(frozen=True, slots=True)
 class BufferedFailure:

@@ -14,8 +14,7 @@ from millstream.record.wire import RawFetchedPartition
 from millstream.v1.broker_service_pb2 import FetchResponse
 
 _ENTRY_TAG = delimited_tag(FetchResponse.PARTITIONS_FIELD_NUMBER)
-# A smaller entry is cheaper to copy. The few buffered bytes of a paused partition then do not keep
-# whole messages in memory either.
+# A smaller entry is cheaper to copy, and then does not keep its whole message in memory.
 _LARGE_ENTRY_BYTES = 128 * 1024
 
 #: A buffer, and the start and end positions of a batch in it.

@@ -1,10 +1,19 @@
 """A fetch response is parsed as Protobuf parses it, and large entries are not copied."""
 
+import sys
+
 import pytest
 from google.protobuf.message import DecodeError
 
+from millstream._client.offsets import TopicPartition
+from millstream._errors.status import from_reason
+from millstream._fetch.fetcher import Fetcher
+from millstream._fetch.nearest import FetchSource
+from millstream._fetch.partition import OffsetAndEpoch
 from millstream._fetch.response import parse_response
+from millstream._fetch.session import FetchLimits
 from millstream.record.wire import RawFetchedPartition, RawFetchResponse, encode_varint
+from tests.fakes.fetch_broker import stored_batch
 
 LARGE = [b"a" * 100_000, b"b" * 100_000, b""]
 # Field 20 with the number 1, which no version knows.
@@ -44,3 +53,19 @@ def test_a_truncated_response_or_entry_is_an_error(batches) -> None:
     for message in (message_of(entry)[:-1], message_of(entry[:-1])):
         with pytest.raises(DecodeError):
             parse_response(message)
+
+
+def test_a_paused_partition_keeps_its_batches_but_not_their_message() -> None:
+    fetcher = Fetcher(FetchLimits(), from_reason)
+    partition = fetcher.assign(TopicPartition("logs", 0), b"t" * 16)
+    fetcher.seek(partition, OffsetAndEpoch(0))
+    fetcher.assign_streams(0, lambda *_: FetchSource(1, 1))
+    batch = stored_batch([b"v" * 200_000], base_offset=0)
+    message = message_of(entry_of([batch], token=partition.token))
+    references = sys.getrefcount(message)
+    fetcher.received(fetcher.sessions[1], parse_response(message), 0)
+    assert sys.getrefcount(message) > references
+    fetcher.pause(partition)
+    assert sys.getrefcount(message) == references
+    fetcher.resume(partition)
+    assert [record.value for record in fetcher.next_chunk().records] == [b"v" * 200_000]
