@@ -11,6 +11,8 @@ from collections import deque
 from collections.abc import Sequence
 from functools import partial
 
+import structlog
+
 from millstream.record import build_batch, compress, decompress, parse_header
 from millstream.record.batch import ATTRIBUTE_CONTROL, CODEC_MASK
 from millstream.transport.tracebacks import without_tracebacks
@@ -31,6 +33,7 @@ from millstream_server.broker.transactions.admission import Admission
 from millstream_server.broker.transactions.joins import TransactionJoiner
 from millstream_server.storage.model.appends import IncomingBatch
 
+_log = structlog.get_logger()
 # A group that reaches one of these limits is processed at once, within the time budget of the
 # client that has filled it. So little work remains for the end of the iteration.
 _GROUP_APPENDS_MAX = 32
@@ -95,9 +98,7 @@ class Appender:
             try:
                 self._accept(append)
             except Exception as error:  # noqa: BLE001 - after a bug, the other appends continue
-                if validated:
-                    self.soon.add(self._process_group)  # in case the callback has a bug too
-                append.done(append, failure_of(error, indeterminate=True))
+                _fail(append, failure_of(error, indeterminate=True))
 
     def _accept(self, append: Append) -> None:
         """Append now, or begin the work that must come first. Raises ServiceError."""
@@ -235,6 +236,13 @@ class Appender:
         stages["queue"].observe(begin_s - append.received_at_s)
         replica.append(append)
         stages["append"].observe(self._context.loop_time() - begin_s)
+
+
+def _fail(append: Append, error: ServiceError) -> None:
+    try:
+        append.done(append, error)
+    except Exception:  # noqa: BLE001 - a bug must not reach the client that has filled the group
+        _log.exception("the callback of an append failed")
 
 
 def _record_count(append: Append) -> int:

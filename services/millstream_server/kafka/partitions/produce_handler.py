@@ -180,7 +180,7 @@ class ProduceHandler:
         pending.left += 1
         topic_id = part.topic_id
         number = part.result.index
-        records, part.records = part.records, None  # The append gets its own copy.
+        records, part.records = part.records, None  # Only the append keeps the request alive.
         part.sequences = sequences = sequences_of(records)
         if part.is_named_twice:
             refusal = ServiceError(Reason.INVALID_REQUEST, "the request names the partition twice")

@@ -60,6 +60,13 @@ class SequenceGaps:
         self._gaps[partition] = (producer_id, epoch, following), reason
 
     def take(self, partition: PartitionName, batch: Sequences) -> ServiceError | None:
-        """Return the error of the preceding batch if it was rejected. Every call clears the gap."""
-        gap = self._gaps.pop(partition, None)
-        return gap[1] if gap is not None and gap[0] == batch[:3] else None
+        """Return the error of the preceding batch if it was rejected. This clears the gap, unless
+        the batch is further ahead: the batch in between may still be waiting for its validation."""
+        gap = self._gaps.get(partition)
+        if gap is None:
+            return None
+        following, error = gap
+        distance = (batch[2] - following[2]) % SEQUENCE_MODULUS
+        if batch[:2] != following[:2] or not 0 < distance < SEQUENCE_MODULUS // 2:
+            del self._gaps[partition]
+        return error if following == batch[:3] else None

@@ -467,9 +467,9 @@ class Connection(asyncio.BufferedProtocol):
                 self._unwritten += response
                 self._unwritten_bytes += int.from_bytes(response[0][:4])
         if self._unwritten_bytes > _DEFERRED_BYTES_MAX:
-            self._write_responses()
+            self._write_and_count()
         else:
-            self._port.soon.add(self._write_responses)
+            self._port.soon.add(self._write_and_count)
         if self._closing and not exchanges and not self._closed:
             self._hang_up()
 
@@ -481,6 +481,9 @@ class Connection(asyncio.BufferedProtocol):
                 self._transport.write(b"".join(pieces))
             else:
                 self._transport.writelines(pieces)
+
+    def _write_and_count(self) -> None:
+        self._write_responses()
         self._active_s = self._loop.time()
         if self.held_bytes or not self._writing:
             self._count_held()
