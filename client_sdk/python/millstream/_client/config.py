@@ -86,9 +86,9 @@ class ClientConfig:
     )
     tune_malloc: bool = key(
         False,
-        "Tune glibc's allocator for the whole process, to keep large buffers on the heap. A busy "
-        "producer then needs about 10 to 20% less CPU, but the process keeps up to 128 MiB of "
-        "freed memory. Has no effect without glibc.",
+        "Tune glibc's allocator for the whole process, to keep large buffers on the heap. This "
+        "saves a few percent of CPU time at most, and the process keeps up to 128 MiB of freed "
+        "memory. Has no effect without glibc.",
     )
     security_protocol: str = key(
         "PLAINTEXT",
@@ -346,7 +346,8 @@ class ConsumerConfig(ClientConfig):
     )
     fetch_max_bytes: int = key(
         16 * 1024 * 1024,
-        "Bytes from one broker that may be in transit or buffered in the client.",
+        "Bytes from one broker that may be in transit or buffered in the client. The consumer also "
+        "keeps the records of its last two polls in memory, up to twice this size.",
         minimum=1_024,
     )
     max_partition_fetch_bytes: int = key(

@@ -1,10 +1,9 @@
 """Makes glibc allocate large buffers on the heap.
 
-By default, glibc requests every block above 128 KiB from the kernel, and returns it when it is
-freed. A message of 256 KiB then costs 64 page faults when it is received, and 64 when it is sent.
-The tuning saves a producer about 0.1 µs of CPU time per record of 200 bytes, and 0.6 µs per record
-of 1 KiB. In exchange, the whole process keeps freed memory up to the trim threshold, so the
-application must ask for it with ``tune.malloc=true``.
+By default, glibc returns the free end of its heap to the kernel, and using that memory again costs
+a page fault for every 4 KiB. The clients avoid most of these faults by copying little, and the
+tuning removes the rest. In exchange, the whole process keeps freed memory up to the trim threshold,
+so the application must ask for it with ``tune.malloc=true``.
 """
 
 import ctypes

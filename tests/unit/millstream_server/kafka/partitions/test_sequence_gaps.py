@@ -33,3 +33,17 @@ def test_the_retry_of_a_batch_passes_although_its_predecessor_was_never_retried(
     for batch in (FIRST, SECOND):
         gaps.note(PARTITION, batch, ServiceError(Reason.NOT_LEADER, "rejected"))
     assert gaps.take(PARTITION, SECOND) is None
+
+
+def test_a_later_batch_leaves_the_error_for_the_batch_that_is_still_being_validated():
+    gaps = SequenceGaps()
+    gaps.note(PARTITION, FIRST, ServiceError(Reason.NOT_LEADER, "rejected"))
+    assert gaps.take(PARTITION, (7, 0, 2, 1)) is None
+    assert gaps.take(PARTITION, SECOND).reason == Reason.NOT_LEADER
+
+
+def test_the_retry_of_a_rejected_batch_closes_its_gap():
+    gaps = SequenceGaps()
+    gaps.note(PARTITION, FIRST, ServiceError(Reason.NOT_LEADER, "rejected"))
+    assert gaps.take(PARTITION, FIRST) is None
+    assert gaps.take(PARTITION, SECOND) is None
