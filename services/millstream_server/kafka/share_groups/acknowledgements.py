@@ -1,6 +1,6 @@
 """Translates Kafka's acknowledgement batches for a queue's coordinator. This module does no I/O."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from millstream.v1 import queue_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
@@ -21,7 +21,11 @@ class Acknowledgements:
     """Builds one request for the coordinator, and finds the outcome of each partition."""
 
     def __init__(self, session: ShareSession, *, allows_renewals: bool = False) -> None:
-        self.request = pb.AcknowledgeRequest(group_id=session.group_id, member_id=session.member_id)
+        self.request = pb.AcknowledgeRequest(
+            group_id=session.group_id,
+            member_id=session.member_id,
+            abandoned_lock_ids=session.abandoned,
+        )
         #: The partitions that have been added.
         self.partitions: list[PartitionKey] = []
         self._session = session
@@ -72,26 +76,18 @@ class Acknowledgements:
 
     def release_rest(self, *, worker_lost: bool) -> None:
         """Release all other records of the session. This must be the last addition."""
-        for topic, number in sorted(self._session.locked_in):
+        by_lock: dict[tuple[str, int, int], list[int]] = {}
+        for (topic, number, offset), lock_id in self._session.held.items():
+            by_lock.setdefault((topic, number, lock_id), []).append(offset)
+        for (topic, number, lock_id), offsets in by_lock.items():
             self.request.acknowledgements.add(
                 topic=topic,
                 partition=number,
                 type=pb.ACKNOWLEDGE_TYPE_RELEASE,
-                all_locked=True,
-                lock_id=self._session.lock_id,
+                offsets=offsets,
+                lock_id=lock_id,
                 worker_lost=worker_lost,
                 error="the worker lost its connection" if worker_lost else "the worker stopped",
-            )
-
-    def give_back(self, deliveries: Iterable[pb.Delivery]) -> None:
-        """Unlock records that are not sent to the member. This must be the last addition."""
-        for delivery in deliveries:
-            self.request.acknowledgements.add(
-                topic=delivery.topic,
-                partition=delivery.partition,
-                type=pb.ACKNOWLEDGE_TYPE_GIVE_BACK,
-                offsets=[record.offset for record in delivery.records],
-                lock_id=self._session.lock_id,
             )
 
     def failures(

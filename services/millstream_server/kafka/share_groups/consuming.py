@@ -6,6 +6,7 @@ any node can serve any partition, and a change of the leader does not affect the
 
 import asyncio
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import count
 from typing import TypeVar
 
 from millstream.v1 import queue_service_pb2 as pb
@@ -16,6 +17,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.fresh_images import FreshImages
+from millstream_server.cluster.groups.router import GROUP_MOVES
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import lacks_any
 from millstream_server.kafka.protocol.messages import share_acknowledge, share_fetch
@@ -42,6 +44,8 @@ _BATCH_OPTIMIZED, _RECORD_LIMIT = range(2)
 _RECORDS_MAX = 5_000
 # Clients fetch again at once after an error, so a failed fetch waits for up to this long.
 _PAUSE_MS_MAX = 500
+# For each session. The locks of older calls expire instead.
+_ABANDONED_MAX = 16
 
 
 class ShareConsumers:
@@ -59,7 +63,8 @@ class ShareConsumers:
         self._images = images
         self._config = config
         self._queues = queues
-        self._sessions = ShareSessions(node_id)
+        self._sessions = ShareSessions()
+        self._lock_ids = count((node_id << 32) + 1)
         self._detached: set[asyncio.Task[_Failures]] = set()
 
     async def fetch(
@@ -197,14 +202,19 @@ class ShareConsumers:
         return task
 
     async def _store(self, session: ShareSession, acknowledgements: Acknowledgements) -> _Failures:
-        if not acknowledgements.request.acknowledgements:
+        request = acknowledgements.request
+        if not (request.acknowledgements or request.abandoned_lock_ids):
             return {}
         try:
-            response = await self._queues.acknowledge(acknowledgements.request, session.address)
+            response = await self._queues.acknowledge(request, session.address)
         except ServiceError as error:
             code = _code(error, if_retriable=ErrorCode.REQUEST_TIMED_OUT)
             return dict.fromkeys(acknowledgements.partitions, (code, error.message))
         session.lock_duration_ms = response.lock_duration_ms
+        session.abandoned = [
+            lock_id for lock_id in session.abandoned if lock_id not in request.abandoned_lock_ids
+        ]
+        self._sessions.note_acknowledged(session, request.acknowledgements)
         return {
             key: (error.reason.kafka_code, error.message)
             for key, error in acknowledgements.failures(response)
@@ -255,7 +265,6 @@ class ShareConsumers:
     ) -> pb.ReceiveResponse:
         assert call.connection is not None
         named = [(topic.name, number) for (_, number), topic in topics.items()]
-        session.locked_in.update(named)
         bytes_max = min(request.max_bytes, call.caller.account.response_bytes_max)
         receive = pb.ReceiveRequest(
             group_id=session.group_id,
@@ -264,10 +273,16 @@ class ShareConsumers:
             max_records=min(request.max_records, _RECORDS_MAX),
             max_bytes=1 if call.connection.short_of_memory else max(1, bytes_max),
             wait_ms=max(1, request.max_wait_ms),
-            lock_id=session.lock_id,
+            lock_id=next(self._lock_ids),
             completes_batch=request.share_acquire_mode == _BATCH_OPTIMIZED,
         )
-        response = await self._queues.receive(receive, session.address)
+        try:
+            response = await self._queues.receive(receive, session.address)
+        except BaseException as error:
+            # A node that does not serve the group has locked nothing.
+            if not (isinstance(error, ServiceError) and error.reason in GROUP_MOVES):
+                self._abandon(session, receive.lock_id)
+            raise
         session.lock_duration_ms = response.lock_duration_ms
         # Meanwhile, another connection may have closed the session, or an ACL may have changed.
         access = call.caller.access
@@ -276,11 +291,17 @@ class ShareConsumers:
             or not access.permits(GROUP, session.group_id)
             or not all(access.permits(TOPIC, one.topic) for one in response.deliveries)
         ):
-            acknowledgements = Acknowledgements(session)
-            acknowledgements.give_back(response.deliveries)
-            self._store_anyway(session, acknowledgements)
+            self._abandon(session, receive.lock_id)
             return pb.ReceiveResponse()
+        self._sessions.note_delivered(session, receive.lock_id, response.deliveries)
         return response
+
+    def _abandon(self, session: ShareSession, lock_id: int) -> None:
+        """Give back any records that a call has locked, because the member never receives them. If
+        this fails, the session's next request reports the call again."""
+        session.abandoned.append(lock_id)
+        del session.abandoned[:-_ABANDONED_MAX]
+        self._store_anyway(session, Acknowledgements(session))
 
 
 def _member_of(request: _Request) -> tuple[str, str]:

@@ -6,10 +6,11 @@ opens a new session after it has lost its connection.
 """
 
 from collections.abc import Callable, Collection, Iterable
-from itertools import count
+from itertools import islice
 
 from msgspec import Struct
 
+from millstream.v1 import queue_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.queues.state.group import PartitionKey
 
@@ -21,6 +22,7 @@ _SESSIONS_MAX = 10_000
 SESSIONS_PER_CONNECTION_MAX = 4
 # For all sessions together.
 _PARTITIONS_MAX = 500_000
+_HELD_MAX = 500_000
 PARTITIONS_PER_SESSION_MAX = 10_000
 REJECTED_PER_SESSION_MAX = 16
 
@@ -33,16 +35,18 @@ class ShareSession(Struct, eq=False):
     # The connection that opened the session, and the client's address.
     connection: object
     address: str
-    # Names all locks of the session, so that closing it cannot release records that the member has
-    # received through another broker or a later session.
-    lock_id: int
     partitions: dict[PartitionKey, None] = {}
     # Some of the partitions that are unknown or denied. A client lists a partition only once, so
     # it would not notice a lasting error, or its end, if the session forgot all of them.
     rejected: list[PartitionKey] = []
     has_dropped_partitions: bool = False
-    # The topic names and partition numbers in which the session may hold locks.
-    locked_in: set[tuple[str, int]] = set()
+    # The lock id of each record that the member has not acknowledged, by topic name, partition and
+    # offset. With these ids, closing the session cannot release records that the member has
+    # received through another broker or a later session.
+    held: dict[tuple[str, int, int], int] = {}
+    # The lock ids of the calls whose records never reached the member, until the coordinator has
+    # confirmed their return.
+    abandoned: list[int] = []
     next_epoch: int = 1
     # The lock duration that the coordinator has reported last.
     lock_duration_ms: int = 0
@@ -53,11 +57,14 @@ class ShareSessions:
     """Holds a limited number of sessions. The methods raise ServiceError."""
 
     def __init__(
-        self, node_id: int, sessions_max: int = _SESSIONS_MAX, partitions_max: int = _PARTITIONS_MAX
+        self,
+        sessions_max: int = _SESSIONS_MAX,
+        partitions_max: int = _PARTITIONS_MAX,
+        held_max: int = _HELD_MAX,
     ) -> None:
         self._sessions_max = sessions_max
         self._partitions_left = partitions_max
-        self._lock_ids = count((node_id << 32) + 1)
+        self._held_left = held_max
         self._by_member: dict[tuple[str, str], ShareSession] = {}
         self._by_connection: dict[object, dict[ShareSession, None]] = {}
 
@@ -79,7 +86,7 @@ class ShareSessions:
                 f"the broker already has {self._sessions_max} share sessions",
             )
         else:
-            session = ShareSession(group_id, member_id, connection, address, next(self._lock_ids))
+            session = ShareSession(group_id, member_id, connection, address)
         self._by_member[group_id, member_id] = session
         self._by_connection.setdefault(connection, {})[session] = None
         return session
@@ -143,6 +150,34 @@ class ShareSessions:
         session.rejected = rejected[:REJECTED_PER_SESSION_MAX]
         session.has_dropped_partitions |= len(rejected) > REJECTED_PER_SESSION_MAX
 
+    def note_delivered(
+        self, session: ShareSession, lock_id: int, deliveries: Iterable[pb.Delivery]
+    ) -> None:
+        """Remember the records that an open session must release when it closes. Beyond the limit,
+        the session forgets its oldest records, whose locks then expire instead."""
+        held = session.held
+        size_max = len(held) + self._held_left
+        for delivery in deliveries:
+            topic, number = delivery.topic, delivery.partition
+            for record in delivery.records:
+                held[topic, number, record.offset] = lock_id
+        for key in list(islice(held, max(0, len(held) - size_max))):
+            del held[key]
+        self._held_left = size_max - len(held)
+
+    def note_acknowledged(
+        self, session: ShareSession, acknowledgements: Iterable[pb.Acknowledgement]
+    ) -> None:
+        """Forget the records whose outcomes are stored."""
+        if session.is_closed:
+            return
+        for outcome in acknowledgements:
+            if outcome.type != pb.ACKNOWLEDGE_TYPE_RENEW:
+                topic, number = outcome.topic, outcome.partition
+                for offset in outcome.offsets:
+                    if session.held.pop((topic, number, offset), None) is not None:
+                        self._held_left += 1
+
     def close_all(self, connection: object) -> list[ShareSession]:
         """Close the sessions of a connection, and return them."""
         sessions = list(self._by_connection.get(connection, ()))
@@ -152,6 +187,7 @@ class ShareSessions:
 
     def _close(self, session: ShareSession) -> None:
         session.is_closed = True
+        self._held_left += len(session.held)
         self._remove(session)
 
     def _remove(self, session: ShareSession) -> None:

@@ -2,7 +2,12 @@
 
 import pytest
 
-from millstream.v1.queue_service_pb2 import Delivery
+from millstream.v1.queue_service_pb2 import (
+    ACKNOWLEDGE_TYPE_ACCEPT,
+    ACKNOWLEDGE_TYPE_RENEW,
+    Acknowledgement,
+    Delivery,
+)
 from millstream_protocol.errors import ServiceError
 from millstream_server.kafka.share_groups.batches import encode_batches
 from millstream_server.kafka.share_groups.sessions import (
@@ -16,16 +21,16 @@ from tests.fakes.kafka_batches import read_by_kafka
 
 
 def test_a_closed_session_makes_room_for_another():
-    sessions = ShareSessions(1, sessions_max=1)
+    sessions = ShareSessions(sessions_max=1)
     first = sessions.open("group", "a", "connection", "")
     with pytest.raises(ServiceError, match="SHARE_SESSION_LIMIT_REACHED"):
         sessions.open("group", "b", "connection", "")
     assert sessions.close_all("connection") == [first]
-    assert sessions.open("group", "a", "connection", "").lock_id != first.lock_id
+    assert sessions.open("group", "a", "connection", "") is not first
 
 
 def test_the_sessions_share_a_limit_on_their_partitions():
-    sessions = ShareSessions(1, partitions_max=2)
+    sessions = ShareSessions(partitions_max=2)
     first, second = (sessions.open("group", member, "connection", "") for member in "ab")
     sessions.change_partitions(first, [(b"", 0), (b"", 1)], [], list)
     with pytest.raises(ServiceError, match="SHARE_SESSION_LIMIT_REACHED"):
@@ -34,8 +39,26 @@ def test_the_sessions_share_a_limit_on_their_partitions():
     sessions.change_partitions(second, [(b"", 0), (b"", 1)], [], list)
 
 
+def test_the_sessions_share_a_limit_on_the_unacknowledged_records_that_they_remember():
+    sessions = ShareSessions(held_max=2)
+    first, second = (sessions.open("group", member, "connection", "") for member in "ab")
+
+    def deliver(session):
+        records = [{"offset": offset} for offset in range(3)]
+        sessions.note_delivered(session, 1, [Delivery(records=records)])
+        return [offset for _, _, offset in session.held]
+
+    assert deliver(first) == [1, 2]
+    sessions.note_acknowledged(first, [Acknowledgement(type=ACKNOWLEDGE_TYPE_RENEW, offsets=[1])])
+    assert deliver(second) == []
+    sessions.note_acknowledged(first, [Acknowledgement(type=ACKNOWLEDGE_TYPE_ACCEPT, offsets=[1])])
+    assert deliver(second) == [2]
+    sessions.resume("group", "a", CLOSING_EPOCH)
+    assert len(deliver(second)) == 2
+
+
 def test_one_connection_cannot_take_all_sessions():
-    sessions = ShareSessions(1)
+    sessions = ShareSessions()
     for number in range(SESSIONS_PER_CONNECTION_MAX):
         sessions.open("group", str(number), "connection", "")
     with pytest.raises(ServiceError, match="the connection already has"):
@@ -45,7 +68,7 @@ def test_one_connection_cannot_take_all_sessions():
 
 
 def test_one_session_cannot_take_all_partitions():
-    sessions = ShareSessions(1)
+    sessions = ShareSessions()
     session = sessions.open("group", "a", "connection", "")
     keys = [(b"", number) for number in range(PARTITIONS_PER_SESSION_MAX)]
     sessions.change_partitions(session, keys, [], dict.fromkeys)
@@ -54,7 +77,7 @@ def test_one_session_cannot_take_all_partitions():
 
 
 def test_a_rejected_partition_counts_against_no_limit_and_joins_once_it_is_readable():
-    sessions = ShareSessions(1, partitions_max=1)
+    sessions = ShareSessions(partitions_max=1)
     first, second = (sessions.open("group", member, "connection", "") for member in "ab")
     for session in (first, second):
         sessions.change_partitions(session, [(b"", 0)], [], lambda keys: [])
@@ -63,7 +86,7 @@ def test_a_rejected_partition_counts_against_no_limit_and_joins_once_it_is_reada
 
 
 def test_a_client_must_list_dropped_partitions_again_once_they_may_be_readable():
-    sessions = ShareSessions(1)
+    sessions = ShareSessions()
     session = sessions.open("group", "a", "connection", "")
     keys = [(b"", number) for number in range(100)]
     for added in (keys, []):
