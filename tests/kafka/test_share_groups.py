@@ -8,7 +8,7 @@ import pytest
 from confluent_kafka import AcknowledgeType, Producer, ShareConsumer
 from kio.schema.errors import ErrorCode
 
-from millstream import QueueConsumer
+from millstream import NewTopic, QueueConsumer
 from millstream_server.local_cluster import LocalCluster
 from tests.fakes.kafka_admin import KafkaAdmin
 from tests.fakes.kafka_share import (
@@ -132,6 +132,16 @@ def tools(native, tmp_path):
     return JavaTools(native.kafka_bootstrap, tmp_path)
 
 
+@pytest.fixture
+def pinned_topic(native):
+    """A topic whose leader cannot move. After a failover, which a slow machine can cause, the Java
+    client discards its acknowledgements, and their records stay locked until the locks expire."""
+    name = new_name()
+    native.admin.create_topics([NewTopic(name, 1, replication_factor=1)])
+    native.admin.wait_for_topics([name])
+    return name
+
+
 def rows(text):
     """Parse the table that a tool has printed."""
     head, *lines = (line.split() for line in text.splitlines() if line.strip())
@@ -139,8 +149,8 @@ def rows(text):
 
 
 @pytest.mark.full
-def test_the_java_share_consumer_releases_and_accepts_records(tools, native):
-    topic, group = native.topic(), new_group(native)
+def test_the_java_share_consumer_releases_and_accepts_records(tools, native, pinned_topic):
+    topic, group = pinned_topic, new_group(native)
     native.produce(topic, [Record(None, b"a"), Record(None, b"b")])
     command = f"console-share-consumer --topic {topic} --group {group}"
     assert tools.tool(f"{command} --max-messages 4 --release").split() == ["a", "b", "a", "b"]
@@ -150,8 +160,8 @@ def test_the_java_share_consumer_releases_and_accepts_records(tools, native):
 
 
 @pytest.mark.full
-def test_the_java_share_consumer_renews_a_lock_and_gets_one_record_at_a_time(native):
-    topic, group = native.topic(), new_group(native)
+def test_the_java_share_consumer_renews_a_lock_and_gets_one_record_at_a_time(native, pinned_topic):
+    topic, group = pinned_topic, new_group(native)
     native.produce(topic, [Record(None, b"job")] * 2)
     *jvm, _ = java("RenewingWorker")
     source = Path(__file__).with_name("RenewingWorker.java")
