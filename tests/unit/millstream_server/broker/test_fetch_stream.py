@@ -237,7 +237,7 @@ async def test_partitions_take_turns(start_broker: StartBroker) -> None:
 
 @pytest.mark.parametrize(
     ("partition_bytes", "streams_max", "batch_count"),
-    [(0, 64, 2), (550_000, 64, 5), (8 * MIB, 64, 10), (MIB, 0, 2)],
+    [(0, 64, 2), (550_000, 64, 5), (8 * MIB, 64, 10), (MIB, 1, 2)],
 )
 async def test_large_messages_need_a_high_partition_limit_and_few_streams(
     start_broker: StartBroker, partition_bytes: int, streams_max: int, batch_count: int
@@ -246,6 +246,9 @@ async def test_large_messages_need_a_high_partition_limit_and_few_streams(
     topic_id = await node.lead("logs", 2)
     for partition in range(2):
         await append(node, topic_id, *[batch_of(b"v" * 100_000)] * 12, partition=partition)
+    other = Fetching(node)
+    await other.ask(at(topic_id))
+    await other.entry()
     call = node.stub.Fetch()
     positions = [at(topic_id, partition=number) for number in range(2)]
     settings = pb.FetchSettings(max_partition_bytes=partition_bytes)
@@ -254,6 +257,7 @@ async def test_large_messages_need_a_high_partition_limit_and_few_streams(
     while sum(counts) < 24:
         counts.append(sum(len(entry.batches) for entry in (await call.read()).partitions))
     call.cancel()
+    await other.stop()
     assert max(counts) == batch_count
 
 
