@@ -66,24 +66,28 @@ class LogSurvey:
     async def _read_partition(
         self, group: ShareGroup, key: PartitionKey, skip_to_job: SkipToJob, facts: LogFacts
     ) -> None:
-        if (state := group.partitions.get(key)) is not None:
-            position = broker_pb.Position(offset=state.start_offset())
-        elif group.was_added(key):
-            position = broker_pb.Position(earliest=True)
-        else:
-            position = group.settings.start(self._clock.wall_ms())
-        facts.oldest[key] = await self._locate(group, key, position)
-        if state is not None and (last := state.delayed.last_due()) is not None:
+        state = group.partitions.get(key)
+        if state is None:
+            facts.oldest[key] = await self._locate(group, key, self._initial_position(group, key))
+            return
+        # Each fact is stored as it arrives, because the survey may time out at any later step.
+        start_offset = state.start_offset()
+        facts.oldest[key] = await self._locate(group, key, broker_pb.Position(offset=start_offset))
+        if (last := state.delayed.last_due()) is not None:
             due_ms, offset, _ = last
             found = await self._locate(group, key, broker_pb.Position(offset=offset))
             if found.HasField("append_timestamp_ms"):
                 facts.last_delays_ms[key] = max(0, due_ms - found.append_timestamp_ms)
-        if state is not None:
-            await skip_to_job(key, facts.oldest[key].end_offset)
-            if (offset := state.start_offset()) != position.offset:
-                facts.oldest[key] = await self._locate(
-                    group, key, broker_pb.Position(offset=offset)
-                )
+        await skip_to_job(key, facts.oldest[key].end_offset)
+        if state.start_offset() != start_offset:
+            moved = broker_pb.Position(offset=state.start_offset())
+            facts.oldest[key] = await self._locate(group, key, moved)
+
+    def _initial_position(self, group: ShareGroup, key: PartitionKey) -> broker_pb.Position:
+        """Return where the queue will begin in a partition for which it has no state yet."""
+        if group.was_added(key):
+            return broker_pb.Position(earliest=True)
+        return group.settings.start(self._clock.wall_ms())
 
     async def _locate(
         self, group: ShareGroup, key: PartitionKey, position: broker_pb.Position
