@@ -1,7 +1,6 @@
 """The clients that all connections of a process share, and how they publish a message."""
 
 import atexit
-import os
 import threading
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
@@ -11,6 +10,7 @@ from celery import current_app
 from kombu.exceptions import ChannelError, OperationalError
 
 from millstream._client.clock import Real
+from millstream._client.fork import watch_forks
 from millstream._errors import UnknownTopicError
 from millstream._loggers import get_logger
 from millstream._producer.receipt import Receipt
@@ -156,12 +156,14 @@ class _Brokers:
     """The brokers of this process. A forked child begins with none, and connects again."""
 
     def __init__(self) -> None:
-        self.reset()
-
-    def reset(self) -> None:
-        """Forget all brokers. Their threads and connections belong to the parent."""
         self._lock = threading.Lock()
         self._connected: list[Broker] = []
+        watch_forks(self)
+
+    def on_fork(self) -> None:
+        """Forget all brokers. Their threads and connections belong to the parent."""
+        self._lock = threading.Lock()  # Another thread of the parent may have held it.
+        self._connected = []
 
     def get(self, settings: BrokerSettings, connect_timeout: float | None) -> Broker:
         """Return the broker with these settings, and connect to it at the first call."""
@@ -189,5 +191,3 @@ class _Brokers:
 
 brokers = _Brokers()
 atexit.register(brokers.on_exit)
-if hasattr(os, "register_at_fork"):  # Windows has no fork.
-    os.register_at_fork(after_in_child=brokers.reset)
