@@ -43,17 +43,18 @@ class Bindings:
 
     def add(self, binding: Binding) -> None:
         """Store a binding."""
-        key = _key(binding)
+        key, value = encode_binding(binding)
         with self._lock:
             if self._known.get(key) != binding:
-                self._write(key, binding.exchange_type)
+                self._write(key, value)
                 self._known[key] = binding
 
     def remove(self, binding: Binding) -> None:
         """Delete a binding."""
+        key, _ = encode_binding(binding)
         with self._lock:
-            self._write(_key(binding), None)
-            self._known.pop(_key(binding), None)
+            self._write(key, None)
+            self._known.pop(key, None)
 
     def remove_queue(self, queue: str) -> None:
         """Delete all bindings of a queue."""
@@ -78,7 +79,7 @@ class Bindings:
     def _match(self, exchange: str, routing_key: str) -> set[str]:
         return {one.queue for one in self._known.values() if one.matches(exchange, routing_key)}
 
-    def _write(self, key: bytes, value: str | None) -> None:
+    def _write(self, key: bytes, value: bytes | None) -> None:
         self._topics.ensure(self._partition.topic, _TOPIC_CONFIGS)
         self._producer.send_and_wait(self._partition.topic, value, key, partition=0)
 
@@ -102,9 +103,16 @@ class Bindings:
         if record.value is None:
             self._known.pop(record.key, None)
         else:
-            exchange, routing_key, queue = json.loads(record.key)
-            self._known[record.key] = Binding(exchange, record.value.decode(), routing_key, queue)
+            self._known[record.key] = decode_binding(record.key, record.value)
 
 
-def _key(binding: Binding) -> bytes:
-    return json.dumps([binding.exchange, binding.routing_key, binding.queue]).encode()
+def encode_binding(binding: Binding) -> tuple[bytes, bytes]:
+    """Return the key and the value of a binding's record."""
+    key = json.dumps([binding.exchange, binding.routing_key, binding.queue])
+    return key.encode(), binding.exchange_type.encode()
+
+
+def decode_binding(key: bytes, value: bytes) -> Binding:
+    """Return the binding that a record stores."""
+    exchange, routing_key, queue = json.loads(key)
+    return Binding(exchange, value.decode(), routing_key, queue)

@@ -4,7 +4,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from millstream.celery._names import queue_topic
+from millstream.celery._bindings import LISTENERS, decode_binding, encode_binding
+from millstream.celery._names import bindings_topic, queue_topic
 from millstream.celery._records import Outgoing, decode, encode_envelope, seconds_until_due
 from millstream.celery._routing import Binding
 from millstream_metadata.topics.topic_name import check_topic_name
@@ -14,6 +15,13 @@ ENVELOPE = (
     b'{"content-type":"application/json","content-encoding":"utf-8","headers":{"task":"add"},'
     b'"properties":{"priority":0,"delivery_info":{"exchange":"","routing_key":"celery"}}}'
 )
+# Stored bindings, with their keys and values. Later versions must also write the same keys, because
+# a tombstone deletes a binding only if its key has the same bytes.
+BINDINGS = [
+    (Binding("post", "direct", "letter", "mail"), b'["post", "letter", "mail"]', b"direct"),
+    (Binding("media", "topic", "*.big", "a/ü"), b'["media", "*.big", "a/\\u00fc"]', b"topic"),
+    (Binding("everyone", "fanout", "", LISTENERS), b'["everyone", "", ""]', b"fanout"),
+]
 
 
 def test_every_queue_has_a_valid_topic_and_dead_letter_topic_of_its_own():
@@ -49,6 +57,16 @@ def test_the_stored_format_of_a_task():
     decoded = decode(b"[]", [("millstream-attempts", b"1"), ("celery", ENVELOPE)])
     assert (decoded["body"], decoded["headers"]) == (b"[]", {"task": "add"})
     assert decoded["delivery_info"] == {"exchange": "", "routing_key": "celery"}
+
+
+@pytest.mark.parametrize(("binding", "key", "value"), BINDINGS)
+def test_the_stored_format_of_a_binding(binding, key, value):
+    assert encode_binding(binding) == (key, value)
+    assert decode_binding(key, value) == binding
+
+
+def test_the_topic_of_the_stored_bindings():
+    assert bindings_topic("shop") == "shop-bindings"
 
 
 @pytest.mark.parametrize("envelope", [None, b"", b"\xff", b"[]", b"{}", b'{"properties": 1}'])
