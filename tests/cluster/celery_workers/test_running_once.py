@@ -147,6 +147,46 @@ def test_a_cold_shutdown_returns_all_tasks(deploy):
     assert (site.count("in_progress"), site.count("depth")) == (0, 2)
 
 
+@pytest.mark.parametrize("pool", ["prefork", "threads", "gevent"])
+def test_a_cold_shutdown_does_not_use_up_the_last_attempt_of_an_unstarted_task(deploy, pool):
+    site = deploy({**LONG_LOCK, "max_attempts": 1}, **LATE)
+    site.send("wait", "running")
+    first = site.start_worker("--pool", pool, "--without-mingle")
+    site.wait_for_starts("running")
+    for _ in range(2):
+        site.send("mark", "prefetched")
+    site.wait_for_count("in_progress", 3)
+    first.process.send_signal(signal.SIGQUIT)
+    second = site.start_worker("--without-mingle")
+    assert {start["worker"] for start in site.wait_for_starts("prefetched", 2)} == {second.name}
+
+
+def test_a_reconnect_does_not_use_up_the_last_attempt_of_an_unstarted_task(deploy):
+    site = deploy({**LONG_LOCK, "max_attempts": 1}, **LATE)
+    site.send("wait", "running")
+    worker = site.start_worker("--without-mingle")
+    site.wait_for_starts("running")
+    site.send("mark", "prefetched")
+    worker.wait_for_log("] received", 2)
+    site.app.control.broadcast("lose_connection")
+    worker.wait_for_log("Connected to", 2)
+    site.allow("running")
+    site.wait_for_count("accepted", 2)
+
+
+def test_closing_a_channel_counts_an_attempt_only_for_the_messages_that_it_delivered(deploy):
+    site = deploy({**LONG_LOCK, "max_attempts": 1})
+    with site.app.connection() as connection, connection.SimpleQueue("celery") as simple:
+        simple.put(b"delivered")
+        assert simple.get(timeout=LIMIT_S).body == b"delivered"
+        simple.put(b"prefetched")
+        site.wait_for_count("in_progress", 2)
+    assert [letter.value for letter in site.dead_letters(1)] == [b"delivered"]
+    with site.app.connection() as connection, connection.SimpleQueue("celery") as simple:
+        message = simple.get(timeout=LIMIT_S)
+        assert (message.body, message.delivery_info["redelivered"]) == (b"prefetched", False)
+
+
 def test_a_cold_shutdown_keeps_the_lock_of_a_task_whose_thread_still_runs(deploy):
     site = deploy(LONG_LOCK, **LATE)
     first = site.start_worker("--pool", "threads")
