@@ -1,5 +1,6 @@
 """A task runs once as long as its worker lives and reaches the cluster, and again if it dies."""
 
+import json
 import signal
 import time
 from collections import Counter
@@ -294,3 +295,25 @@ def test_tasks_run_once_although_all_brokers_are_down_for_longer_than_the_lock(d
         assert not repeated(site)
         assert "lost the lock" not in worker.log
         assert "OUT_OF_ORDER_SEQUENCE" not in worker.log
+
+
+def test_a_new_child_delivers_its_result_after_an_outage(deploy, tmp_path):
+    with LocalCluster.create(
+        tmp_path / "cluster", metadata=1, brokers=1, coordinators=1
+    ) as cluster:
+        cluster.start()
+        site = deploy(servers=cluster.bootstrap_servers, result_backend="rpc://", **LATE)
+        impatient = {"broker_transport_options": {"delivery_timeout_ms": 5_000}}
+        site.environment["SETTINGS"] = json.dumps(site.settings | impatient)
+        worker = site.start_worker("--without-mingle")
+        result = site.send("wait", "long")
+        site.wait_for_starts("long")
+        [broker] = cluster.plan.with_role("broker")
+        cluster.kill(broker.name)
+        site.allow("long")
+        worker.wait_for_log("could not send the result of a task")
+        cluster.restart(broker.name)
+        cluster.wait_ready()
+        result.get(timeout=LIMIT_S)
+        assert result.state == "SUCCESS"
+        assert not repeated(site)

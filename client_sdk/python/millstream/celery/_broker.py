@@ -85,7 +85,7 @@ class Broker:
         def send_to_queue(queue: str) -> Receipt:
             if queue == LISTENERS:
                 return send_to_mailboxes(names.control_topic(namespace))
-            if names.is_result_queue(queue) and "task" not in message.headers:
+            if is_result(message, queue):
                 return send_to_mailboxes(names.results_topic(namespace))
             delay = seconds_until_due(message.headers, datetime.now(UTC))
             topic = self.queue_topic(queue)
@@ -141,6 +141,11 @@ class Broker:
                 f"with the routing key {routing_key!r}; start a worker for the queue once"
             )
         return queues
+
+
+def is_result(message: Outgoing, queue: str) -> bool:
+    """Return True if a message for this queue is a result of the backend ``rpc://``."""
+    return names.is_result_queue(queue) and "task" not in message.headers
 
 
 def check_durable_name(queue: str) -> None:

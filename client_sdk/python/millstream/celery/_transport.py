@@ -4,6 +4,7 @@ import os
 from collections.abc import Callable
 from typing import Any, Self
 
+from celery import current_task
 from celery.signals import worker_init
 from kombu import Connection
 from kombu.exceptions import ChannelError, OperationalError
@@ -53,8 +54,11 @@ class Transport(base.Transport):
     @property
     def broker(self) -> Broker:
         """The clients of this process, so that a connection keeps working after a fork."""
-        assert self._settings is not None
-        return brokers.get(self._settings, self._connect_timeout)
+        settings = self._settings
+        assert settings is not None
+        if current_task:
+            return brokers.get(settings, settings.producer["delivery.timeout.ms"] / 1000)
+        return brokers.get(settings, self._connect_timeout)
 
     @property
     def is_inherited(self) -> bool:
@@ -62,10 +66,15 @@ class Transport(base.Transport):
         return os.getpid() != self._pid
 
     def establish_connection(self) -> Self:
-        """Connect. Kombu retries unless the settings or the credentials are wrong."""
+        """Connect. Kombu retries unless the settings or the credentials are wrong.
+
+        A task connects with its first message instead. Kombu would stop retrying the connection
+        after a few seconds, and Celery would then report a finished task as failed.
+        """
         try:
             self._settings = read_settings(self.client, os.environ, tls=self.uses_tls)
-            brokers.get(self._settings, self._connect_timeout)
+            if not current_task:
+                brokers.get(self._settings, self._connect_timeout)
         except MillstreamError as error:
             kind = BrokerConnectionError if error.retriable else OperationalError
             raise kind(str(error)) from error
