@@ -5,7 +5,6 @@ import socket
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import groupby
 from typing import cast
 from weakref import WeakKeyDictionary
 
@@ -56,13 +55,14 @@ from millstream.transport.windows import ConnectionWindow, HeldBytes
 # limited to ``FIRST_FRAME_MAX`` bytes.
 FRAME_BYTES_MAX = 1024 * 1024
 STREAM_WINDOW_BYTES = 1024 * 1024
-# The size of the read buffer, which all connections of an event loop share.
-_READ_BYTES = 256 * 1024
+# The size of the read buffer, which all connections of an event loop share. A message with one
+# batch of the default size fits.
+_READ_BYTES = 288 * 1024
 # The most bytes of large messages that are written in one event loop iteration. This limits how
 # long a small message waits behind them.
-_BULK_BYTES = 256 * 1024
-# A part of at least this size is cheaper to write separately than to join with its frame's header.
-_SEPARATE_BYTES_MIN = 64 * 1024
+_BULK_BYTES = 288 * 1024
+# Parts that are smaller on average are cheaper to join than to pass to the transport as a list.
+_PART_BYTES_MIN = 16 * 1024
 # Writing pauses when the transport has buffered more than this, and resumes below a quarter of it.
 _BUFFERED_BYTES_MAX = 128 * 1024
 # The kernel reports a socket as writable only when less than this waits to be sent.
@@ -140,6 +140,7 @@ class Connection(asyncio.BufferedProtocol):
         self._settings_seen = False
         self._flushing = False
         self._bulk_bytes = _BULK_BYTES
+        self._buffered_bytes_max = _BUFFERED_BYTES_MAX
         self._floods = Floods(self.loop.time())
         self._received_s = self.loop.time()
         self._keepalive: asyncio.TimerHandle | None = None
@@ -207,6 +208,7 @@ class Connection(asyncio.BufferedProtocol):
     ) -> None:
         """Set the size of one write, and how much the transport may buffer before writes pause."""
         self._bulk_bytes = bulk_bytes
+        self._buffered_bytes_max = buffered_bytes_max
         if self.transport is not None and not self.transport.is_closing():
             self.transport.set_write_buffer_limits(buffered_bytes_max, buffered_bytes_max // 4)
 
@@ -222,10 +224,15 @@ class Connection(asyncio.BufferedProtocol):
         transport = self.transport
         if transport is None or transport.is_closing() or self.outbox.full:
             return
-        # ``writelines`` does not pause the protocol in some releases of Python 3.12 and 3.13.
-        for is_large, parts in groupby(self.outbox.take(self._bulk_bytes), _is_large):
-            for part in parts if is_large else (b"".join(parts),):
-                self._write(part)
+        parts = self.outbox.take(self._bulk_bytes)
+        size = sum(map(len, parts))
+        if size > _PART_BYTES_MIN * len(parts):
+            self._floods.moved(size)
+            transport.writelines(parts)
+            # Before Python 3.12.9 and 3.13.2, only this pauses the protocol after ``writelines``.
+            self._limit_writes(self._bulk_bytes, self._buffered_bytes_max)
+        elif parts:
+            self._write(b"".join(parts))
         if self.outbox.pending:
             self._wake()
 
@@ -237,7 +244,10 @@ class Connection(asyncio.BufferedProtocol):
             transport.write(data)
 
     def _send_window_update(self, stream_id: int, size: int) -> None:
-        self.outbox.control(window_update(stream_id, size))
+        # The peer can continue without this update while it has more than half of its window.
+        can_wait = stream_id and 2 * size < self.limits.stream_window
+        send = self.outbox.piggyback if can_wait else self.outbox.control
+        send(window_update(stream_id, size))
 
     def reset(self, stream_id: int, code: ErrorCode) -> None:
         """Close a stream immediately by sending RST_STREAM."""
@@ -525,10 +535,6 @@ class Connection(asyncio.BufferedProtocol):
 
     def _lost(self, reason: str) -> None:
         """Called after the connection has been closed."""
-
-
-def _is_large(part: Part) -> bool:
-    return len(part) >= _SEPARATE_BYTES_MIN
 
 
 def _set_options(endpoint: socket.socket) -> None:

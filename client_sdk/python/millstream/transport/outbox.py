@@ -25,8 +25,8 @@ from millstream.transport.messages import PREFIX_BYTES, prefix
 # Messages up to this size are sent first.
 _SMALL_BYTES = 4 * 1024
 # The largest frame that is sent, even if the peer accepts more, because other streams wait until a
-# frame is complete.
-_FRAME_BYTES_MAX = 256 * 1024
+# frame is complete. A message with one batch of the default size fits.
+_FRAME_BYTES_MAX = 288 * 1024
 # The header of a DATA frame without flags (length << 8, then stream id), and its message's prefix.
 _small = struct.Struct(">IxIxI").pack
 Part = bytes | memoryview
@@ -83,6 +83,15 @@ class Outbox:
         self._first.append(frames)
         self._first_bytes += len(frames)
         self._wake()
+
+    def piggyback(self, frames: bytes) -> None:
+        """Send frames that can wait together with the next write, which saves waking the peer. If
+        other frames are waiting already, all are sent as soon as possible."""
+        if self._first:
+            self.control(frames)
+        else:
+            self._first.append(frames)
+            self._first_bytes = len(frames)
 
     @property
     def control_bytes(self) -> int:

@@ -154,3 +154,24 @@ def test_an_empty_stream_ends_by_a_frame_of_its_own() -> None:
     outbox = Outbox(lambda: None, pytest.fail)
     outbox.end(StreamOutbox(5, 10, lambda: None))
     assert outbox.take(0) == [frame(DATA, END_STREAM, 5)]
+
+
+def test_a_frame_that_can_wait_leaves_with_the_next_write() -> None:
+    wakes, written = [], []
+    outbox = Outbox(lambda: wakes.append(None), written.append)
+    outbox.piggyback(b"update")
+    assert not wakes
+    assert outbox.message(StreamOutbox(1, FIRST_WINDOW, lambda: None), b"report", at_once=True)
+    assert (len(wakes), written) == (1, [])
+    update, report = outbox.take(0)
+    assert update == b"update"
+    assert report.endswith(b"report")
+
+
+def test_a_second_frame_that_can_wait_sends_both() -> None:
+    wakes = []
+    outbox = Outbox(lambda: wakes.append(None), lambda _: None)
+    outbox.piggyback(b"first")
+    outbox.piggyback(b"second")
+    assert wakes
+    assert outbox.take(0) == [b"first", b"second"]
