@@ -17,11 +17,12 @@ _NUMBER = slice(7, 19)
 
 @dataclass(frozen=True)
 class Chunk:
-    """Some records, as columns."""
+    """Some records, as columns. The garbage collector skips these tuples, whereas it would scan
+    lists and charge their size to the client that is being measured."""
 
-    partitions: list[int]
-    keys: list[bytes]
-    values: list[bytes]
+    partitions: tuple[int, ...]
+    keys: tuple[bytes, ...]
+    values: tuple[bytes, ...]
 
     def __iter__(self) -> Iterator[tuple[int, bytes, bytes]]:
         return zip(self.partitions, self.keys, self.values, strict=True)
@@ -35,8 +36,8 @@ class Load:
     them."""
 
     def __init__(self, records: int, size_bytes: int, seconds_max: float) -> None:
-        keys, values = make_records(records, size_bytes)
-        partitions = [_PARTITION_OF[key] for key in keys]
+        keys, values = map(tuple, make_records(records, size_bytes))
+        partitions = tuple(_PARTITION_OF[key] for key in keys)
         self._seconds_max = seconds_max
         self._chunks = [
             Chunk(partitions[at : at + _CHUNK_RECORDS], keys[at:end], values[at:end])
