@@ -36,7 +36,7 @@ from millstream_server.storage.model.appends import IncomingBatch
 _log = structlog.get_logger()
 # A group that reaches one of these limits is processed at once, within the time budget of the
 # client that has filled it. So little work remains for the end of the iteration.
-_GROUP_APPENDS_MAX = 32
+_GROUP_APPENDS_MAX = 128
 _GROUP_BYTES_MAX = 32 * 1024
 
 

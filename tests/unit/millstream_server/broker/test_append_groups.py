@@ -29,7 +29,7 @@ def submit(broker, topic_id, batch, on_done=lambda: None):
 
 async def test_offsets_follow_the_order_of_submission_across_groups(broker):
     topic_id = await broker.lead("logs")
-    batches = [SMALL] * 70 + [LARGE, SMALL, LARGE] + [SMALL] * 5
+    batches = [SMALL] * 300 + [LARGE, SMALL, LARGE] + [SMALL] * 5
     offsets = await asyncio.gather(*[submit(broker, topic_id, batch) for batch in batches])
     assert offsets == list(range(len(batches)))
 
