@@ -14,6 +14,7 @@ from millstream._client.offsets import TopicPartition
 from tests.fakes.broker import FakeCluster
 from tests.fakes.consuming import cluster as fetch_cluster
 from tests.fakes.consuming import consumer
+from tests.waiting import until
 
 # Enough to fetch the metadata and to be refused, also on a busy machine.
 LIMIT_MS = 2_000
@@ -72,9 +73,15 @@ async def test_so_does_an_async_producer(
         with pytest.raises(MillstreamError) as caught:
             await producer.send_and_wait("t", b"v")
         _check(caught.value, nowhere, caplog)
-        await producer.send("t", b"v")
+
+
+async def test_so_does_a_flush_that_times_out(mapped: FakeCluster) -> None:
+    async with AsyncProducer(bootstrap_servers=mapped.bootstrap) as producer:
+        receipt = await producer.send("t", b"v")
+        await until(lambda: receipt.batch.last_failure, "the first attempt")
         with pytest.raises(TimedOutError, match=r"advertised\.listeners"):
-            await producer.flush(timeout=0.2)
+            await producer.flush(timeout=0.01)
+        producer.purge()
 
 
 def test_so_does_an_admin_that_asks_one_broker(
