@@ -31,7 +31,10 @@ _NO_SETTINGS_HINT = (
     "the peer sent no HTTP/2 settings, so the TLS settings of client and server may differ, or the "
     "address may be the Kafka port or the admin port instead of the gRPC port"
 )
-_held = HeldBytes(1024 * 1024 * 1024)
+# A client decides how many streams it opens, so its connections have no smaller limit of their
+# own. With such a limit, a few streams that are not read would stop all the others.
+_HELD_BYTES_MAX = 1024 * 1024 * 1024
+_held = HeldBytes(_HELD_BYTES_MAX)
 
 
 class Channel(grpc.aio.Channel):
@@ -66,6 +69,7 @@ class Channel(grpc.aio.Channel):
         self._limits = Limits(
             message_bytes_max=settings.get("grpc.max_receive_message_length", 4 * 1024 * 1024),
             stream_window=settings.get("grpc.http2.lookahead_bytes", STREAM_WINDOW_BYTES),
+            connection_bytes=_HELD_BYTES_MAX,
             keepalive_s=settings.get("grpc.keepalive_time_ms", 0) / 1000,
             keepalive_timeout_s=settings.get("grpc.keepalive_timeout_ms", 20_000) / 1000,
         )
