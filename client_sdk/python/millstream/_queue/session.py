@@ -235,7 +235,8 @@ class QueueSession:
         )
         if member.confirmed < reported:
             _log.warning(
-                "the outcomes of the last jobs were not confirmed, so they may run again: %s",
+                "the outcomes of the last jobs were not confirmed, so they may run again, or "
+                "become dead letters if this was their last attempt: %s",
                 self._failure or "the coordinator did not respond in time",
             )
 
