@@ -102,7 +102,7 @@ class Invocation:
 
         whole_ms = self._request_limits()["default.api.timeout.ms"]
         limits = {"default.api.timeout.ms": whole_ms, "max.block.ms": whole_ms}
-        return Producer.from_config({"tune.malloc": True, **limits, **extra, **self.settings})
+        return Producer.from_config({**limits, **extra, **self.settings})
 
     def consumer(self, extra: Mapping[str, Any]) -> "Consumer":
         """Create a consumer. The settings of -X and --config override ``extra``."""

@@ -26,7 +26,7 @@ from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.logs.entries.reader import TextEntry
 from millstream_server.runtime.text.quantities import counted
 
-_SETTINGS = {"compression.type": "zstd", "tune.malloc": True, "delivery.timeout.ms": 2**53}
+_SETTINGS = {"compression.type": "zstd", "delivery.timeout.ms": 2**53}
 # Lines wait in memory only if the spool is full or its disk fails.
 _MEMORY_BYTES = 256 * 1024
 # After a signal, a full spool grows by this much, so that it can take the program's last lines.
