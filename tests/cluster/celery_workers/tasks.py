@@ -65,6 +65,15 @@ def wait(self, label):
         time.sleep(0.05)
 
 
+@app.task(bind=True, name="wait_then_retry")
+def wait_then_retry(self, label):
+    note(self, label)
+    while not is_allowed(label):
+        time.sleep(0.05)
+    if not self.request.retries:
+        raise self.retry(countdown=0)
+
+
 @app.task(bind=True, name="flaky")
 def flaky(self, label, failures, countdown):
     note(self, label)

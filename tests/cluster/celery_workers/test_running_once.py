@@ -297,23 +297,35 @@ def test_tasks_run_once_although_all_brokers_are_down_for_longer_than_the_lock(d
         assert "OUT_OF_ORDER_SEQUENCE" not in worker.log
 
 
-def test_a_new_child_delivers_its_result_after_an_outage(deploy, tmp_path):
+@pytest.mark.parametrize("pool", ["prefork", "threads"])
+def test_results_retries_and_chains_wait_out_an_outage(deploy, tmp_path, pool):
     with LocalCluster.create(
         tmp_path / "cluster", metadata=1, brokers=1, coordinators=1
     ) as cluster:
         cluster.start()
         site = deploy(servers=cluster.bootstrap_servers, result_backend="rpc://", **LATE)
-        impatient = {"broker_transport_options": {"delivery_timeout_ms": 5_000}}
+        # With these settings, a sender outside a task would give up early in the outage.
+        impatient = {
+            "broker_transport_options": {"delivery_timeout_ms": 5_000},
+            "task_publish_retry": False,
+        }
         site.environment["SETTINGS"] = json.dumps(site.settings | impatient)
-        worker = site.start_worker("--without-mingle")
-        result = site.send("wait", "long")
-        site.wait_for_starts("long")
+        site.start_worker("--pool", pool, "--without-mingle", concurrency=3)
+        first = site.app.signature("wait", ["first"])
+        second = site.app.signature("mark", ["second"], immutable=True)
+        results = [
+            site.send("wait", "plain"),
+            site.send("wait_then_retry", "retried"),
+            (first | second).delay(),
+        ]
+        site.wait_for_starts(None, 3)
         [broker] = cluster.plan.with_role("broker")
         cluster.kill(broker.name)
-        site.allow("long")
-        worker.wait_for_log("could not send the result of a task")
+        for label in ("plain", "retried", "first"):
+            site.allow(label)
+        time.sleep(10)
         cluster.restart(broker.name)
         cluster.wait_ready()
-        result.get(timeout=LIMIT_S)
-        assert result.state == "SUCCESS"
-        assert not repeated(site)
+        assert [result.get(timeout=LIMIT_S) for result in results] == [None, None, "second"]
+        site.wait_for_count("accepted", 5)
+        assert repeated(site) == {"retried": 2}

@@ -25,7 +25,6 @@ _TOPIC_CONFIGS = {"cleanup.policy": "compact", "segment.bytes": str(1024 * 1024)
 # How long a sender may route without the bindings that others have added or removed.
 _STALE_S = 1.0
 _POLL_MS = 100
-_READ_TIMEOUT_S = 30.0
 
 
 class Bindings:
@@ -90,7 +89,7 @@ class Bindings:
             consumer.start()
             consumer.assign([self._partition])
             self._consumer = consumer
-        deadline = Real.monotonic() + _READ_TIMEOUT_S
+        deadline = Real.monotonic() + self._settings.producer["delivery.timeout.ms"] / 1000
         end = self._consumer.end_offsets([self._partition])[self._partition]
         while self._consumer.position(self._partition) < end:
             if Real.monotonic() > deadline:

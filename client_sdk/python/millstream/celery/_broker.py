@@ -85,7 +85,7 @@ class Broker:
         def send_to_queue(queue: str) -> Receipt:
             if queue == LISTENERS:
                 return send_to_mailboxes(names.control_topic(namespace))
-            if is_result(message, queue):
+            if _is_result(message, queue):
                 return send_to_mailboxes(names.results_topic(namespace))
             delay = seconds_until_due(message.headers, datetime.now(UTC))
             topic = self.queue_topic(queue)
@@ -143,7 +143,7 @@ class Broker:
         return queues
 
 
-def is_result(message: Outgoing, queue: str) -> bool:
+def _is_result(message: Outgoing, queue: str) -> bool:
     """Return True if a message for this queue is a result of the backend ``rpc://``."""
     return names.is_result_queue(queue) and "task" not in message.headers
 

@@ -7,7 +7,6 @@ from contextlib import suppress
 from typing import Any, NamedTuple, ParamSpec, Protocol, TypeVar
 
 from amqp.protocol import queue_declare_ok_t
-from celery import current_task
 from kombu.exceptions import ChannelError, OperationalError
 from kombu.message import Message
 from kombu.transport.base import StdChannel
@@ -23,7 +22,7 @@ from millstream._loggers import get_logger
 from millstream._producer.receipt import Receipt
 from millstream.celery import _names as names
 from millstream.celery._bindings import LISTENERS
-from millstream.celery._broker import Broker, check_durable_name, is_result
+from millstream.celery._broker import Broker, check_durable_name
 from millstream.celery._mailboxes import Mailbox
 from millstream.celery._messages import MailboxMessage, TaskMessage
 from millstream.celery._receiver import Receiver
@@ -219,8 +218,7 @@ class Channel(StdChannel):
         """Return once the message is stored, or raise OperationalError.
 
         Kombu does not retry that error. The SDK has already retried without the risk of a
-        duplicate, whereas a new attempt could store a task twice. A duplicate of a task's result is
-        harmless, so Kombu retries a result under the policy of Celery's backend.
+        duplicate, whereas a new attempt could store a task twice.
         """
         try:
             receipt = self._transport.broker.publish(message, exchange or "", routing_key or "")
@@ -232,10 +230,6 @@ class Channel(StdChannel):
                 "broker_transport_options, and max.message.bytes of topics that already exist"
             ) from error
         except MillstreamError as error:
-            is_own_result = current_task and is_result(message, routing_key or "")
-            if is_own_result and (error.retriable or error.indeterminate):
-                _log.warning("could not send the result of a task: %s", error)
-                raise BrokerConnectionError(str(error)) from error
             outcome = "may not have been stored" if error.indeterminate else "was not stored"
             raise OperationalError(f"the message {outcome}: {error}") from error
         if receipt is not None:

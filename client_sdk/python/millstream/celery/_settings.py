@@ -1,7 +1,7 @@
 """Reads the transport's settings from the broker URL, Celery's settings and the environment."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from functools import cache
 from typing import Any
 
@@ -95,6 +95,9 @@ _CREDENTIAL_VARIABLES = {
 _CREDENTIALS = frozenset({*_CREDENTIAL_VARIABLES.values(), "token.callback"})
 # ``delay()`` often runs in a web request, which should fail before gunicorn's timeout of 30 s.
 _DELIVERY_TIMEOUT_MS = 20_000
+# A task's messages wait out an outage, because Celery drops a retry or the rest of a chain that it
+# cannot send.
+_TASK_TIMEOUT_MS = 24 * 60 * 60 * 1000
 # A topic's limit leaves a margin for the encoding of a record, up to the cluster's maximum.
 _OVERHEAD_BYTES = 64 * 1024
 _TOPIC_RECORD_BYTES_MAX = 15 * 1024 * 1024
@@ -153,6 +156,17 @@ def read_settings(
         size = ProducerConfig.resolve(producer).max_request_size
         topic["max.message.bytes"] = str(min(size + _OVERHEAD_BYTES, _TOPIC_RECORD_BYTES_MAX))
     return BrokerSettings(namespace, producer, client, queue, topic)
+
+
+def settings_for_tasks(settings: BrokerSettings) -> BrokerSettings:
+    """Return the settings for the messages that a worker's tasks send."""
+    calls = {"default.api.timeout.ms": _TASK_TIMEOUT_MS}
+    sends = {"delivery.timeout.ms": _TASK_TIMEOUT_MS, "max.block.ms": _TASK_TIMEOUT_MS}
+    return replace(
+        settings,
+        producer={**settings.producer, **calls, **sends},
+        client={**settings.client, **calls},
+    )
 
 
 def _client_options(options: Mapping[str, Any]) -> dict[str, Any]:

@@ -4,7 +4,7 @@ import os
 from collections.abc import Callable
 from typing import Any, Self
 
-from celery import current_task
+from celery._state import get_current_worker_task
 from celery.signals import worker_init
 from kombu import Connection
 from kombu.exceptions import ChannelError, OperationalError
@@ -16,7 +16,12 @@ from millstream._errors import MillstreamError
 from millstream.celery._broker import Broker, brokers
 from millstream.celery._channel import BrokerConnectionError, Channel
 from millstream.celery._routing import EXCHANGE_TYPES
-from millstream.celery._settings import DEFAULT_PORT, BrokerSettings, read_settings
+from millstream.celery._settings import (
+    DEFAULT_PORT,
+    BrokerSettings,
+    read_settings,
+    settings_for_tasks,
+)
 from millstream.celery._wakeup import Wakeup
 
 
@@ -54,10 +59,13 @@ class Transport(base.Transport):
     @property
     def broker(self) -> Broker:
         """The clients of this process, so that a connection keeps working after a fork."""
+        return self._connect()
+
+    def _connect(self) -> Broker:
         settings = self._settings
         assert settings is not None
-        if current_task:
-            return brokers.get(settings, settings.producer["delivery.timeout.ms"] / 1000)
+        if _is_in_worker_task():
+            return brokers.get(settings_for_tasks(settings), None)
         return brokers.get(settings, self._connect_timeout)
 
     @property
@@ -66,15 +74,10 @@ class Transport(base.Transport):
         return os.getpid() != self._pid
 
     def establish_connection(self) -> Self:
-        """Connect. Kombu retries unless the settings or the credentials are wrong.
-
-        A task connects with its first message instead. Kombu would stop retrying the connection
-        after a few seconds, and Celery would then report a finished task as failed.
-        """
+        """Connect. Kombu retries unless the settings or the credentials are wrong."""
         try:
             self._settings = read_settings(self.client, os.environ, tls=self.uses_tls)
-            if not current_task:
-                brokers.get(self._settings, self._connect_timeout)
+            self._connect()
         except MillstreamError as error:
             kind = BrokerConnectionError if error.retriable else OperationalError
             raise kind(str(error)) from error
@@ -147,6 +150,12 @@ class TlsTransport(Transport):
     """The transport of ``millstreams://``."""
 
     uses_tls = True
+
+
+def _is_in_worker_task() -> bool:
+    """Return True within a task that a worker runs, unlike a task that its caller runs itself."""
+    task = get_current_worker_task()
+    return task is not None and not task.request.is_eager
 
 
 @worker_init.connect
