@@ -1,6 +1,7 @@
 """A task runs once as long as its worker lives and reaches the cluster, and again if it dies."""
 
 import json
+import shutil
 import signal
 import time
 from collections import Counter
@@ -106,6 +107,20 @@ def test_a_task_that_kills_its_process_becomes_a_dead_letter_and_runs_when_sent_
     )
     site.wait_for_count("accepted", 1)
     assert len(site.starts("crash")) == 3
+
+
+def test_a_task_whose_failure_cannot_be_recorded_does_not_stay_locked(deploy, tmp_path):
+    results = tmp_path / "results"
+    results.mkdir()
+    site = deploy({**LONG_LOCK, "max_attempts": 1}, **LATE)
+    backend = {"result_backend": f"file://{results}"}
+    site.environment["SETTINGS"] = json.dumps(site.settings | backend)
+    site.start_worker("--without-mingle")
+    shutil.rmtree(results)
+    site.send("reject", "rejected", False)
+    site.wait_for_starts("rejected")
+    [letter] = site.dead_letters(1)
+    assert b'"rejected"' in letter.value
 
 
 def test_a_task_that_kills_its_whole_worker_becomes_a_dead_letter(deploy):

@@ -62,6 +62,7 @@ class TaskLocks(bootsteps.StartStopStep):
             message.confirms_ack = self._pool.runs_tasks_in_worker and not request.task.acks_late
             # Celery calls this method just before it passes the task to the pool.
             request.revoked = partial(_must_not_start, weakref.ref(request))
+            request.on_failure = partial(_fail_or_release, weakref.ref(request))
 
     def _on_failure(self, task_id: str, exception: BaseException, **_: Any) -> None:
         if isinstance(exception, Reject) and exception.reason:
@@ -102,6 +103,17 @@ class TaskLocks(bootsteps.StartStopStep):
 def _must_not_start(reference: Callable[[], Any]) -> bool:
     request = reference()
     return _drop_if_lock_lost(request) or bool(type(request).revoked(request))
+
+
+def _fail_or_release(reference: Callable[[], Any], *args: Any, **options: Any) -> None:
+    """Run Celery's handler of a failure. If that raises, as it does when the result backend is
+    down, Celery never settles the task, and its lock would be renewed forever."""
+    request = reference()
+    try:
+        type(request).on_failure(request, *args, **options)
+    except Exception as error:
+        request.message.release(f"the worker could not record the task's failure: {error!r}")
+        raise
 
 
 def _drop_if_lock_lost(request: Any) -> bool:
