@@ -85,6 +85,12 @@ _TLS_FILES = {
     "certfile": "ssl.certificate.location",
     "keyfile": "ssl.key.location",
 }
+# The SDK's advice about TLS, and the words for the same settings in Celery.
+_CELERY_TERMS = {
+    "set security.protocol=SSL": "use millstreams://",
+    "set security.protocol=PLAINTEXT": "use millstream:// without broker_use_ssl",
+    **{setting: f"broker_use_ssl[{name!r}]" for name, setting in _TLS_FILES.items()},
+}
 # The same variables as for the command line.
 _CREDENTIAL_VARIABLES = {
     "MILLSTREAM_TOKEN": "token",
@@ -167,6 +173,13 @@ def settings_for_tasks(settings: BrokerSettings) -> BrokerSettings:
         producer={**settings.producer, **calls, **sends},
         client={**settings.client, **calls},
     )
+
+
+def in_celery_terms(message: str) -> str:
+    """Return an error message of the SDK with the TLS settings as a user of Celery writes them."""
+    for setting, term in _CELERY_TERMS.items():
+        message = message.replace(setting, term)
+    return message
 
 
 def _client_options(options: Mapping[str, Any]) -> dict[str, Any]:

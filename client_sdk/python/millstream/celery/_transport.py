@@ -19,6 +19,7 @@ from millstream.celery._routing import EXCHANGE_TYPES
 from millstream.celery._settings import (
     DEFAULT_PORT,
     BrokerSettings,
+    in_celery_terms,
     read_settings,
     settings_for_tasks,
 )
@@ -80,7 +81,7 @@ class Transport(base.Transport):
             self._connect()
         except MillstreamError as error:
             kind = BrokerConnectionError if error.retriable else OperationalError
-            raise kind(str(error)) from error
+            raise kind(in_celery_terms(str(error))) from error
         return self
 
     def close_connection(self, connection: Self) -> None:

@@ -88,3 +88,9 @@ def test_the_delivery_timeout_alone_limits_a_send():
         "millstream://a", transport_options={"delivery_timeout_ms": 5000}
     ).producer
     assert producer["request.timeout.ms"] <= producer["max.block.ms"] == 5000
+
+
+def test_an_error_about_a_tls_file_names_celery_s_setting(tmp_path):
+    connection = Connection("millstreams://127.0.0.1:1", ssl={"ca_certs": tmp_path / "missing.pem"})
+    with pytest.raises(OperationalError, match=r"broker_use_ssl\['ca_certs'\]"):
+        connection.ensure_connection()
