@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from millstream.celery._broker import brokers
+from millstream.celery._shared_brokers import brokers
 from tests.cluster.celery_workers.deployment import Deployment
 from tests.cluster.embedded_node import EmbeddedNode
 

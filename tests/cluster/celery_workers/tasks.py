@@ -13,7 +13,7 @@ from pathlib import Path
 from celery import Celery
 from celery.exceptions import Reject
 from celery.worker.control import control_command
-from kombu import Exchange, Queue
+from kombu import Connection, Exchange, Queue
 from kombu.common import Broadcast
 
 JOURNAL = Path(os.environ["JOURNAL"])
@@ -42,6 +42,12 @@ def is_allowed(label):
     return (JOURNAL.parent / label).exists()
 
 
+def wait_until_allowed(task, label):
+    note(task, label)
+    while not is_allowed(label):
+        time.sleep(0.05)
+
+
 @app.task(bind=True, name="mark")
 def mark(self, label):
     note(self, label)
@@ -60,18 +66,25 @@ def total(numbers):
 
 @app.task(bind=True, name="wait")
 def wait(self, label):
-    note(self, label)
-    while not is_allowed(label):
-        time.sleep(0.05)
+    wait_until_allowed(self, label)
 
 
 @app.task(bind=True, name="wait_then_retry")
 def wait_then_retry(self, label):
-    note(self, label)
-    while not is_allowed(label):
-        time.sleep(0.05)
+    wait_until_allowed(self, label)
     if not self.request.retries:
         raise self.retry(countdown=0)
+
+
+@app.task(bind=True, name="hold_producer")
+def hold_producer(self, label):
+    with app.producer_pool.acquire(block=True):
+        wait_until_allowed(self, label)
+
+
+@app.task(name="connect_to")
+def connect_to(url):
+    Connection(url, connect_timeout=1).ensure_connection(max_retries=0)
 
 
 @app.task(bind=True, name="flaky")

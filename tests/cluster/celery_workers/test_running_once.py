@@ -3,6 +3,7 @@
 import json
 import shutil
 import signal
+import socket
 import time
 from collections import Counter
 
@@ -109,18 +110,24 @@ def test_a_task_that_kills_its_process_becomes_a_dead_letter_and_runs_when_sent_
     assert len(site.starts("crash")) == 3
 
 
-def test_a_task_whose_failure_cannot_be_recorded_does_not_stay_locked(deploy, tmp_path):
+@pytest.mark.parametrize(
+    ("pool", "task"), [("prefork", ("reject", "failing", False)), ("gevent", ("wait", "failing"))]
+)
+def test_a_task_whose_failure_cannot_be_recorded_becomes_a_dead_letter(
+    deploy, tmp_path, pool, task
+):
     results = tmp_path / "results"
     results.mkdir()
-    site = deploy({**LONG_LOCK, "max_attempts": 1}, **LATE)
+    site = deploy(LONG_LOCK, task_time_limit=3, **LATE)
     backend = {"result_backend": f"file://{results}"}
     site.environment["SETTINGS"] = json.dumps(site.settings | backend)
-    site.start_worker("--without-mingle")
+    site.start_worker("--pool", pool, "--without-mingle")
     shutil.rmtree(results)
-    site.send("reject", "rejected", False)
-    site.wait_for_starts("rejected")
+    site.send(*task)
+    site.wait_for_starts("failing")
     [letter] = site.dead_letters(1)
-    assert b'"rejected"' in letter.value
+    assert b'"failing"' in letter.value
+    assert not repeated(site)
 
 
 def test_a_task_that_kills_its_whole_worker_becomes_a_dead_letter(deploy):
@@ -344,3 +351,21 @@ def test_results_retries_and_chains_wait_out_an_outage(deploy, tmp_path, pool):
         assert [result.get(timeout=LIMIT_S) for result in results] == [None, None, "second"]
         site.wait_for_count("accepted", 5)
         assert repeated(site) == {"retried": 2}
+
+
+def test_tasks_that_wait_to_send_leave_a_connection_for_the_main_loop(deploy):
+    site = deploy(broker_pool_limit=2)
+    worker = site.start_worker("--pool", "threads", "--without-mingle", concurrency=3)
+    for _ in range(3):
+        site.send("hold_producer", "sending")
+    site.wait_for_starts("sending", 3)
+    assert site.app.control.ping([worker.name], timeout=LIMIT_S)
+
+
+def test_a_task_does_not_wait_for_another_cluster(deploy):
+    site = deploy()
+    worker = site.start_worker("--without-mingle")
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        site.send("connect_to", f"millstream://127.0.0.1:{closed.getsockname()[1]}")
+        worker.wait_for_log("raised unexpected: OperationalError")

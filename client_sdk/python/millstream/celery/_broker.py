@@ -1,7 +1,5 @@
-"""The clients that all connections of a process share, and how they publish a message."""
+"""The clients of one namespace, and how they publish a message."""
 
-import atexit
-import threading
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 from functools import partial
@@ -10,7 +8,6 @@ from celery import current_app
 from kombu.exceptions import ChannelError, OperationalError
 
 from millstream._client.clock import Real
-from millstream._client.fork import watch_forks
 from millstream._errors import UnknownTopicError
 from millstream._loggers import get_logger
 from millstream._producer.receipt import Receipt
@@ -19,6 +16,7 @@ from millstream.celery import _names as names
 from millstream.celery._bindings import LISTENERS, Bindings
 from millstream.celery._mailboxes import SHARED_TOPIC_CONFIGS, Mailboxes, address
 from millstream.celery._records import ENVELOPE, Outgoing, encode_envelope, seconds_until_due
+from millstream.celery._routing import Binding
 from millstream.celery._settings import BrokerSettings
 from millstream.celery._topics import Topics
 
@@ -31,18 +29,19 @@ _Send = Callable[[], Receipt]
 class Broker:
     """One namespace of a cluster. It is thread-safe."""
 
-    def __init__(self, settings: BrokerSettings, connect_timeout: float | None) -> None:
+    def __init__(
+        self, settings: BrokerSettings, connect_timeout: float | None, mailboxes: Mailboxes
+    ) -> None:
         self.settings = settings
         timeout = {"default.api.timeout.ms": int(connect_timeout * 1000)} if connect_timeout else {}
         self._producer = Producer({**timeout, **settings.producer})
         self.topics = Topics(settings)
         self.bindings = Bindings(settings, self._producer, self.topics)
-        self.mailboxes = Mailboxes(settings, self.topics)
+        self.mailboxes = mailboxes
         self._warn_from = float("-inf")
 
     def close(self) -> None:
-        """Disconnect."""
-        self.mailboxes.close()
+        """Disconnect. The mailboxes stay open, because they are shared."""
         self.bindings.close()
         self._producer.close(_CLOSE_TIMEOUT_S)
 
@@ -52,6 +51,10 @@ class Broker:
         topic = names.queue_topic(self.settings.namespace, queue)
         self.topics.ensure(topic)
         return topic
+
+    def bind_mailbox(self, topic: str, binding: Binding) -> None:
+        """Let a mailbox receive the matching messages of a shared topic from now on."""
+        self.mailboxes.bind(topic, binding, self.topics)
 
     def builtin_topic(self, exchange: str) -> str | None:
         """Return the shared topic of one of Celery's own exchanges, or None for any other."""
@@ -155,44 +158,3 @@ def check_durable_name(queue: str) -> None:
             f"the queue name {queue!r} is reserved, because UUIDs of versions 3 and 5 name the "
             "queues of rpc:// results; add a prefix to the name"
         )
-
-
-class _Brokers:
-    """The brokers of this process. A forked child begins with none, and connects again."""
-
-    def __init__(self) -> None:
-        self._lock = threading.Lock()
-        self._connected: list[Broker] = []
-        watch_forks(self)
-
-    def on_fork(self) -> None:
-        """Forget all brokers. Their threads and connections belong to the parent."""
-        self._lock = threading.Lock()  # Another thread of the parent may have held it.
-        self._connected = []
-
-    def get(self, settings: BrokerSettings, connect_timeout: float | None) -> Broker:
-        """Return the broker with these settings, and connect to it at the first call."""
-        if (broker := self._find(settings)) is not None:
-            return broker
-        with self._lock:
-            if (broker := self._find(settings)) is None:
-                broker = Broker(settings, connect_timeout)
-                self._connected.append(broker)
-            return broker
-
-    def close(self) -> None:
-        """Disconnect all brokers. A later call of ``get`` connects again."""
-        while self._connected:
-            self._connected.pop().close()
-
-    def on_exit(self) -> None:
-        """End the threads that read. A later exit handler can still send tasks."""
-        for broker in self._connected:
-            broker.mailboxes.close()
-
-    def _find(self, settings: BrokerSettings) -> Broker | None:
-        return next((broker for broker in self._connected if broker.settings == settings), None)
-
-
-brokers = _Brokers()
-atexit.register(brokers.on_exit)

@@ -124,7 +124,7 @@ class Channel(StdChannel):
             self._transport.temporary_queues.add(queue)
             if names.is_result_queue(queue):
                 topic = names.results_topic(broker.settings.namespace)
-                broker.mailboxes.bind(topic, Binding("", "direct", queue, queue))
+                broker.bind_mailbox(topic, Binding("", "direct", queue, queue))
         else:
             check_durable_name(queue)
         return queue_declare_ok_t(queue, 0, 0)
@@ -148,9 +148,9 @@ class Channel(StdChannel):
         broker = self._transport.broker
         binding = self._binding(queue, exchange, routing_key)
         if (topic := broker.builtin_topic(exchange)) is not None:
-            broker.mailboxes.bind(topic, binding)
+            broker.bind_mailbox(topic, binding)
         elif binding.exchange_type == "fanout" and queue in self._transport.temporary_queues:
-            broker.mailboxes.bind(names.control_topic(broker.settings.namespace), binding)
+            broker.bind_mailbox(names.control_topic(broker.settings.namespace), binding)
             broker.bindings.add(binding._replace(routing_key="", queue=LISTENERS))
         else:
             broker.queue_topic(queue)

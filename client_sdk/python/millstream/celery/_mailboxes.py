@@ -18,7 +18,6 @@ from millstream._errors import ClientClosedError, MillstreamError, UnknownTopicE
 from millstream._fetch.records import ConsumerRecord
 from millstream._loggers import get_logger
 from millstream.celery._routing import Binding
-from millstream.celery._settings import BrokerSettings
 from millstream.celery._topics import Topics
 
 _log = get_logger("millstream.celery")
@@ -65,9 +64,7 @@ class Mailbox:
 class Mailboxes:
     """The mailboxes of this process in one namespace. It is thread-safe."""
 
-    def __init__(self, settings: BrokerSettings, topics: Topics) -> None:
-        self._settings = settings
-        self._topics = topics
+    def __init__(self) -> None:
         self._lock = threading.Lock()
         self._by_name: dict[str, Mailbox] = {}
         self._consumers: dict[str, Consumer] = {}
@@ -76,11 +73,14 @@ class Mailboxes:
         """Return the mailbox with this name, or None."""
         return self._by_name.get(name)
 
-    def bind(self, topic: str, binding: Binding) -> None:
-        """Create a mailbox if necessary. It receives all matching messages from now on."""
+    def bind(self, topic: str, binding: Binding, topics: Topics) -> None:
+        """Create a mailbox if necessary. It receives all matching messages from now on.
+
+        The first mailbox of a shared topic connects with the settings of ``topics``.
+        """
         with self._lock:
             if topic not in self._consumers:
-                self._consumers[topic] = self._follow(topic)
+                self._consumers[topic] = self._follow(topic, topics)
             mailbox = self._by_name.get(binding.queue)
             if mailbox is None:
                 self._delete_unused()
@@ -103,10 +103,10 @@ class Mailboxes:
             if mailbox.wake is None and mailbox.used_at < oldest:
                 self.delete(mailbox.name)
 
-    def _follow(self, topic: str) -> Consumer:
-        self._topics.ensure(topic, SHARED_TOPIC_CONFIGS)
+    def _follow(self, topic: str, topics: Topics) -> Consumer:
+        topics.ensure(topic, SHARED_TOPIC_CONFIGS)
         partition = TopicPartition(topic, 0)
-        consumer = Consumer(self._settings.client, auto_offset_reset="earliest")
+        consumer = Consumer(topics.settings.client, auto_offset_reset="earliest")
         try:
             consumer.start()
             consumer.assign([partition])
@@ -114,13 +114,14 @@ class Mailboxes:
         except BaseException:
             consumer.close()
             raise
-        threading.Thread(target=self._read, args=(consumer, topic), name=topic, daemon=True).start()
+        arguments = (consumer, topic, topics)
+        threading.Thread(target=self._read, args=arguments, name=topic, daemon=True).start()
         return consumer
 
-    def _read(self, consumer: Consumer, topic: str) -> None:
+    def _read(self, consumer: Consumer, topic: str, topics: Topics) -> None:
         while True:
             try:
-                self._topics.ensure(topic, SHARED_TOPIC_CONFIGS)
+                topics.ensure(topic, SHARED_TOPIC_CONFIGS)
                 for record in consumer:
                     self._distribute(record)
             except ClientClosedError:
@@ -128,7 +129,7 @@ class Mailboxes:
             except MillstreamError as error:
                 _log.warning("cannot read the topic %s, and will retry: %s", topic, error)
                 if isinstance(error, UnknownTopicError):
-                    self._topics.forget()
+                    topics.forget()
                 threading.Event().wait(_RETRY_S)
 
     def _distribute(self, record: ConsumerRecord) -> None:

@@ -142,7 +142,7 @@ def read_settings(
     options = _client_options(options)
 
     given: dict[str, Any] = {"client.id": "celery"}
-    if servers := _servers(connection) or environment.get("MILLSTREAM_BOOTSTRAP_SERVERS"):
+    if servers := servers_of(connection) or environment.get("MILLSTREAM_BOOTSTRAP_SERVERS"):
         given["bootstrap.servers"] = servers
     if tls or connection.ssl:
         given.update(_tls_settings(connection.ssl))
@@ -201,7 +201,7 @@ def _warn_of_ignored(names: str) -> None:
     _log.warning("ignoring broker_transport_options that are for other brokers: %s", names)
 
 
-def _servers(connection: Connection) -> str:
+def servers_of(connection: Connection) -> str:
     """Return the addresses of all URLs. The SDK fails over among them, so Kombu need not."""
     urls = [parse_url(url) for url in connection.alt]
     urls = urls or [{"hostname": connection.hostname, "port": connection.port}]

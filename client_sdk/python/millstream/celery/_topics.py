@@ -14,7 +14,7 @@ class Topics:
     """These calls are rare, so each one connects an admin client of its own."""
 
     def __init__(self, settings: BrokerSettings) -> None:
-        self._settings = settings
+        self.settings = settings
         self._existing: set[str] = set()
 
     def ensure(self, topic: str, configs: Mapping[str, str] | None = None) -> None:
@@ -25,13 +25,13 @@ class Topics:
         """
         if topic in self._existing:
             return
-        timeout = {"default.api.timeout.ms": self._settings.producer["delivery.timeout.ms"]}
-        with Admin({**timeout, **self._settings.client}) as admin:
+        timeout = {"default.api.timeout.ms": self.settings.producer["delivery.timeout.ms"]}
+        with Admin({**timeout, **self.settings.client}) as admin:
             try:
                 # Look first, because a client may be allowed to use a topic but not to create it.
                 admin.describe_topics([topic])
             except UnknownTopicError:
-                all_configs = {**self._settings.topic, **(configs or {})}
+                all_configs = {**self.settings.topic, **(configs or {})}
                 with suppress(TopicAlreadyExistsError):
                     admin.create_topics([NewTopic(topic, 1 if configs else 0, configs=all_configs)])
                 admin.wait_for_topics([topic])
@@ -43,14 +43,14 @@ class Topics:
 
     def count_waiting(self, topic: str) -> int:
         """Return the number of tasks that no worker holds. Raises UnknownTopicError."""
-        with Admin(self._settings.client) as admin:
+        with Admin(self.settings.client) as admin:
             return self._count_waiting(admin, topic)
 
     def purge(self, topic: str) -> int:
         """Discard the tasks of a topic that no worker holds, and return their number."""
-        with Admin(self._settings.client) as admin:
+        with Admin(self.settings.client) as admin:
             try:
-                return admin.purge_queue(self._settings.namespace, [topic])
+                return admin.purge_queue(self.settings.namespace, [topic])
             except UnknownTopicError:
                 return 0
 
@@ -58,7 +58,7 @@ class Topics:
         partitions = _partitions(admin, topic)
         waiting: dict[TopicPartition, int] = {}
         with suppress(UnknownGroupError):
-            for state in admin.describe_queue(self._settings.namespace).partitions:
+            for state in admin.describe_queue(self.settings.namespace).partitions:
                 if state.topic == topic:
                     waiting[TopicPartition(topic, state.partition)] = (
                         state.depth - state.in_progress

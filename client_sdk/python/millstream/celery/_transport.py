@@ -2,8 +2,10 @@
 
 import os
 from collections.abc import Callable
+from functools import cache
 from typing import Any, Self
 
+from celery import Celery
 from celery._state import get_current_worker_task
 from celery.signals import worker_init
 from kombu import Connection
@@ -13,7 +15,7 @@ from kombu.transport import base
 import millstream
 from millstream._client.clock import Real
 from millstream._errors import MillstreamError
-from millstream.celery._broker import Broker, brokers
+from millstream.celery._broker import Broker
 from millstream.celery._channel import BrokerConnectionError, Channel
 from millstream.celery._routing import EXCHANGE_TYPES
 from millstream.celery._settings import (
@@ -21,8 +23,9 @@ from millstream.celery._settings import (
     BrokerSettings,
     in_celery_terms,
     read_settings,
-    settings_for_tasks,
+    servers_of,
 )
+from millstream.celery._shared_brokers import brokers
 from millstream.celery._wakeup import Wakeup
 
 
@@ -48,6 +51,7 @@ class Transport(base.Transport):
         self.exchange_types: dict[str, str] = {}
         self.temporary_queues: set[str] = set()
         self._settings: BrokerSettings | None = None
+        self._servers = servers_of(client)
         self._connect_timeout: float | None = client.connect_timeout
         self._pid = os.getpid()
         self._wakeup: Wakeup | None = None
@@ -63,11 +67,23 @@ class Transport(base.Transport):
         return self._connect()
 
     def _connect(self) -> Broker:
-        settings = self._settings
-        assert settings is not None
-        if _is_in_worker_task():
-            return brokers.get(settings_for_tasks(settings), None)
-        return brokers.get(settings, self._connect_timeout)
+        assert self._settings is not None
+        pair = brokers.pair(self._settings)
+        if self._is_used_by_own_task():
+            return pair.for_tasks.get(None)
+        return pair.for_others.get(self._connect_timeout)
+
+    def _is_used_by_own_task(self) -> bool:
+        """Return True within a task that a worker of this cluster runs.
+
+        The address of another cluster may be wrong, so a task does not wait for that cluster.
+        """
+        task = get_current_worker_task()
+        return (
+            task is not None
+            and not task.request.is_eager
+            and _servers_of_app(task.app) == self._servers
+        )
 
     @property
     def is_inherited(self) -> bool:
@@ -153,10 +169,9 @@ class TlsTransport(Transport):
     uses_tls = True
 
 
-def _is_in_worker_task() -> bool:
-    """Return True within a task that a worker runs, unlike a task that its caller runs itself."""
-    task = get_current_worker_task()
-    return task is not None and not task.request.is_eager
+@cache
+def _servers_of_app(app: Celery) -> str:
+    return servers_of(app.connection_for_write())
 
 
 @worker_init.connect

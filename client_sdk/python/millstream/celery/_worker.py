@@ -2,8 +2,8 @@
 
 Celery expects a broker to deliver all unacknowledged tasks again when a connection closes. At a
 shutdown or a reconnect, it therefore forgets the tasks that it has prefetched, and lets the running
-ones finish. Here a lock is renewed until its task is settled. The step in this module gives back
-exactly the forgotten tasks, so that they start elsewhere at once and the others run only once.
+ones finish. Here a lock is renewed until its task is settled. ``TaskLocks`` gives back exactly the
+forgotten tasks, so that they start elsewhere at once and the others run only once.
 """
 
 import weakref
@@ -15,6 +15,7 @@ from celery import Celery, bootsteps, signals
 from celery.exceptions import Reject
 from celery.worker import state
 from celery.worker.consumer import Gossip, Mingle
+from kombu import pools
 
 from millstream.celery._channel import Channel
 from millstream.celery._messages import TaskMessage
@@ -22,11 +23,25 @@ from millstream.celery._pools import PoolWatch, watch_pool
 
 
 def extend(app: Celery) -> None:
-    """Add the step to the application's worker."""
-    app.steps["consumer"].add(TaskLocks)
+    """Add the steps to the application's worker."""
+    app.steps["consumer"].update([SpareConnections, TaskLocks])
     # Celery enables these only for the transports that it knows to support broadcasts.
     Mingle.compatible_transports.add("millstream")
     Gossip.compatible_transports.add("millstream")
+
+
+class SpareConnections(bootsteps.Step):
+    """Adds a pooled connection for each running task. These connections have no sockets.
+
+    A task keeps its connection while it waits to send, and the main loop needs connections too.
+    """
+
+    def __init__(self, consumer: Any, **options: Any) -> None:
+        super().__init__(consumer, **options)
+        settings = consumer.app.conf
+        if settings.broker_pool_limit:
+            settings.broker_pool_limit += consumer.pool.limit
+            pools.set_limit(settings.broker_pool_limit)
 
 
 class TaskLocks(bootsteps.StartStopStep):
@@ -62,7 +77,8 @@ class TaskLocks(bootsteps.StartStopStep):
             message.confirms_ack = self._pool.runs_tasks_in_worker and not request.task.acks_late
             # Celery calls this method just before it passes the task to the pool.
             request.revoked = partial(_must_not_start, weakref.ref(request))
-            request.on_failure = partial(_fail_or_release, weakref.ref(request))
+            for name in ("on_failure", "on_timeout"):
+                setattr(request, name, partial(_handle_or_reject, weakref.ref(request), name))
 
     def _on_failure(self, task_id: str, exception: BaseException, **_: Any) -> None:
         if isinstance(exception, Reject) and exception.reason:
@@ -105,14 +121,18 @@ def _must_not_start(reference: Callable[[], Any]) -> bool:
     return _drop_if_lock_lost(request) or bool(type(request).revoked(request))
 
 
-def _fail_or_release(reference: Callable[[], Any], *args: Any, **options: Any) -> None:
-    """Run Celery's handler of a failure. If that raises, as it does when the result backend is
-    down, Celery never settles the task, and its lock would be renewed forever."""
+def _handle_or_reject(reference: Callable[[], Any], name: str, *args: Any, **options: Any) -> None:
+    """Run a request's handler of a failure, and make the task a dead letter if the handler raises.
+
+    That happens while the result backend is down. Celery then never settles the task, and its lock
+    would be renewed forever.
+    """
     request = reference()
     try:
-        type(request).on_failure(request, *args, **options)
+        getattr(type(request), name)(request, *args, **options)
     except Exception as error:
-        request.message.release(f"the worker could not record the task's failure: {error!r}")
+        request.message.reject_reason = f"its failure could not be recorded: {error!r}"
+        request.message.on_reject(requeue=False)
         raise
 
 
