@@ -232,7 +232,8 @@ class LogDirectory:
             if name.endswith(DELETED_SUFFIX):
                 self.trash.take([path], self.config.deleted_log_keep_ms)
             elif name.endswith(TEMPORARY_SUFFIX):
-                self._files.remove(path)
+                with suppress(FileNotFoundError):  # Writing the identity has reused the name.
+                    self._files.remove(path)
             elif LogKey.of_folder(name) is not None:
                 for inner in self._files.list_directory(path):
                     if inner.endswith(DELETED_SUFFIX):

@@ -67,6 +67,18 @@ def test_a_directory_of_another_node_cluster_or_newer_format_is_refused_unchange
     assert changing.isdisjoint(name for name, _ in files.operations)
 
 
+def test_a_directory_opens_after_a_crash_while_its_identity_was_written() -> None:
+    files = MemoryFiles()
+    files.faults.append(Fault("rename", "*identity*", ENOSPC, times=1))
+    files.faults.append(Fault("remove", "*identity*", ENOSPC, times=1))
+    with pytest.raises(DirectoryOfflineError):
+        open_directory(files)
+    files.faults.clear()
+    assert files.list_directory(PATH) == ["identity.tmp"]
+    assert open_directory(files).clean_shutdown
+    assert "identity.tmp" not in files.list_directory(PATH)
+
+
 def test_a_damaged_or_missing_identity_is_not_guessed() -> None:
     appender = Appender()
     appender.append(make_batch())
