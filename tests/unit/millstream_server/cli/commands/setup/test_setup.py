@@ -30,6 +30,7 @@ def test_the_package_has_the_units_of_the_repository():
     assert contents(systemd.UNITS) == contents(ROOT / "deploy/systemd"), "copy the changed units"
 
 
+@pytest.mark.slow
 def test_systemd_accepts_the_printed_units(tmp_path, capsys):
     analyze = installed("systemd-analyze", "systemd")
     for name in contents(systemd.UNITS):
