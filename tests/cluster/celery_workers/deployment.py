@@ -14,7 +14,7 @@ from typing import Any
 from celery import Celery
 
 import millstream.celery  # noqa: F401
-from millstream import Admin, Consumer, ConsumerRecord
+from millstream import Admin, Consumer, ConsumerRecord, NewTopic, Producer
 from tests.waiting import LIMIT_S, wait_until
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -151,6 +151,19 @@ class Deployment:
     def waiting(self, queue: str = "celery") -> int:
         with self.app.connection() as connection:
             return connection.default_channel.queue_declare(queue, passive=True).message_count
+
+    def delete_topic(self, queue: str) -> None:
+        """Delete a queue's topic, and wait until the only broker knows that.
+
+        Until then, the broker still appends to the topic. It learns of changes in order, so it
+        knows of the deletion once it appends to a later topic.
+        """
+        later = f"{self.namespace}-later"
+        with Admin(bootstrap_servers=self.servers) as admin:
+            admin.delete_topics([f"{self.namespace}.{queue}"])
+            admin.create_topics([NewTopic(later, 1)])
+        with Producer(bootstrap_servers=self.servers) as producer:
+            producer.send_and_wait(later, b"")
 
     def dead_letters(self, count: int) -> list[ConsumerRecord]:
         self.wait_for_count("dead_letters", count)

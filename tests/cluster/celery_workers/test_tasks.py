@@ -12,7 +12,7 @@ from celery.exceptions import TimeLimitExceeded
 from kombu import Exchange, Queue
 from kombu.exceptions import ChannelError, OperationalError
 
-from millstream import Admin, Producer
+from millstream import Producer
 from tests.cluster.celery_workers.deployment import LATE
 from tests.suites import cases
 from tests.waiting import LIMIT_S, wait_until
@@ -218,8 +218,7 @@ def test_a_task_is_sent_after_its_topic_was_deleted(deploy):
     worker = site.start_worker()
     site.send("mark", "before")
     site.wait_for_starts("before")
-    with Admin(bootstrap_servers=site.servers) as admin:
-        admin.delete_topics([f"{site.namespace}.celery"])
+    site.delete_topic("celery")
     site.send("mark", "after")
     site.wait_for_starts("after")
     worker.stop(signal.SIGINT)
@@ -242,10 +241,10 @@ def test_a_message_for_two_queues_is_stored_once_in_each_after_one_topic_was_del
     site = deploy()
     exchange = Exchange("both", "fanout")
     queues = [Queue(name, exchange) for name in ("kept", "deleted")]
-    with site.app.connection() as connection, Admin(bootstrap_servers=site.servers) as admin:
+    with site.app.connection() as connection:
         producer = connection.Producer(exchange=exchange)
         producer.publish("first", declare=queues)
-        admin.delete_topics([f"{site.namespace}.deleted"])
+        site.delete_topic("deleted")
         producer.publish("second", retry=True)
     assert (site.waiting("kept"), site.waiting("deleted")) == (2, 1)
 
