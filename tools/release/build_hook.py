@@ -30,8 +30,12 @@ class TrackedFilesHook(BuildHookInterface):
     def _tracked(self) -> list[str]:
         if not Path(self.root, ".git").exists():
             return []
+        # If RE2 is installed, it matches the patterns, and it rejects as many as the whole
+        # repository has files. Only the files that the target can include are therefore listed.
+        paths = ["pyproject.toml", *self.build_config.only_include.values()]
         try:
-            listed = subprocess.check_output(["git", "ls-files", "-z"], cwd=self.root, text=True)
+            command = ["git", "ls-files", "-z", "--", *paths]
+            listed = subprocess.check_output(command, cwd=self.root, text=True)
         except (OSError, subprocess.CalledProcessError) as error:
             problem = f"Git cannot list the tracked files: {error}"
             if self.target_name == "sdist":
