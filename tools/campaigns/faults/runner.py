@@ -89,6 +89,9 @@ class Campaign:
             self._heal_all()
             settled_s, problems = self._settle()
             self.healed_s = time.monotonic()
+            if world.disturbed:
+                # Leadership returns to a recovered broker, however long its recovery took.
+                world.disturbed.append((self.healed_s - settled_s, self.healed_s))
             if backups:
                 backups.begin_checks()
             self.say("stopping the clients")

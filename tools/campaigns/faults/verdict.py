@@ -36,7 +36,7 @@ from tools.campaigns.faults.world import (
 )
 
 # A record acknowledged with acks=1 is safe only after it is replicated. Its loss is excused if a
-# fault was active within this many seconds.
+# fault or the final recovery was in progress within this many seconds.
 _ALONE_S = 20.0
 _LOST = ("lost-write", "unseen")
 _REORDERED = (

@@ -86,8 +86,8 @@ class World:
     # For each held process, the fault that holds it.
     held: dict[str, str] = field(default_factory=dict)
     leader_losses: list[LeaderLoss] = field(default_factory=list)
-    # The start and end of every fault in monotonic seconds, for guarantees that hold only without
-    # faults.
+    # The start and end of every fault and of the final recovery in monotonic seconds, for the
+    # guarantees that hold only without faults.
     disturbed: list[tuple[float, float]] = field(default_factory=list)
     ended_alone: Counter[str] = field(default_factory=Counter)
     # Clients that crashed without a fault, because the SDK raised an unexpected exception type.
