@@ -107,7 +107,8 @@ class ClassicMember(KafkaMember):
         )
         if synced is None or synced.error_code:
             return None
-        self._generations.synced(generation, self.name, synced.assignment)
+        identity = self.instance_id or joined.member_id
+        self._generations.synced(generation, identity, synced.assignment)
         places = _places_in(synced.assignment)
         return Membership(joined.member_id, generation, session_end_ms, places)
 
@@ -120,7 +121,8 @@ class ClassicMember(KafkaMember):
             for number, member_id in enumerate(member_ids)
             if (places := self.places[number :: len(member_ids)])
         }
-        self._generations.proposed(generation, {_name_of(key): one for key, one in given.items()})
+        identities = {one.member_id: one.group_instance_id or one.member_id for one in members}
+        self._generations.proposed(generation, {identities[key]: one for key, one in given.items()})
         return [{"member_id": key, "assignment": one} for key, one in given.items()]
 
     async def _send_heartbeats(self, current: Membership) -> None:

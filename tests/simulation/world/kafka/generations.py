@@ -10,8 +10,9 @@ from tests.simulation.world.group_history import GroupHistory
 
 
 class Generations:
-    """The generations of one classic group. Members are identified by name, because the ids of
-    static members change."""
+    """The generations of one classic group. In assignments, a static member is identified by its
+    instance id, because its member id changes. Any other member is identified by its member id,
+    because a generation may have it both from before and from after its restart."""
 
     def __init__(self, history: GroupHistory) -> None:
         self._history = history
