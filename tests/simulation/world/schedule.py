@@ -342,6 +342,8 @@ class _Schedule:
             self._until(is_current, _STABLE_S, "backup-stuck")
         if backup.awaits_cleanup if backup else self._plan.tiering:
             self._until(lambda: not self._garbage(), _STABLE_S, "garbage-stays")
+        # A request of the operator can outlast the faults, and may have just moved a leader.
+        self._until(self._settled, _DRAIN_S, "not-settled")
         self._read_again()
         for reader in self._readers:
             reader.until = self._end_of(reader.topic, reader.partition)
