@@ -12,6 +12,7 @@ from tests.suites import cases
 REACHED = {
     "unreliable-archive": {"archive_failed_gets", "archive_slow_requests"},
     "deposed-uploaders": {"deposed_uploads", "abandoned_objects_deleted", "archived_merges"},
+    "refused-commits": {"archive_failed_puts", "abandoned_objects_deleted"},
     "archived-transactions": {"archived_aborts", "manifests_with_pages"},
     "archived-records-deleted": {"archived_trims", "archived_partitions_deleted"},
     "disk-replaced": {"restarts_at_local_start"},

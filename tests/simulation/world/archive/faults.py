@@ -10,8 +10,9 @@ from tests.simulation.world.administration import Operator
 from tests.simulation.world.plan import Fault, TopicPlan
 from tests.simulation.world.world import World
 
+_MANIFEST = ".head.json"
 # Parts of the keys that a leader writes for one commit, in order. ``Fault.second`` selects one.
-_STAGES = (".parquet", ".head.json", "/topics/")
+_STAGES = (".parquet", _MANIFEST, "/topics/")
 _UNRELIABLE = Faults(delay_ms=(1, 30))
 
 
@@ -45,11 +46,15 @@ class ArchiveFaults:
         """Some requests fail, and deletions fail in part. With a stage, the downloads of all keys
         that contain it fail instead."""
         if fault.stage:
-            failing = self._archive.failing_downloads
-            failing[fault.stage] = self._world.loop.now + fault.lasts_s
+            self._archive.failing_keys["get", fault.stage] = self._world.loop.now + fault.lasts_s
             return f"the downloads of {fault.stage} fail for {fault.lasts_s:.2f} s"
         faults = replace(_UNRELIABLE, fail=0.05 + fault.amount / 4)
         return self._disturb(fault, faults, "fails requests")
+
+    def archive_refuses_manifests(self, fault: Fault) -> str:
+        """Segments are uploaded, but every commit fails."""
+        self._archive.failing_keys["put", _MANIFEST] = self._world.loop.now + fault.lasts_s
+        return f"the uploads of manifests fail for {fault.lasts_s:.2f} s"
 
     def archive_loses_responses(self, fault: Fault) -> str:
         """Some requests fail although they have taken effect, or will do so later."""
@@ -141,4 +146,4 @@ class ArchiveFaults:
         """Undo all faults."""
         self._archive.faults.clear()
         self._archive.before_put.clear()
-        self._archive.failing_downloads.clear()
+        self._archive.failing_keys.clear()

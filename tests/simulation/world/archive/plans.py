@@ -72,6 +72,13 @@ def _interrupted_commits(random: Random) -> Plan:
     return tiered(plan, random.choice(_LOCAL_RETENTION_MS))
 
 
+def _refused_commits(random: Random) -> Plan:
+    """Commits fail for so long that some waiting segments are never merged again. Only a retry can
+    archive these segments."""
+    refusing = Fault(random.uniform(2, 4), "archive_refuses_manifests", lasts_s=10.0)
+    return tiered(scene_plan([refusing], _WRITER), 1)
+
+
 def _disk_replaced(random: Random) -> Plan:
     """A broker with an empty disk replicates only the local part of the log, and then leads."""
     faults = [
@@ -152,6 +159,7 @@ ARCHIVE_SCENES: dict[str, Callable[[Random], Plan]] = {
         _archived_records_deleted,
         _disk_replaced,
         _interrupted_commits,
+        _refused_commits,
         _power_while_evicting,
         _retention_across_tiers,
         _tiering_switched_off,

@@ -38,13 +38,15 @@ class SimArchive:
         self.faults: dict[str, list[Faults]] = defaultdict(list)
         # Faults that each wait until a host is about to write a key that contains a text.
         self.before_put: list[tuple[str, Callable[[str], object]]] = []
-        # Until when the downloads of the keys that contain a text fail.
-        self.failing_downloads: dict[str, float] = {}
+        # Until when an operation fails for the keys that contain a text.
+        self.failing_keys: dict[tuple[str, str], float] = {}
 
-    def fails_download(self, key: str) -> bool:
-        """Return True if a fault prevents the download of an object."""
-        now = self.world.loop.now
-        return any(text in key and now < until for text, until in self.failing_downloads.items())
+    def fails(self, operation: str, key: str) -> bool:
+        """Return True if a fault prevents an operation on an object."""
+        return any(
+            failing == operation and text in key and self.world.loop.now < until
+            for (failing, text), until in self.failing_keys.items()
+        )
 
     def connect(self, process: Process) -> MemoryStore:
         """Return the store of a broker's process."""
@@ -74,8 +76,8 @@ class _Store(MemoryStore):
         count, objects = self._archive.world.count, self.bucket.objects
         existed = key in objects
         try:
-            if operation == "get" and self._archive.fails_download(key):
-                raise StoreError(StoreErrorCause.UNREACHABLE, "injected fault (download)")
+            if self._archive.fails(operation, key):
+                raise StoreError(StoreErrorCause.UNREACHABLE, f"injected fault ({operation})")
             return await super()._apply(operation, key, effect)
         except MissingObjectError:
             raise
