@@ -34,7 +34,8 @@ class RuleValues(Protocol):
 class WindowVerdict(Struct):
     """The outcome of one window, before ``AlertDelays`` applies the rule's delays to it."""
 
-    #: The groups that are not in ``RuleState.active``, and whose condition holds.
+    #: The groups that are not in ``RuleState.active``, and whose condition holds. This includes
+    #: the pending groups that late lines show to have lasted long enough.
     fired: dict[Key, Alert] = {}
     #: Each active group whose condition is absent, with its entry for ``RuleState.covered_ms``.
     resolved: dict[Key, int] = {}

@@ -12,7 +12,8 @@ window in which the condition is known to hold fires an alert, and only a comple
 
 An interruption may be an illusion, because a sender that flushes every 30 seconds leaves the newest
 windows empty. An interrupted group therefore stays in ``RuleState.pending`` for as long as late
-lines count, and continues its period if they fill the first window that seemed to lack them.
+lines count, and continues its period if they fill the first window that seemed to lack them. Late
+lines that fill the windows just before a period make it begin earlier.
 """
 
 from collections.abc import Sequence

@@ -5,7 +5,7 @@ percentile, and it resolves nothing. If a sender is 40 seconds behind, only the 
 40 seconds ago exceed the threshold. Its alert is held for as long as such late lines keep arriving.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from millstream_server.alerts.decisions.condition import (
     RuleCondition,
@@ -38,6 +38,15 @@ class ThresholdCondition(RuleCondition):
                 newest_ms[key] = judged.end_ms
                 if key not in active and key not in verdict.fired:
                     verdict.fired[key] = alert_for(values, judged, key, judged.groups[key].labels)
+        windows = {judged.end_ms: judged for judged in (*earlier, window)}
+        for key, pending in state.pending.items():
+            if period := self._extended_period(key, pending, windows):
+                pending.since_ms = period[0].end_ms
+                verdict.has_changed = True
+                if period[-1].end_ms - pending.since_ms >= state.rule.for_ms:
+                    active.pop(key, None)
+                    newest_ms[key] = period[-1].end_ms
+                    verdict.fired[key] = alert_for(values, period[0], key, pending.labels)
         for key, alert in verdict.fired.items():
             self._hold(alert, newest_ms[key], window.end_ms)
             verdict.confirmed_ms[key] = newest_ms[key]
@@ -54,15 +63,40 @@ class ThresholdCondition(RuleCondition):
         return verdict
 
     def _exceeding(self, window: QueryWindow) -> Iterator[Key]:
-        state = self._state
-        rule = self._state.rule
-        is_reliable = window.is_complete or rule.statistic.partition("(")[0] in _MONOTONIC
-        if not is_reliable or window.end_ms <= state.floor_ms:
+        if not self._is_evidence(window):
             return
-        for key, group in window.groups.items():
-            is_above = group.value is not None and group.value > rule.above
-            if is_above and window.end_ms > state.covered_ms.get(key, 0):
+        for key in window.groups:
+            if self._is_above(window, key) and window.end_ms > self._state.covered_ms.get(key, 0):
                 yield key
+
+    def _is_evidence(self, window: QueryWindow) -> bool:
+        state = self._state
+        is_reliable = window.is_complete or state.rule.statistic.partition("(")[0] in _MONOTONIC
+        return is_reliable and window.end_ms > state.floor_ms
+
+    def _is_above(self, window: QueryWindow, key: Key) -> bool:
+        group = window.groups.get(key)
+        return (
+            group is not None and group.value is not None and group.value > self._state.rule.above
+        )
+
+    def _extended_period(
+        self, key: Key, pending: Alert, windows: Mapping[int, QueryWindow]
+    ) -> list[QueryWindow]:
+        """If late lines have filled the windows just before a pending group's period, return the
+        windows of the longer period that exceed the threshold, oldest first."""
+
+        def exceeds(end_ms: int) -> bool:
+            window = windows.get(end_ms)
+            return window is not None and self._is_evidence(window) and self._is_above(window, key)
+
+        since_ms = pending.since_ms
+        while exceeds(since_ms - self._step_ms):
+            since_ms -= self._step_ms
+        if since_ms == pending.since_ms:
+            return []
+        ends = range(since_ms, pending.absent_ms or max(windows) + 1, self._step_ms)
+        return [windows[end_ms] for end_ms in ends if exceeds(end_ms)]
 
     def _hold(self, alert: Alert, exceeded_ms: int, end_ms: int) -> bool:
         """Keep an alert firing while late lines arrive, because the newest window of a delayed

@@ -91,6 +91,38 @@ def test_a_period_that_late_lines_have_continued_survives_a_failover():
     assert world.run(300) == [("firing", "group", 205)]
 
 
+@pytest.mark.parametrize(("late_s", "firing_s"), [(0, 45), (25, 45), (50, 55), (55, 60)])
+def test_late_lines_just_before_a_period_extend_it(late_s, firing_s):
+    world = World(for_ms=40_000)
+    world.log(1, late_s=late_s)
+    world.log(21)
+    firing, resolution = world.run(200)
+    assert (firing, resolution[0]) == (("firing", "group", firing_s), "resolved")
+
+
+@pytest.mark.parametrize("late_s", [25, 55])
+def test_a_period_that_late_lines_extend_too_little_fires_nothing(late_s):
+    world = World(for_ms=50_000)
+    world.log(1, late_s=late_s)
+    world.log(21)
+    assert (world.run(200), world.machine.state.pending) == ([], {})
+
+
+def test_late_lines_do_not_extend_a_period_across_an_interruption():
+    world = World(for_ms=30_000)
+    world.log(1, late_s=45)
+    world.log(36)
+    assert world.run(200) == []
+
+
+def test_an_extended_period_that_has_ended_does_not_join_the_next():
+    world = World(for_ms=30_000, window_ms=10_000)
+    world.log(20, late_s=29)
+    world.log(26)
+    world.log(47, late_s=4)
+    assert world.run(200) == []
+
+
 def test_a_sender_that_is_behind_fires_once_its_own_windows_have_lasted():
     world = World(for_ms=60_000)
     log_steadily(world, 1, 200, late_s=40)
