@@ -220,8 +220,15 @@ class SubscribeHandler:
         try:
             async for response in call:
                 yield response.gap if response.HasField("gap") else list(response.records)
-        except grpc.RpcError as error:
-            raise error_of(error) from None
+        except grpc.RpcError as call_error:
+            error = error_of(call_error)
+            if error.reason != Reason.UNAVAILABLE:
+                raise error from None
+            # Without the leader's name, the client would suspect its own connection.
+            message = f"broker {leader}, the leader of partition {numbers[0]}, is unavailable"
+            raise ServiceError(
+                error.reason, f"{message}: {error.message}", indeterminate=error.indeterminate
+            ) from None
         finally:
             call.cancel()
 

@@ -371,6 +371,13 @@ async def test_a_subscription_waits_for_the_leader_that_is_being_elected(
     assert [record.value for record in await asyncio.wait_for(reading, 10)] == [b"v"]
 
 
+async def test_a_subscription_names_the_leader_that_it_cannot_reach(pair):
+    await pair[1].stop()
+    error = await failure(subscribe(pair[0], start=EARLIEST))
+    assert error.reason == "UNAVAILABLE"
+    assert error.message.startswith("broker 2, the leader of partition 1, is unavailable: ")
+
+
 async def test_a_topic_that_was_made_elsewhere_a_moment_ago_is_found(
     pair: tuple[BrokerNode, BrokerNode], metadata: FakeMetadata
 ) -> None:
