@@ -104,7 +104,22 @@ class PublishHandler:
         topic = self._routing.image.topic(name)
         if topic is None or topic.internal:
             topic = await self.writable_topic(name, caller)
-        batches = batches_of_lines(lines, times)
+        return await self._publish_batches(topic, partition, batches_of_lines(lines, times), caller)
+
+    async def publish_copies(
+        self, name: str, partition: int, records: Sequence[pb.PublishRecord], caller: Caller
+    ) -> None:
+        """Like ``publish``, for copies of stored records that are within the topic's size limit.
+        This broker builds the batches, so a checksum protects them on their way to the leader."""
+        self._appender.check_open()
+        topic = await self.writable_topic(name, caller)
+        times = [self._clock.wall_ms()] * len(records)
+        batches = batches_of_records(*_columns(records), times, pb.PublishRequest())
+        await self._publish_batches(topic, partition, batches, caller)
+
+    async def _publish_batches(
+        self, topic: TopicState, partition: int, batches: list[bytes], caller: Caller
+    ) -> int:
         size = sum(map(len, batches))
         self._check_size(size)
         self._appender.budget.take(size, self._config.throttle_retry_ms)

@@ -24,9 +24,8 @@ from millstream_server.runtime.transport.client_tasks import results_of
 
 _log = structlog.get_logger()
 _READ_BYTES = 1024 * 1024
-_PUBLISH_TIMEOUT_MS = 10_000
-# The space that a `Publish` request needs besides its only record.
-_REQUEST_BYTES = 512
+# The space that a batch needs besides its only record.
+_BATCH_OVERHEAD_BYTES = 512
 
 # A record of the queue's topic, and its copy.
 _Letter = tuple[broker_pb.SubscribedRecord, broker_pb.PublishRecord]
@@ -128,7 +127,7 @@ class DeadLetterWriter:
             (queue_headers.OFFSET, str(record.offset)),
         ):
             copy.headers.add(name=name, value=text.encode())
-        if copy.ByteSize() > RECORD_BYTES_MAX - _REQUEST_BYTES:
+        if copy.ByteSize() > RECORD_BYTES_MAX - _BATCH_OVERHEAD_BYTES:
             # No setting would make space for the new headers, and the record matters more.
             del copy.headers[original_count:]
         size = len(copy.key) + len(copy.value)
@@ -150,19 +149,14 @@ class DeadLetterWriter:
     ) -> ServiceError | None:
         """Append copies to a partition of the dead-letter topic. Return the error if this fails."""
         erasure_count = len(self._context.cluster.image.backups.erasures)
-        publish = broker_pb.PublishRequest(
-            topic=request.dead_letter_topic,
-            partition=partition,
-            records=[copy for _, copy in letters],
-            acks=broker_pb.ACKS_ALL,
-            timeout_ms=_PUBLISH_TIMEOUT_MS,
-        )
+        topic = request.dead_letter_topic
+        copies = [copy for _, copy in letters]
         try:
-            await self._publisher.publish(publish, caller)
+            await self._publisher.publish_copies(topic, partition, copies, caller)
             if len(self._context.cluster.image.backups.erasures) > erasure_count:
                 await self._warn_of_erased(request, letters, erasure_count)
         except ServiceError as error:
-            return ServiceError(error.reason, f"{publish.topic}-{partition}: {error.message}")
+            return ServiceError(error.reason, f"{topic}-{partition}: {error.message}")
         return None
 
     async def _warn_of_erased(

@@ -4,6 +4,8 @@ import pytest
 
 from millstream.record import queue_headers
 from millstream_protocol.errors import ServiceError
+from millstream_server.broker.produce import publish_handler
+from millstream_server.broker.produce.batch_forwarding import forward_batches
 from tests.fakes.broker_node import BrokerNode
 
 
@@ -58,6 +60,29 @@ async def test_a_deleted_record_is_missing_instead_of_copied(leader):
     await leader.delete_before(1)
     written = await leader.bury(0, 1)
     assert (list(written.missing_offsets), list(written.written_offsets)) == ([0], [1])
+
+
+async def test_a_letter_that_is_corrupted_on_its_way_to_the_leader_is_rejected(
+    leader, tmp_path_factory, monkeypatch
+):
+    def corrupting(channel, topic_id, partition, batches, *others):
+        flipped = [batch.replace(b"job-1", b"job-0") for batch in batches]
+        return forward_batches(channel, topic_id, partition, flipped, *others)
+
+    other = BrokerNode(leader.metadata, tmp_path_factory.mktemp("broker"), node_id=2)
+    try:
+        await other.start()
+        failed = leader.metadata.create_topic("jobs.failed", [2])
+        await other.until_leading("jobs.failed")
+        await leader.append(b"job-1")
+        with monkeypatch.context() as patch:
+            patch.setattr(publish_handler, "forward_batches", corrupting)
+            with pytest.raises(ServiceError, match="CORRUPT_BATCH"):
+                await leader.bury(0)
+        assert list((await leader.bury(0)).written_offsets) == [0]
+        assert [copy.value for copy in (await leader.scan(topic_id=failed)).records] == [b"job-1"]
+    finally:
+        await other.stop()
 
 
 async def test_an_unreachable_partition_does_not_block_the_letters_for_another(
