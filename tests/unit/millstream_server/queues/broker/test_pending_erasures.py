@@ -47,13 +47,13 @@ async def test_a_record_of_another_leader_epoch_is_not_erased(leader, erase):
 
 
 async def test_an_erasure_during_the_append_of_a_copy_is_reported(leader, erase, monkeypatch):
-    publish = PublishHandler.publish
+    publish = PublishHandler.publish_copies
 
     async def publish_during_erasure(*arguments):
         erase(0)
         return await publish(*arguments)
 
-    monkeypatch.setattr(PublishHandler, "publish", publish_during_erasure)
+    monkeypatch.setattr(PublishHandler, "publish_copies", publish_during_erasure)
     await leader.node.lead("jobs.failed")
     await leader.append(b"secret")
     with capture_logs() as lines:
