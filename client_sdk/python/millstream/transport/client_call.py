@@ -33,6 +33,8 @@ _CODE_BY_RESET = {
     ErrorCode.ENHANCE_YOUR_CALM: _S.RESOURCE_EXHAUSTED,
     ErrorCode.INADEQUATE_SECURITY: _S.PERMISSION_DENIED,
 }
+# uvloop's clock counts whole milliseconds, so a deadline that has passed can seem to be ahead.
+_CLOCK_ERROR_S = 0.002
 
 
 #: Receives the server's status, or OK for the headers of a response. Returns more trailers.
@@ -152,7 +154,8 @@ class ClientCall:
         else:
             known = code in ErrorCode.__members__.values()
             status = _CODE_BY_RESET.get(ErrorCode(code), _S.INTERNAL) if known else _S.INTERNAL
-            if status is _S.CANCELLED and self.time_remaining() == 0:
+            left_s = self.time_remaining()
+            if status is _S.CANCELLED and left_s is not None and left_s < _CLOCK_ERROR_S:
                 status = _S.DEADLINE_EXCEEDED  # the server noticed it first
             self._end(status, f"{reason} (HTTP/2 error {code})", [])
 

@@ -19,7 +19,11 @@ class NoChannel:
 
 @pytest.mark.parametrize(
     ("timeout_s", "code"),
-    [(0, grpc.StatusCode.DEADLINE_EXCEEDED), (60, grpc.StatusCode.CANCELLED)],
+    [
+        (0, grpc.StatusCode.DEADLINE_EXCEEDED),
+        (0.001, grpc.StatusCode.DEADLINE_EXCEEDED),
+        (60, grpc.StatusCode.CANCELLED),
+    ],
 )
 async def test_a_stream_cancelled_by_its_server_may_mean_the_deadline(
     timeout_s: float, code: grpc.StatusCode
