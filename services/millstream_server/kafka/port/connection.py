@@ -476,11 +476,16 @@ class Connection(asyncio.BufferedProtocol):
     def _write_responses(self) -> None:
         pieces, size = self._unwritten, self._unwritten_bytes
         self._unwritten, self._unwritten_bytes = [], 0
-        if pieces and not (self._client_left or self._transport.is_closing()):
-            if size < _PIECE_BYTES_MIN * len(pieces):
-                self._transport.write(b"".join(pieces))
-            else:
-                self._transport.writelines(pieces)
+        transport = self._transport
+        if not pieces or self._client_left or transport.is_closing():
+            return
+        if size < _PIECE_BYTES_MIN * len(pieces):
+            transport.write(b"".join(pieces))
+        else:
+            transport.writelines(pieces)
+            # Before Python 3.12.9 and 3.13.2, only this pauses the protocol after ``writelines``.
+            if not transport.is_closing():
+                transport.set_write_buffer_limits()
 
     def _write_and_count(self) -> None:
         self._write_responses()
