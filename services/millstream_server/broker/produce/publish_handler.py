@@ -101,9 +101,7 @@ class PublishHandler:
         times = _completed(lines.timestamps_ms, self._clock.wall_ms())
         if min(times) < 0 or max(times) > TIMESTAMP_MS_MAX:
             raise _timestamp_out_of_range()
-        topic = self._routing.image.topic(name)
-        if topic is None or topic.internal:
-            topic = await self.writable_topic(name, caller)
+        topic = await self.writable_topic(name, caller)
         return await self._publish_batches(topic, partition, batches_of_lines(lines, times), caller)
 
     async def publish_copies(
