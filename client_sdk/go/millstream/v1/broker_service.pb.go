@@ -2923,6 +2923,8 @@ type LogDirPartition struct {
 	SyncedEndOffset uint64 `protobuf:"varint,8,opt,name=synced_end_offset,json=syncedEndOffset,proto3" json:"synced_end_offset,omitempty"`
 	// Why the log is offline. Empty: it is online.
 	OfflineReason string `protobuf:"bytes,9,opt,name=offline_reason,json=offlineReason,proto3" json:"offline_reason,omitempty"`
+	// The latest leader epoch in the log, or 0 if the log has none. Unset: the broker is older than 0.5.0.
+	LastEpoch     *uint32 `protobuf:"varint,10,opt,name=last_epoch,json=lastEpoch,proto3,oneof" json:"last_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3018,6 +3020,13 @@ func (x *LogDirPartition) GetOfflineReason() string {
 		return x.OfflineReason
 	}
 	return ""
+}
+
+func (x *LogDirPartition) GetLastEpoch() uint32 {
+	if x != nil && x.LastEpoch != nil {
+		return *x.LastEpoch
+	}
+	return 0
 }
 
 // The partition whose uploads to resume.
@@ -3390,7 +3399,7 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x05 \x03(\v2\x1e.millstream.v1.LogDirPartitionR\n" +
 	"partitions\x12\x18\n" +
-	"\arefusal\x18\x06 \x01(\tR\arefusal\"\xc7\x02\n" +
+	"\arefusal\x18\x06 \x01(\tR\arefusal\"\xfa\x02\n" +
 	"\x0fLogDirPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12\x1c\n" +
@@ -3401,7 +3410,11 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\x10log_start_offset\x18\x06 \x01(\x04R\x0elogStartOffset\x12$\n" +
 	"\x0elog_end_offset\x18\a \x01(\x04R\flogEndOffset\x12*\n" +
 	"\x11synced_end_offset\x18\b \x01(\x04R\x0fsyncedEndOffset\x12%\n" +
-	"\x0eoffline_reason\x18\t \x01(\tR\rofflineReason\"\x92\x01\n" +
+	"\x0eoffline_reason\x18\t \x01(\tR\rofflineReason\x12\"\n" +
+	"\n" +
+	"last_epoch\x18\n" +
+	" \x01(\rH\x00R\tlastEpoch\x88\x01\x01B\r\n" +
+	"\v_last_epoch\"\x92\x01\n" +
 	"\x16ResumeArchivingRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x1c\n" +
@@ -3590,6 +3603,7 @@ func file_millstream_v1_broker_service_proto_init() {
 	}
 	file_millstream_v1_broker_service_proto_msgTypes[22].OneofWrappers = []any{}
 	file_millstream_v1_broker_service_proto_msgTypes[24].OneofWrappers = []any{}
+	file_millstream_v1_broker_service_proto_msgTypes[30].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -212,8 +212,8 @@ class AsyncAdmin:
 
         If ``partitions`` is None, every partition that needs an election gets one. A "preferred"
         election makes the first replica the leader if it is in the ISR. An "unclean" election
-        applies to partitions without a leader. It may elect a replica outside the ISR, which can
-        lose acknowledged records. Pass a mapping to choose that replica.
+        applies to partitions without a leader. It elects the available replica with the longest
+        log, which can lack acknowledged records. Pass a mapping to choose another replica.
 
         Raises EligibleLeadersNotAvailableError, or ElectionNotNeededError for an unclean election
         of a partition that has a leader.

@@ -42,6 +42,7 @@ def _log_dir(node_id: int, each: pb.LogDir) -> LogDirInfo:
         LogDirPartitionInfo(
             p.topic, p.topic_id, p.partition, p.size_bytes, p.segment_count,
             p.log_start_offset, p.log_end_offset, p.synced_end_offset, p.offline_reason,
+            p.last_epoch if p.HasField("last_epoch") else None,
         )
         for p in each.partitions
     )  # fmt: skip

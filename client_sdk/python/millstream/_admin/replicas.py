@@ -3,12 +3,13 @@
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
+from millstream._admin.longest_logs import find_longest_logs, leaderless_partitions
 from millstream._admin.operation import Operation, raise_failures
 from millstream._admin.topics import LINEARIZABLE, list_topics, resolve
 from millstream._admin.types import PartitionReassignments, ReassignmentInfo
 from millstream._client import methods
 from millstream._client.offsets import TopicPartition
-from millstream._errors import InvalidRequestError, MillstreamError
+from millstream._errors import ElectionNotNeededError, InvalidRequestError, MillstreamError
 from millstream._errors.status import from_reason
 from millstream.v1 import errors_pb2
 from millstream.v1 import metadata_service_pb2 as pb
@@ -33,6 +34,21 @@ async def elect_leaders(
         return await _elect_all(operation, kind)
     chosen = partitions if isinstance(partitions, Mapping) else dict.fromkeys(partitions)
     ids = await _topic_ids(operation, chosen)
+    if kind == "unclean":
+        undecided = {tp for tp, replica_id in chosen.items() if replica_id is None}
+        chosen = {**chosen, **await find_longest_logs(operation, undecided)}
+    elected, failures = await _elect_chosen(operation, kind, chosen, ids)
+    raise_failures(failures)
+    return elected
+
+
+async def _elect_chosen(
+    operation: Operation,
+    kind: str,
+    chosen: Mapping[TopicPartition, int | None],
+    ids: Mapping[str, bytes],
+) -> tuple[dict[TopicPartition, int], dict[TopicPartition, MillstreamError]]:
+    """Return the elected leaders, and the errors of the other partitions."""
     elected: dict[TopicPartition, int] = {}
     failures: dict[TopicPartition, MillstreamError] = {}
     for batch in _batches(list(chosen.items())):
@@ -50,12 +66,11 @@ async def elect_leaders(
                 failures[tp] = from_reason(result.error, result.message, result.retry)
             else:
                 elected[tp] = result.leader_id
-    raise_failures(failures)
-    return elected
+    return elected, failures
 
 
 async def _elect_all(operation: Operation, kind: str) -> dict[TopicPartition, int]:
-    elected: dict[TopicPartition, int] = {}
+    elected = await _elect_longest_logs(operation) if kind == "unclean" else {}
     names: dict[bytes, str] = {}
     while True:
         response = await _elect(operation, kind, [])
@@ -69,6 +84,22 @@ async def _elect_all(operation: Operation, kind: str) -> dict[TopicPartition, in
         # If nothing changed, another call will not change anything either.
         if not response.remaining or not response.results:
             return elected
+
+
+async def _elect_longest_logs(operation: Operation) -> dict[TopicPartition, int]:
+    """Give all leaderless partitions to their longest logs, unless they find a leader meanwhile."""
+    topics = await list_topics(operation, include_internal=True)
+    longest = await find_longest_logs(operation, leaderless_partitions(topics))
+    ids = {topic.name: topic.topic_id for topic in topics}
+    elected, failures = await _elect_chosen(operation, "unclean", longest, ids)
+    raise_failures(
+        {
+            tp: error
+            for tp, error in failures.items()
+            if not isinstance(error, ElectionNotNeededError)
+        }
+    )
+    return elected
 
 
 async def _elect(

@@ -141,6 +141,8 @@ class LogDirPartitionInfo:
     log_end_offset: int
     synced_end_offset: int
     offline_reason: str
+    # The latest leader epoch in the log, or None if the broker is older than 0.5.0.
+    last_epoch: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

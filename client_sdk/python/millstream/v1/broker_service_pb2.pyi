@@ -1455,6 +1455,7 @@ class LogDirPartition(_message.Message):
     LOG_END_OFFSET_FIELD_NUMBER: _builtins.int
     SYNCED_END_OFFSET_FIELD_NUMBER: _builtins.int
     OFFLINE_REASON_FIELD_NUMBER: _builtins.int
+    LAST_EPOCH_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name of the topic."""
     topic_id: _builtins.bytes
@@ -1473,6 +1474,8 @@ class LogDirPartition(_message.Message):
     """Offset after the last record that is known to be synced to this disk."""
     offline_reason: _builtins.str
     """Why the log is offline. Empty: it is online."""
+    last_epoch: _builtins.int
+    """The latest leader epoch in the log, or 0 if the log has none. Unset: the broker is older than 0.5.0."""
     def __init__(
         self,
         *,
@@ -1485,12 +1488,15 @@ class LogDirPartition(_message.Message):
         log_end_offset: _builtins.int = ...,
         synced_end_offset: _builtins.int = ...,
         offline_reason: _builtins.str = ...,
+        last_epoch: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "last_epoch", b"last_epoch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["log_end_offset", b"log_end_offset", "log_start_offset", b"log_start_offset", "offline_reason", b"offline_reason", "partition", b"partition", "segment_count", b"segment_count", "size_bytes", b"size_bytes", "synced_end_offset", b"synced_end_offset", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "last_epoch", b"last_epoch", "log_end_offset", b"log_end_offset", "log_start_offset", b"log_start_offset", "offline_reason", b"offline_reason", "partition", b"partition", "segment_count", b"segment_count", "size_bytes", b"size_bytes", "synced_end_offset", b"synced_end_offset", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__last_epoch: _TypeAlias = _typing.Literal["last_epoch"]  # noqa: Y015
+    _WhichOneofArgType__last_epoch: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__last_epoch) -> _WhichOneofReturnType__last_epoch | None: ...
 
 Global___LogDirPartition: _TypeAlias = LogDirPartition  # noqa: Y015
 

@@ -34,6 +34,7 @@ async def describe_log_dirs(
                 log_end_offset=log.written_end_offset,
                 synced_end_offset=log.synced_end_offset,
                 offline_reason=reason,
+                last_epoch=log.epochs.latest or 0,
             )
         )
     try:
