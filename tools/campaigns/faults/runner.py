@@ -20,6 +20,7 @@ from tools.campaigns.faults.fault import Fault, NotPossibleNow
 from tools.campaigns.faults.queues.workload import Queue
 from tools.campaigns.faults.schedule import Plan, Planned, draw
 from tools.campaigns.faults.transaction_ends import note_final_state, unstable_offsets
+from tools.campaigns.faults.unclean_elections import UncleanElections
 from tools.campaigns.faults.verdict import Verdict, reach_verdict
 from tools.campaigns.faults.world import FSYNC, GROUP, INPUT, PROCESSORS, World
 
@@ -67,8 +68,10 @@ class Campaign:
     def run(self) -> Verdict:
         """Run the campaign. Ctrl-C stops the faults early, but the results are still checked."""
         world, backups, alerts, plan = self.world, self.backups, self.alerts, self.plan
+        elections = UncleanElections(world)
         try:
             world.start()
+            elections.start()
             if backups:
                 backups.start()
             if alerts:
@@ -118,6 +121,7 @@ class Campaign:
             verdict.settled_s = settled_s
             return verdict
         finally:
+            elections.stop()
             if backups:
                 backups.stop()
             world.stop()
