@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.simulation.world.plan import SLOW_SYNC_S
 from tests.simulation.world.queues.plans import QUEUE_SCENES, draw_queue_plan
 from tests.simulation.world.scenes import draw_scene
 from tests.simulation.world.schedule import play
@@ -36,6 +37,16 @@ def test_a_queue_survives_random_faults(seed: int) -> None:
     report = play(plan)
     assert report.violations == [], tell(plan, report)
     assert report.counts["queue_accepted"] > 0
+
+
+@pytest.mark.full
+def test_a_queue_with_a_slow_disk_and_few_locks_finishes_its_backlog() -> None:
+    plan = draw_queue_plan(77756365)
+    assert plan.queue is not None
+    assert (plan.queue.locks_max, plan.queue.delayed_burst) == (10, 550)
+    assert SLOW_SYNC_S in plan.sync_s
+    report = play(plan)
+    assert report.violations == [], tell(plan, report)
 
 
 def test_without_faults_no_worker_loses_a_lock_and_a_seed_replays_exactly() -> None:

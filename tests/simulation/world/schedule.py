@@ -419,9 +419,12 @@ class _Schedule:
         self._until(self._settled, _DRAIN_S, "not-settled")
 
     def _finish_queue(self) -> None:
-        """Wait until the queue has no work, and begin to read its dead letters."""
+        """Wait until the queue has no work, and begin to read its dead letters. The time limit
+        applies to each job, because a slow disk and few locks make a backlog last for minutes."""
         jobs = self._plan.topics[0]
         ends = [self._end_of(jobs.name, number) for number in range(jobs.partitions)]
+        for count in range(1, sum(ends) + 1):
+            self._until(partial(self._queue.has_progressed, count, ends), _DRAIN_S, "queue-stuck")
         self._until(partial(self._queue.has_finished, ends), _DRAIN_S, "queue-stuck")
         self._until(self._settled, _DRAIN_S, "not-settled")
         self._readers += self._queue.read_dead_letters()
