@@ -1,6 +1,7 @@
 """The parts of the simulated world, each alone: loop, processes, threads, quorum."""
 
 import asyncio
+from contextvars import Context
 from random import Random
 from typing import Any
 
@@ -56,6 +57,24 @@ def test_a_wait_that_can_never_end_is_a_deadlock(loop: SimLoop) -> None:
 
     with pytest.raises(Deadlock):
         loop.run_until_complete(main())
+
+
+def test_a_task_with_an_empty_context_shares_the_clock_and_the_death_of_its_process(
+    loop: SimLoop,
+) -> None:
+    owner = process(loop, "owner")
+    times: list[float] = []
+
+    async def tick() -> None:
+        for _ in range(3):
+            times.append(loop.time())
+            await asyncio.sleep(1)
+
+    owner.run(lambda: loop.create_task(tick(), context=Context()))
+    loop.run_until(1.5)
+    owner.kill()
+    loop.run_until(10)
+    assert times == [owner.local_s(0), owner.local_s(1)]
 
 
 def test_clocks_of_processes_drift_and_begin_anywhere(loop: SimLoop) -> None:

@@ -232,11 +232,13 @@ class SimLoop(asyncio.AbstractEventLoop):
     def create_task(  # type: ignore[override]
         self, coro: Coroutine[Any, Any, Any], *, name: str | None = None, context: Any = None
     ) -> "asyncio.Task[Any]":
-        """See ``asyncio``."""
+        """See ``asyncio``. The task belongs to the current process, even with an empty context."""
+        process = CURRENT.get()
+        if context is not None and CURRENT not in context:
+            context.run(CURRENT.set, process)
         # Use a fixed name, because asyncio's default has a counter that is global to the
         # interpreter.
         task = asyncio.Task(coro, loop=self, name=name or "task", context=context)
-        process = CURRENT.get()
         if process is not None:
             process.tasks.append(task)
         return task
