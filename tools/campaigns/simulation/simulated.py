@@ -109,6 +109,8 @@ def play_on(
                 totals.add(report)
                 if report.violations:
                     if shrinks:
+                        names = ", ".join(sorted(report.names))
+                        progress(f"seed {plan.seed} failed with {names}; shrinking its schedule")
                         plan, report = shrink(plan, report, play, is_time_up=is_time_up)
                     progress(tell(plan, report))
                     if stops:
