@@ -48,6 +48,9 @@ class NonVotingPeriod:
         self._node_id = node_id
         self._votes = votes
         self._fail_stop = fail_stop
+        # A running node has its log in memory, so every notice refers to a loss before its start.
+        # The leader sends a notice for each rejection, and the last may arrive after the period.
+        self._is_loss_known = self.until > 0
 
     @property
     def until(self) -> int:
@@ -63,12 +66,11 @@ class NonVotingPeriod:
         return self.until > 0
 
     def begin(self, leader_id: int, leader_last_index: int, last_index: int) -> None:
-        """Begin the period, because the leader found that this node lost entries. Unless the period
-        had already begun, this stops the process, so that the operator learns that the disk lost
-        data."""
-        was_silent = self.until > 0
+        """Begin the period, because the leader found that this node lost entries. Unless the node
+        was non-voting at its start, this stops the process, so that the operator learns that the
+        disk lost data."""
         self._votes.set_non_voting_until(max(self.until, leader_last_index))
-        if not was_silent:
+        if not self._is_loss_known:
             self._fail_stop(
                 f"voter {self._node_id} lost entries that it had acknowledged to leader "
                 f"{leader_id}: its log now ends at index {last_index}, but later entries had been "

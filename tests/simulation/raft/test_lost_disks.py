@@ -173,6 +173,28 @@ def test_leader_tells_a_voter_whose_journal_was_cut_and_that_voter_heals():
     assert cluster[C].log == cluster[A].log
 
 
+def test_late_notice_of_a_known_loss_does_not_stop_a_voter_that_has_caught_up():
+    cluster = cluster_that_knows(5)
+    files = CrashFiles()
+    point = RecoveryPoint(A, cluster[A].term, cluster[A].last_index)
+    format_non_voting("/raft", "sim", C, cluster.ids, files, point)
+    restart(cluster, C, files)
+    # C rejects two heartbeats, and catches up before the leader reads the second rejection.
+    cluster.network.held.add((C, A))
+    cluster.step(rounds=2)
+    cluster.network.deliver(C, A, 1)
+    cluster.step()
+    assert cluster[C].core.non_voting_until == 0
+    put(cluster, 1)
+    cluster.network.deliver(C, A)
+    cluster.network.deliver(A, C)
+    assert cluster[C].core.non_voting_until == cluster[A].last_index
+    cluster.network.held.clear()
+    cluster.step()
+    assert cluster[C].core.non_voting_until == 0
+    assert cluster[C].log == cluster[A].log
+
+
 def test_voter_that_was_only_slow_is_not_told_that_it_lost_entries():
     cluster = cluster_that_knows(3)
     cluster.network.isolate(C, cluster.ids)
