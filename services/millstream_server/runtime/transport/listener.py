@@ -72,8 +72,8 @@ class TcpListener:
         self._tls = tls
         self._on_refused = on_refused
         self._sockets = bind_sockets(address, socket.SOCK_STREAM)
-        # The tasks that accept connections or set them up.
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._accept_tasks: list[asyncio.Task[None]] = []
+        self._set_up_tasks: set[asyncio.Task[None]] = set()
         self._limiter: ConnectionLimiter | None = None
         self.port: int = self._sockets[0].getsockname()[1]
 
@@ -88,21 +88,27 @@ class TcpListener:
         self._limiter = limiter
         if limiter is not None and self._tls is not None:
             limiter.allow_for_tls()
+        set_up = partial(self._set_up, new_connection, on_failed)
         for listener in self._sockets:
-            self._spawn(self._accept(listener, partial(self._set_up, new_connection, on_failed)))
+            self._accept_tasks.append(asyncio.create_task(self._accept(listener, set_up)))
 
     async def close(self) -> None:
         """Release the port. Established connections stay open."""
-        for task in self._tasks:
+        for task in self._accept_tasks:
             task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        # Without TLS, a set-up never waits for the client, and it must finish: if it is cancelled,
+        # uvloop closes the transport without notifying the protocol.
+        if self._tls is not None:
+            for task in self._set_up_tasks:
+                task.cancel()
+        await asyncio.gather(*self._accept_tasks, *self._set_up_tasks, return_exceptions=True)
         for listener in self._sockets:
             listener.close()
 
-    def _spawn(self, work: Coroutine[None, None, None]) -> None:
-        task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+    def _spawn(self, set_up: Coroutine[None, None, None]) -> None:
+        task = asyncio.create_task(set_up)
+        self._set_up_tasks.add(task)
+        task.add_done_callback(self._set_up_tasks.discard)
 
     async def _accept(
         self,
