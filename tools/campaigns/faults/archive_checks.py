@@ -2,10 +2,12 @@
 
 import asyncio
 from collections import Counter
+from collections.abc import Container, Iterable
 from contextlib import suppress
 
 from millstream import TopicPartition
 from millstream_server.archive.store.errors import StoreError
+from millstream_server.backup.format.names import is_backup_object
 from tests.checker.archives import Manifest, garbage
 from tests.checker.clients.notes import Key
 from tests.checker.history import History
@@ -25,14 +27,22 @@ def _manifests(world: World) -> dict[Key, Manifest | None]:
     }
 
 
-def archive_backlog(world: World) -> dict[str, int]:
+def without_later_backups(keys: Iterable[str], initial_keys: Container[str]) -> set[str]:
+    """Omit the objects that the backup has written since ``initial_keys`` were listed.
+
+    Alert rules keep storing checkpoints after the clients have stopped. Every round of the backup
+    therefore replaces objects, and some of them may be in their grace period at any time.
+    """
+    return {key for key in keys if key in initial_keys or not is_backup_object(key)}
+
+
+def archive_backlog(world: World, initial_keys: Container[str]) -> dict[str, int]:
     """Return the number of unpublished offsets of each partition, and 1 for each unused object.
-    Raises MillstreamError."""
+    ``initial_keys`` are the objects at the start of the wait. Raises MillstreamError."""
     try:
         manifests = _manifests(world)
         of_leaks = world.archive.manifest(world.ids[TIERED], 0) if TIERED in world.ids else None
-        # Listed first, so that the objects of later backup rounds do not look unused.
-        listed = set(world.archive.bucket.keys())
+        listed = without_later_backups(world.archive.bucket.keys(), initial_keys)
         backed_up = asyncio.run(backup_keys(world.archive.bucket.open()))
     except (ValueError, StoreError) as error:  # A slow reader can outlast the short grace period.
         return {str(error): 1}

@@ -107,7 +107,8 @@ class Campaign:
                 backups.wait()
             if world.archive:
                 self.say("waiting for the archive")
-                problems += _wait_for_none("the archive's backlog", partial(archive_backlog, world))
+                backlog = partial(archive_backlog, world, set(world.archive.bucket.keys()))
+                problems += _wait_for_none("the archive's backlog", backlog)
                 problems += _wait_for_none("pending evictions", partial(awaited_eviction, world))
             if alerts:
                 self.say("waiting for notifications")
