@@ -85,7 +85,8 @@ def test_no_file_has_the_text_after_an_erasure_and_no_restore_brings_it_back(tmp
             assert "erased 27 records from all replicas, the archive and its backup" in output
             assert f"millstream backup {separate.as_uri()}" in output
             assert files_with(SECRET, nodes, archive) == []
-        assert len(consumed(cluster, "logs.open")) == 81
+        # A commit returns before the partition has the transaction's marker.
+        wait_until(lambda: len(consumed(cluster, "logs.open")) == 81, pause_s=0.2)
         assert {name: consumed(cluster, name) for name in kept} == kept
         run(cluster, "backup", separate.as_uri())
         assert files_with(SECRET, separate) == []
