@@ -20,10 +20,12 @@ from millstream_protocol.v1 import raft_pb2 as wire
 from millstream_server.local_cluster import NodePlan
 from tests.cluster.quorum_target import CLUSTER_ID, QuorumTarget, refusal
 from tests.fakes.certificate_authority import Authority
+from tests.waiting import wait_until
 
 MIB = 1024 * 1024
 STREAM = "/millstream_server.v1.RaftService/SendMessages"
 NO_HTTP2 = "the client does not speak HTTP/2"
+REPLACED = ("ABORTED", "replaced by a newer stream")
 
 
 @pytest.fixture(scope="module", params=["tls", "plaintext"])
@@ -55,7 +57,20 @@ def hello(from_node_id: int, to_node_id: int, cluster_id: str = CLUSTER_ID) -> b
 
 
 def send(target: QuorumTarget, caller: int, frames: Sequence[bytes]) -> tuple[str, str]:
-    """Send frames to the leader on a voter's stream, and return the stream's final status."""
+    """Send frames to the leader on a voter's stream, and return the stream's final status.
+
+    The real voter reconnects after it loses its stream. If its new stream replaces this stream
+    before the leader has read the frames, they are sent again.
+    """
+
+    def status_unless_replaced() -> tuple[str, str] | None:
+        status = send_once(target, caller, frames)
+        return None if status == REPLACED else status
+
+    return wait_until(status_unless_replaced, "a stream that the real voter does not replace")
+
+
+def send_once(target: QuorumTarget, caller: int, frames: Sequence[bytes]) -> tuple[str, str]:
     held = threading.Event()
 
     def requests() -> Iterator[bytes]:
