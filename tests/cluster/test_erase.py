@@ -14,6 +14,7 @@ from millstream_server.erasure.broker import follow_ups, matches, pending_plans
 from millstream_server.storage.log.segments import DELETED_SUFFIX
 from tests.cluster.erasing import SECRET, client, command_runner, consumed, leak, write
 from tests.cluster.loki_pushes import as_json, push
+from tests.cluster.restored import committed_values
 from tests.cluster.uploads import post
 from tests.sealing import SEAL_AT_ONCE, wait_until_sealed
 from tests.stored_text import files_with
@@ -85,8 +86,8 @@ def test_no_file_has_the_text_after_an_erasure_and_no_restore_brings_it_back(tmp
             assert "erased 27 records from all replicas, the archive and its backup" in output
             assert f"millstream backup {separate.as_uri()}" in output
             assert files_with(SECRET, nodes, archive) == []
-        # A commit returns before the partition has the transaction's marker.
-        wait_until(lambda: len(consumed(cluster, "logs.open")) == 81, pause_s=0.2)
+        # This read waits for the transaction's marker, which can arrive after the commit returns.
+        assert len(committed_values("logs.open", bootstrap_servers=cluster.bootstrap_servers)) == 81
         assert {name: consumed(cluster, name) for name in kept} == kept
         run(cluster, "backup", separate.as_uri())
         assert files_with(SECRET, separate) == []
