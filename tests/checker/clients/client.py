@@ -36,7 +36,9 @@ from millstream import (
     MillstreamError,
     Producer,
     RebalanceListener,
+    TimedOutError,
     TopicPartition,
+    UnavailableError,
 )
 from tests.checker.clients.notes import IDEMPOTENT, PLAIN, Notes
 from tests.checker.clients.queue_clients import JobWriter, Worker
@@ -61,17 +63,13 @@ class Writer(Client):
     def run(self) -> None:
         """Write until told to stop, and replace the producer after a fatal error."""
         while not self.flags.stopping:
-            self._run_producer()
+            # An outage may last longer than a new producer waits for a broker.
+            with contextlib.suppress(UnavailableError, TimedOutError):
+                self._run_producer()
 
     def _run_producer(self) -> None:
         acks = self.options["acks"]
-        mark = IDEMPOTENT if acks == "all" else PLAIN
-        notes = self.open_notes(mark)
-        # Each value starts with the name of its notes file.
-        prefix = f"{self.name}.{self.incarnation}.{mark}:"
         patience_ms = int(self.options["patience"])
-        life = _Life(notes)
-        random = Random(prefix)
         producer = Producer(
             **self.connection,
             acks=acks,
@@ -80,6 +78,12 @@ class Writer(Client):
             max_block_ms=1_000,
             linger_ms=2,
         )
+        mark = IDEMPOTENT if acks == "all" else PLAIN
+        notes = self.open_notes(mark)
+        # Each value starts with the name of its notes file.
+        prefix = f"{self.name}.{self.incarnation}.{mark}:"
+        life = _Life(notes)
+        random = Random(prefix)
         per_tick = max(1, round(int(self.options["rate"]) * _TICK_S))
         number = 0
         due_s = time.monotonic()
