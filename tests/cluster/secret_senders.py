@@ -12,6 +12,7 @@ from time import sleep, time_ns
 from typing import NamedTuple
 
 import grpc
+from aiokafka.errors import KafkaConnectionError
 
 from millstream import MillstreamError, Producer, search
 from millstream.logging import MillstreamHandler
@@ -98,7 +99,17 @@ def _produce_in_kafka_transactions(target, lines):
     for number, kind in enumerate(_KAFKA_CLIENTS):
         values = [line.encode() for line in lines[number * size :][:size]]
         for commit in (False, True):
-            kind(target.kafka_servers, target.folder).transaction(TOPIC, values, commit)
+            _run_kafka_transaction(kind(target.kafka_servers, target.folder), values, commit)
+
+
+def _run_kafka_transaction(client, values, commit):
+    try:
+        client.transaction(TOPIC, values, commit)
+    except Aio.error as error:
+        # aiokafka does not retry if a broker is killed while it handles FindCoordinator.
+        if not isinstance(error.__cause__, KafkaConnectionError):
+            raise
+        client.transaction(TOPIC, values, commit)
 
 
 def _produce_in_kcat_transaction(target, lines):
