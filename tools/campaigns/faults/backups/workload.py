@@ -4,6 +4,7 @@ The backups are restored as they were when the last faults were still active, be
 an idle cluster could not split a transaction.
 """
 
+import json
 import shutil
 import threading
 import time
@@ -141,7 +142,8 @@ class Backups:
         return set(self._separate.glob("*/*/backups/tickets/*"))
 
     def _restore(self, backup: Path, node_count: int) -> None:
-        self._verify(backup)
+        # During the faults, a round may skip a partition, for example if its leader changes.
+        self._verify(backup, may_be_stale=True)
         topics = [*(topic for topic in FSYNC_TOPICS if topic in self._world.topics), *TOPICS]
         kind = backup.parent.name
         self._restored[kind] = restored = restore(backup, topics, node_count, self._random)
@@ -173,7 +175,23 @@ class Backups:
     def _search(self, *folders: Path) -> None:
         self._anomalies += [("not-erased", str(path)) for path in files_with(SECRET, *folders)]
 
-    def _verify(self, backup: Path) -> None:
-        code, output = self._commands.run("backup", "verify", backup.as_uri())
-        if code:
+    def _verify(self, backup: Path, *, may_be_stale: bool = False) -> None:
+        code, output = self._commands.run("backup", "verify", backup.as_uri(), "--format", "json")
+        if code == 0:
+            return
+        if not _is_only_stale(output):
             self._anomalies.append(("backup-corrupt", f"{backup}: {output}"))
+        elif may_be_stale:
+            self._world.counts["restored-stale-backups"] += 1
+        else:
+            self._anomalies.append(("backup-stale", f"{backup}: {output}"))
+
+
+def _is_only_stale(output: str) -> bool:
+    """Return True if `backup verify` has reported skipped partitions, and no other problem."""
+    try:
+        # The command's warnings surround its report.
+        report, _ = json.JSONDecoder().raw_decode(output, output.index("{"))
+    except ValueError:
+        return False
+    return bool(report.get("stalePartitionCount")) and not report["problems"]
