@@ -4,7 +4,6 @@ The backups are restored as they were when the last faults were still active, be
 an idle cluster could not split a transaction.
 """
 
-import json
 import shutil
 import threading
 import time
@@ -22,6 +21,7 @@ from tests.waiting import wait_until
 from tools.campaigns.faults.backups.commands import LIMIT_S, Commands
 from tools.campaigns.faults.backups.leaks import SECRET, TOPICS, Leaks, leak_anomalies
 from tools.campaigns.faults.backups.restoring import read_records, restore
+from tools.campaigns.faults.backups.verification import verify_backup
 from tools.campaigns.faults.world import FSYNC_TOPICS, World
 
 _PAUSE_S = (1.0, 10.0)
@@ -176,22 +176,8 @@ class Backups:
         self._anomalies += [("not-erased", str(path)) for path in files_with(SECRET, *folders)]
 
     def _verify(self, backup: Path, *, may_be_stale: bool = False) -> None:
-        code, output = self._commands.run("backup", "verify", backup.as_uri(), "--format", "json")
-        if code == 0:
-            return
-        if not _is_only_stale(output):
-            self._anomalies.append(("backup-corrupt", f"{backup}: {output}"))
-        elif may_be_stale:
+        state, output = verify_backup(self._commands, backup)
+        if state == "stale" and may_be_stale:
             self._world.counts["restored-stale-backups"] += 1
-        else:
-            self._anomalies.append(("backup-stale", f"{backup}: {output}"))
-
-
-def _is_only_stale(output: str) -> bool:
-    """Return True if `backup verify` has reported skipped partitions, and no other problem."""
-    try:
-        # The command's warnings surround its report.
-        report, _ = json.JSONDecoder().raw_decode(output, output.index("{"))
-    except ValueError:
-        return False
-    return bool(report.get("stalePartitionCount")) and not report["problems"]
+        elif state != "intact":
+            self._anomalies.append((f"backup-{state}", f"{backup}: {output}"))
