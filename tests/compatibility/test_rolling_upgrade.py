@@ -19,7 +19,7 @@ from tests.waiting import wait_until
 
 SOURCES = ("client_sdk/python", "services", "metadata_raft", "protos/python")
 # The upgrade from 0.1.0 is tested in tests/cluster/test_upgrade.py.
-RELEASES = {"0.2.0": "27fb9a8", "0.3.0": "deac5b1e", "0.4.0": "efb2eb77"}
+RELEASES = {"0.2.0": "27fb9a8", "0.3.0": "deac5b1e", "0.4.0": "efb2eb77", "0.5.0": "17baa92e"}
 
 pytestmark = pytest.mark.full
 
@@ -65,8 +65,8 @@ def test_no_write_is_lost_or_refused(release: str, tmp_path: Path) -> None:
             starts = {TopicPartition(TOPIC, number): 0 for number in range(PARTITIONS)}
             assert versions.count_released(cluster) == len(plan.nodes)
             # Earlier releases lack Loki's API and most kinds of search.
-            searched = SearchedTopic(cluster) if release == "0.4.0" else None
-            pushed = PushedTopic(cluster) if release == "0.4.0" else None
+            searched = SearchedTopic(cluster) if release >= "0.4.0" else None
+            pushed = PushedTopic(cluster) if release >= "0.4.0" else None
             load = Load(servers, 100)
             load.start()
             versions.upgrade()

@@ -160,7 +160,7 @@ if TYPE_CHECKING:
     )
     from millstream._search.sync_search import Search, search, search_counts
 
-__version__ = "0.5.0.dev0"
+__version__ = "0.6.0.dev0"
 
 # The module of each name. A test compares this with `__all__` and the imports above.
 _MODULES = {
