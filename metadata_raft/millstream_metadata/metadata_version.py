@@ -28,6 +28,8 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
 - Version 14 (release 0.5.0) adds ACLs for groups of users, the logins of single sign-on, and
   dashboards.
 - Version 15 (release 0.5.0) adds queues, with the topic ``__share_group_state``.
+- Version 16 (release 0.6.0) adds the handover of leaders, the identities of single sign-on, and
+  the cluster's record of clock jumps.
 """
 
 from collections.abc import Mapping
@@ -74,8 +76,12 @@ SINGLE_SIGN_ON_VERSION = 14
 DASHBOARDS_VERSION = 14
 #: The version from which all coordinators and leaders serve queues.
 QUEUES_VERSION = 15
+#: The version from which a leader hands a partition over before a planned move.
+HANDOVER_VERSION = 16
+#: The version that binds the users of single sign-on to their issuer and subject.
+IDENTITY_VERSION = 16
 #: The highest version that this software supports.
-LATEST_VERSION = 15
+LATEST_VERSION = 16
 
 #: The metadata version that introduced each field of ``MetadataCommand.kind``.
 COMMAND_VERSIONS: Mapping[str, int] = {
