@@ -606,6 +606,42 @@ class ProviderUser(_message.Message):
 Global___ProviderUser: _TypeAlias = ProviderUser  # noqa: Y015
 
 @_typing.final
+class ProviderAccount(_message.Message):
+    """The account at the identity provider to which a user name is bound (OpenID Connect Core 1.0, section 5.7). From metadata version 16
+    on, the first single sign-on with a name binds it. An account that the provider has renamed has several names.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    ISSUER_FIELD_NUMBER: _builtins.int
+    SUBJECT_FIELD_NUMBER: _builtins.int
+    DISPLAY_NAME_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The user's name."""
+    issuer: _builtins.str
+    """The claim `iss`."""
+    subject: _builtins.str
+    """The claim `sub`."""
+    display_name: _builtins.str
+    """A readable name if `name` is an id, and otherwise empty. Users may be able to choose it, so it never decides about access."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        issuer: _builtins.str = ...,
+        subject: _builtins.str = ...,
+        display_name: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["display_name", b"display_name", "issuer", b"issuer", "name", b"name", "subject", b"subject"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ProviderAccount: _TypeAlias = ProviderAccount  # noqa: Y015
+
+@_typing.final
 class ListUsersResponse(_message.Message):
     """The response of `ListUsers`."""
 
