@@ -76,7 +76,7 @@ SINGLE_SIGN_ON_VERSION = 14
 DASHBOARDS_VERSION = 14
 #: The version from which all coordinators and leaders serve queues.
 QUEUES_VERSION = 15
-#: The version from which a leader hands a partition over before a planned move.
+#: The version from which leaders hand over before planned moves, and missed trims are recorded.
 HANDOVER_VERSION = 16
 #: The version that binds the users of single sign-on to their issuer and subject.
 IDENTITY_VERSION = 16
@@ -119,6 +119,8 @@ COMMAND_VERSIONS: Mapping[str, int] = {
     "change_backups": BACKUP_VERSION,
     "attach_sources": BACKUP_VERSION,
     "set_node_log_topics": LOG_TOPICS_VERSION,
+    "complete_handover": HANDOVER_VERSION,
+    "record_trim": HANDOVER_VERSION,
 }
 
 

@@ -1978,6 +1978,8 @@ class ChangeSecurity(_message.Message):
     PROVIDER_USERS_FIELD_NUMBER: _builtins.int
     REMOVED_PROVIDER_USERS_FIELD_NUMBER: _builtins.int
     LOCAL_NAMES_FIELD_NUMBER: _builtins.int
+    PROVIDER_ACCOUNTS_FIELD_NUMBER: _builtins.int
+    REMOVED_PROVIDER_ACCOUNTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def credentials(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScramCredentialRecord]:
         """Credentials to add or replace."""
@@ -2022,6 +2024,14 @@ class ChangeSecurity(_message.Message):
     def local_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Names of local users that the provider's users cannot have. Each is kept while an ACL names it. Requires metadata version 14."""
 
+    @_builtins.property
+    def provider_accounts(self) -> _containers.RepeatedCompositeFieldContainer[_security_service_pb2.ProviderAccount]:
+        """Names to bind. The command fails if a name is bound to another account. Requires metadata version 16."""
+
+    @_builtins.property
+    def removed_provider_accounts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Names to unbind. This also removes their sessions."""
+
     def __init__(
         self,
         *,
@@ -2036,10 +2046,12 @@ class ChangeSecurity(_message.Message):
         provider_users: _abc.Iterable[_security_service_pb2.ProviderUser] | None = ...,
         removed_provider_users: _abc.Iterable[_builtins.str] | None = ...,
         local_names: _abc.Iterable[_builtins.str] | None = ...,
+        provider_accounts: _abc.Iterable[_security_service_pb2.ProviderAccount] | None = ...,
+        removed_provider_accounts: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acls", b"acls", "credentials", b"credentials", "local_names", b"local_names", "provider_users", b"provider_users", "quotas", b"quotas", "removed_acls", b"removed_acls", "removed_credentials", b"removed_credentials", "removed_provider_users", b"removed_provider_users", "removed_quotas", b"removed_quotas", "removed_token_ids", b"removed_token_ids", "tokens", b"tokens"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acls", b"acls", "credentials", b"credentials", "local_names", b"local_names", "provider_accounts", b"provider_accounts", "provider_users", b"provider_users", "quotas", b"quotas", "removed_acls", b"removed_acls", "removed_credentials", b"removed_credentials", "removed_provider_accounts", b"removed_provider_accounts", "removed_provider_users", b"removed_provider_users", "removed_quotas", b"removed_quotas", "removed_token_ids", b"removed_token_ids", "tokens", b"tokens"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
