@@ -16,6 +16,7 @@ from millstream_server.broker.replication.followed_partitions import FollowedPar
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.model.errors import StorageError
+from millstream_server.storage.model.producers import IDLE_PRODUCERS_KEPT, ProducerState
 
 _log = structlog.get_logger()
 _ANSWERED_POLL_S = 0.02
@@ -79,7 +80,7 @@ class Upkeep:
         for key in keys:
             replica = self._replicas.by_key.get(key)
             if replica is not None:
-                self._retain(replica)
+                self._retain(replica, expires_producers=due)
         if context.archiving.is_configured:
             await self._eviction.turn(is_freeing=is_freeing)
 
@@ -118,7 +119,7 @@ class Upkeep:
             took_ms = context.clock.monotonic_ms() - began_ms
             await asyncio.sleep((took_ms + 1 if more else context.config.upkeep_interval_ms) / 1000)
 
-    def _retain(self, replica: Replica) -> None:
+    def _retain(self, replica: Replica, *, expires_producers: bool = False) -> None:
         """Apply retention to a log, and notify its readers."""
         context = self._context
         log = replica.log
@@ -147,6 +148,22 @@ class Upkeep:
             lasting_bytes=lasting_bytes(context, replica),
         )
         context.writer.run(log, job, done)
+        if expires_producers:
+            self._expire_producers(replica, now_ms)
+
+    def _expire_producers(self, replica: Replica, now_ms: int) -> None:
+        log = replica.log
+        if len(log.producers) <= IDLE_PRODUCERS_KEPT:
+            return
+
+        def done(expired: dict[int, ProducerState] | None, error: StorageError | None) -> None:
+            if error is not None:
+                replica.note_failure(error)
+            elif expired:
+                log.forget_producers(expired)
+
+        job = partial(log.expire_producers, now_ms, replica.last_stable_offset)
+        self._context.writer.run(log, job, done)
 
     async def answered(self) -> None:
         """Wait until every append has its result. This polls, since only shutdown needs it."""

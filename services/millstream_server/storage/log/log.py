@@ -4,7 +4,7 @@
 offsets and their producer state. It delegates file operations to the other modules of this package.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 from millstream.record import BatchHeader
@@ -298,6 +298,12 @@ class Log(LogFiles):
             for producer_id in self.producers.forget_below(gone_below, silence_ms):
                 self._used_ms.pop(producer_id, None)
 
+    def forget_producers(self, expired: Mapping[int, ProducerState]) -> None:
+        """Remove the producers that ``expire_producers`` has returned from the staged state."""
+        self.producers.forget(expired)
+        for producer_id in expired:
+            self._used_ms.pop(producer_id, None)
+
     def must_sync(self, end_offset: int) -> bool:
         """Return True if an append that ends at this offset must be synced before it completes. Any
         thread may call this."""
@@ -417,6 +423,15 @@ class Log(LogFiles):
         return self.retention.retain(
             now_ms, end_offset, by_size=by_size, lasting_bytes=lasting_bytes
         )
+
+    def expire_producers(self, now_ms: int, stable_offset: int) -> dict[int, ProducerState]:
+        """Leave the expired producers out of later snapshots, and return them. Pass the result to
+        ``forget_producers`` on the event loop. ``now_ms`` is as for ``retain``."""
+        _, written = self.written_state()
+        expired = written.expired(now_ms, self.config.producer_expiry_ms, stable_offset)
+        with self.lock:
+            self.written_producers.forget(expired)
+        return expired
 
     def expired(self, config: LogConfig, now_ms: int) -> ExpiredPart:
         """Estimate what ``retain`` would delete with another configuration. Raises StorageError."""

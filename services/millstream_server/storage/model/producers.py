@@ -23,8 +23,9 @@ transaction is open, a batch without the transactional attribute or with a highe
 TRANSACTION_OPEN. A marker has no sequence number. If it has a higher epoch, the producer is left
 without batches, and its next batch is checked like that of an unknown producer.
 
-A log remembers an idle producer for one day. A forward jump of the clock can shorten that time only
-if all of the producer's records have been deleted or compacted.
+A log remembers an idle producer for at least one day (``ProducerState.has_expired``). It then
+forgets the producer when its records are deleted, or earlier if many other producers have written
+since, as happens when each run of a cron job starts a producer.
 """
 
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
@@ -40,6 +41,13 @@ from millstream_server.storage.model.markers import Marker, read_marker
 
 SEQUENCE_MODULUS = 1 << 31
 BATCHES_KEPT = 5
+# A log keeps this many of its latest idle producers while it has their records, however old they
+# are. They may still retry a batch after a long outage. The number is arbitrary: each takes 45 to
+# 173 bytes in a snapshot.
+IDLE_PRODUCERS_KEPT = 64
+# Forgetting a transactional producer fails its next transaction, so it is kept this many times as
+# long while the log has its records. That is a week, as for an idle transactional id by default.
+TRANSACTIONAL_EXPIRY_FACTOR = 7
 
 
 class SequenceDecision(Enum):
@@ -117,6 +125,11 @@ class ProducerState(Struct, frozen=True, gc=False):
     def ended_number(self) -> int:
         """The number of the producer's last transaction that has a marker, or 0."""
         return 0 if self.marker is None else self.marker.number
+
+    def has_expired(self, now_ms: int, expiry_ms: int) -> bool:
+        """Return True if the producer has no open transaction, and has appended nothing for more
+        than ``expiry_ms``. ``now_ms`` must be comparable with append times."""
+        return self.open is None and now_ms - self.last_append_ms > expiry_ms
 
     def has_outlived(self, marker: Marker) -> bool:
         """Return True if a marker is a duplicate or is late, and must not be appended."""
@@ -374,13 +387,39 @@ class ProducerTable:
         gone = [
             producer_id
             for producer_id, state in self._states.items()
-            if state.last_offset < start_offset
-            and state.last_append_ms < newest_ms - silence_ms
-            and state.open is None
+            if state.last_offset < start_offset and state.has_expired(newest_ms, silence_ms)
         ]
         for producer_id in gone:
             del self._states[producer_id]
         return gone
+
+    def expired(self, now_ms: int, expiry_ms: int, stable_offset: int) -> dict[int, ProducerState]:
+        """Return the producers that a log may forget although it still has their records.
+
+        The latest producers with and without markers are kept separately, so that
+        ``has_marker_from`` still finds the last marker.
+        """
+        idle = [
+            (producer_id, state)
+            for producer_id, state in self._states.items()
+            if state.open is None and state.last_offset < stable_offset
+        ]
+        idle.sort(key=lambda item: item[1].last_offset)
+        plain = [(producer_id, state) for producer_id, state in idle if state.marker is None]
+        marked = [(producer_id, state) for producer_id, state in idle if state.marker is not None]
+        kinds = ((plain, expiry_ms), (marked, expiry_ms * TRANSACTIONAL_EXPIRY_FACTOR))
+        return {
+            producer_id: state
+            for producers, limit_ms in kinds
+            for producer_id, state in producers[:-IDLE_PRODUCERS_KEPT]
+            if state.has_expired(now_ms, limit_ms)
+        }
+
+    def forget(self, expired: Mapping[int, ProducerState]) -> None:
+        """Remove the producers that ``expired`` has returned, unless they have appended since."""
+        for producer_id, state in expired.items():
+            if self._states.get(producer_id) == state:
+                del self._states[producer_id]
 
     def copy(self) -> "ProducerTable":
         """Return an independent copy."""
