@@ -167,6 +167,8 @@ class BackupPlan:
     # What disturbs the restore of a schedule with faults: "crashes" at random disk operations,
     # "seeding-crashes" as each log appears, or a "slow-broker".
     restore_fault: str = "crashes"
+    # The longest time without a complete point, if the faults leave every partition available.
+    gap_s_max: float | None = None
 
     @property
     def expires(self) -> bool:
