@@ -7,7 +7,6 @@ imported only if the node has it.
 from __future__ import annotations
 
 import asyncio
-import os
 import random
 from collections.abc import Awaitable
 from importlib import metadata
@@ -46,7 +45,7 @@ from millstream_server.runtime.rpc.grpc_server import READY, STARTUP, GrpcServer
 from millstream_server.runtime.rpc.overload import OverloadMetrics
 from millstream_server.runtime.system.descriptors import DescriptorWatch
 from millstream_server.runtime.system.interfaces import Clock, Files
-from millstream_server.runtime.system.platform import raise_descriptor_limit
+from millstream_server.runtime.system.platform import raise_descriptor_limit, usable_processors
 from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.security.authentication.node_logins import NodeLogins
 from millstream_server.security.quotas.calls import CallQuotas
@@ -431,7 +430,7 @@ class Node:
 
             self._is_new_broker = not self._ballast.broker_files.exists(self._folder.log_path)
             self._broker = BrokerApp(
-                settings.broker_config(config, self._descriptor_limit, os.cpu_count() or 1),
+                settings.broker_config(config, self._descriptor_limit, usable_processors()),
                 identity,
                 self._folder.log_path,
                 files=self._ballast.broker_files,

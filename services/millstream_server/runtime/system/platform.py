@@ -8,6 +8,7 @@ for macOS on Linux, by removing those names.
 import ctypes
 import errno
 import fcntl
+import math
 import os
 import resource
 import signal
@@ -272,6 +273,62 @@ def prefer_as_oom_victim() -> None:
     if not _IS_MACOS:
         with suppress(OSError), open("/proc/self/oom_score_adj", "w") as score:
             score.write("1000")
+
+
+# ---- processors
+
+
+def usable_processors() -> int:
+    """Return the number of processors that this process can keep busy. On Linux, its affinity and
+    the CPU limit of its container or service count. A fraction is rounded up."""
+    if _IS_MACOS:
+        return os.cpu_count() or 1
+    return math.ceil(min(len(os.sched_getaffinity(0)), cpu_limit(Path("/proc/self"))))
+
+
+def cpu_limit(process_folder: Path) -> float:
+    """Return the lowest CPU quota of a process's cgroup and of its ancestors, in processors.
+    Returns infinity if there is none, or if the system does not show it."""
+    try:
+        return min(map(_cpu_quota, _cpu_cgroups(process_folder)), default=math.inf)
+    except (OSError, ValueError):
+        return math.inf
+
+
+def _cpu_cgroups(process_folder: Path) -> Iterator[Path]:
+    """Yield the folders of the cgroups that can limit a process's CPU time. See cgroups(7) and
+    proc_pid_mountinfo(5) for the two files."""
+    paths_by_file_system = {}
+    for line in os.fsdecode((process_folder / "cgroup").read_bytes()).splitlines():
+        _hierarchy, controllers, path = line.split(":", 2)
+        if not controllers:
+            paths_by_file_system["cgroup2"] = Path(path)
+        elif "cpu" in controllers.split(","):
+            paths_by_file_system["cgroup"] = Path(path)
+    for line in os.fsdecode((process_folder / "mountinfo").read_bytes()).splitlines():
+        mount, _, source = line.partition(" - ")
+        root, mount_point = map(_mount_path, mount.split()[3:5])
+        own = paths_by_file_system.get(source.partition(" ")[0])
+        # A container may mount only its own part of the hierarchy.
+        if own is not None and own.is_relative_to(root):
+            relative = own.relative_to(root)
+            yield from (mount_point / cgroup for cgroup in (relative, *relative.parents))
+
+
+def _mount_path(field: str) -> Path:
+    """Decode the octal escapes of spaces and of the backslashes in systemd's names."""
+    return Path(field.replace(r"\040", " ").replace(r"\134", "\\"))
+
+
+def _cpu_quota(cgroup: Path) -> float:
+    if (cgroup / "cpu.max").exists():  # cgroup v2
+        quota_us, period_us = (cgroup / "cpu.max").read_text().split()
+    elif (cgroup / "cpu.cfs_quota_us").exists():  # cgroup v1
+        quota_us = (cgroup / "cpu.cfs_quota_us").read_text().strip()
+        period_us = (cgroup / "cpu.cfs_period_us").read_text()
+    else:
+        return math.inf
+    return math.inf if quota_us in ("max", "-1") else int(quota_us) / int(period_us)
 
 
 # ---- child processes

@@ -34,6 +34,7 @@ ALLOWED = {
 NOT_PORTABLE = re.compile(
     r"""(?x)
     \bos\.(fdatasync|fsync|posix_f|sched_|pidfd_|pipe2|eventfd|memfd_|preadv|splice|sendfile|killpg
+        |cpu_count|process_cpu_count
         |copy_file_range|getrandom|waitid|\w+xattr|[gs]etres[ug]id|RWF_|O_(DIRECT|TMPFILE|PATH)\b)
     |\bfrom\ (os|fcntl|socket|select|resource|errno)\ import\ (?!PathLike$)
     |\b(import|from)\ (ctypes|resource)\b|\bProcessCollector\(|\bsys\.platform\ ==\ "(linux|darwin)

@@ -129,6 +129,14 @@ class Database:
         )
 
 
+def _thread_count() -> int:
+    try:
+        from millstream_server.runtime.system.platform import usable_processors
+    except ImportError:  # The module does not load on Windows.
+        return _THREADS_MAX
+    return min(_THREADS_MAX, usable_processors())
+
+
 @contextmanager
 def open_database() -> Iterator[Database]:
     """Provide a database, and remove its files however the command stops. DuckDB's errors become
@@ -136,7 +144,7 @@ def open_database() -> Iterator[Database]:
     with tempfile.TemporaryDirectory(prefix="millstream-sql-") as folder:
         config: dict[str, Any] = {
             "memory_limit": _MEMORY_LIMIT,
-            "threads": min(_THREADS_MAX, os.cpu_count() or 1),
+            "threads": _thread_count(),
             "temp_directory": os.path.join(folder, "spilled"),
             "autoinstall_known_extensions": False,
             "autoload_known_extensions": False,
