@@ -1,6 +1,7 @@
 """A pool of worker processes, for work that would hold Python's global interpreter lock.
 
-The processes start on demand, and exit after some time without work.
+The processes start on demand, and exit after some time without work. If memory runs short, the
+kernel kills them first. A task fails only if its worker exits after it has received the task.
 """
 
 import asyncio
@@ -14,19 +15,23 @@ from collections.abc import Mapping
 import structlog
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.runtime.system.platform import schedule_as_batch
+from millstream_server.runtime.system.platform import schedule_as_batch, usable_processors
 from millstream_server.runtime.system.worker_process import LENGTH
 
 _IDLE_S = 600
 # A worker that is still busy this long after its task was cancelled is killed.
 CANCELLED_S = 0.25
 _FIRST_READ_BYTES = 256 * 1024
+# A socket reports these if its peer has exited before it read all that was sent.
+_NOT_RECEIVED = (BrokenPipeError, ConnectionResetError)
 _log = structlog.get_logger()
 
 
 class _Worker:
     def __init__(self, module: str, niceness: int, environment: Mapping[str, str]) -> None:
         """Start the process. Raises OSError."""
+        # Arrow would otherwise size its thread pool for all processors of a container's host.
+        defaults = {"OMP_NUM_THREADS": str(usable_processors()), **environment}
         self._socket, theirs = socket.socketpair()
         try:
             # A separate process group does not receive the Ctrl-C that stops the broker.
@@ -35,7 +40,7 @@ class _Worker:
                 stdin=theirs.fileno(),
                 process_group=0,
                 # Importing numpy would start a thread for each processor, which no worker uses.
-                env={**environment, **os.environ, "OPENBLAS_NUM_THREADS": "1"},
+                env={**defaults, **os.environ, "OPENBLAS_NUM_THREADS": "1"},
             )
         except OSError:
             self._socket.close()
@@ -65,7 +70,7 @@ class _Worker:
     async def _receive(self, bytes_max: int) -> bytes:
         if piece := await asyncio.get_running_loop().sock_recv(self._socket, bytes_max):
             return piece
-        raise ConnectionResetError("the process has exited")
+        raise ConnectionAbortedError("the process has exited")
 
     async def close(self) -> int:
         """End the process, and return its exit code."""
@@ -168,6 +173,7 @@ class WorkerPool:
         """Run a task, on a new worker if there is none. Return the worker if it is still alive."""
         if result.done():
             return worker
+        was_idle = worker is not None
         try:
             worker = worker or _Worker(self._module, self._niceness, self._environment)
         except OSError as error:
@@ -181,8 +187,11 @@ class WorkerPool:
             await asyncio.wait((running, result), return_when=asyncio.FIRST_COMPLETED)
             async with asyncio.timeout(CANCELLED_S):
                 output = await running
-        except OSError:  # This includes TimeoutError.
+        except OSError as error:  # This includes TimeoutError.
             exit_code = await worker.close()
+            if was_idle and isinstance(error, _NOT_RECEIVED):
+                _log.warning("an idle worker exited", pool=self._name, exit_code=exit_code)
+                return await self._run_on(None, task, result)
             if not result.done():
                 _log.warning("a worker exited", pool=self._name, exit_code=exit_code)
                 message = f"a {self._name} worker exited with code {exit_code}"

@@ -1,6 +1,8 @@
 """A worker process exits when it is idle, and when its broker dies."""
 
 import asyncio
+import os
+import signal
 import socket
 import subprocess
 import sys
@@ -8,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from millstream_protocol.errors import ServiceError
 from millstream_server.runtime.system.worker_pool import WorkerPool
 from millstream_server.runtime.system.worker_process import LENGTH
 from tests.waiting import LIMIT_S, until
@@ -58,4 +61,59 @@ async def test_a_restart_ends_idle_and_busy_workers_without_failing_a_task(
     assert first != idle
     pool.restart()
     await until(lambda: not Path(f"/proc/{idle}").exists())
+    await pool.close()
+
+
+# Adds each task to a file, and exits or returns its process id.
+RECORDER = """
+import os
+from millstream_server.runtime.system.worker_process import serve
+def run(task):
+    with open(os.environ["TASKS"], "ab") as file:
+        file.write(task.strip() + b" ")
+    return os._exit(3) if task == b"exit" else b"%d" % os.getpid()
+serve(run)
+"""
+
+
+@pytest.fixture
+async def recorders(tmp_path, monkeypatch):
+    (tmp_path / "recorder.py").write_text(RECORDER)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=":")
+    pool = WorkerPool("test", "recorder", 1, 0, environment={"TASKS": str(tmp_path / "tasks")})
+    yield pool
+    await pool.close()
+
+
+async def signal_and_wait(pid: int, number: signal.Signals) -> None:
+    os.kill(pid, number)
+    await asyncio.to_thread(os.waitid, os.P_PID, pid, os.WEXITED | os.WSTOPPED | os.WNOWAIT)
+
+
+async def test_a_killed_idle_worker_is_replaced_without_failing_a_task(recorders, tmp_path):
+    pid = int(await recorders.submit(b"first"))
+    await signal_and_wait(pid, signal.SIGKILL)
+    assert int(await recorders.submit(b"second")) != pid
+    assert (tmp_path / "tasks").read_text() == "first second "
+
+
+@pytest.mark.parametrize("size_bytes", [10, 4_000_000], ids=["buffered", "still being sent"])
+async def test_a_task_that_its_killed_worker_has_not_read_runs_on_another(recorders, size_bytes):
+    pid = int(await recorders.submit(b"first"))
+    await signal_and_wait(pid, signal.SIGSTOP)
+    asyncio.get_running_loop().call_later(0.05, os.kill, pid, signal.SIGKILL)
+    assert int(await recorders.submit(b"second".ljust(size_bytes))) != pid
+
+
+async def test_a_task_that_kills_its_worker_fails_and_is_not_repeated(recorders, tmp_path):
+    await recorders.submit(b"first")
+    with pytest.raises(ServiceError, match="exited with code 3"):
+        await recorders.submit(b"exit")
+    assert (tmp_path / "tasks").read_text() == "first exit "
+
+
+async def test_a_worker_that_exits_at_its_start_fails_the_task():
+    pool = WorkerPool("test", "no_such_module", 1, niceness=0)
+    with pytest.raises(ServiceError, match="a test worker exited"):
+        await pool.submit(b"first")
     await pool.close()
