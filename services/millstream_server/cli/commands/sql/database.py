@@ -133,7 +133,7 @@ def _thread_count() -> int:
     try:
         from millstream_server.runtime.system.platform import usable_processors
     except ImportError:  # The module does not load on Windows.
-        return _THREADS_MAX
+        return min(_THREADS_MAX, int(os.environ.get("NUMBER_OF_PROCESSORS", "1")))
     return min(_THREADS_MAX, usable_processors())
 
 
