@@ -139,6 +139,7 @@ class ArchiveReport(_message.Message):
     COPY_ADDRESS_FIELD_NUMBER: _builtins.int
     FAILED_CHECKS_FIELD_NUMBER: _builtins.int
     HAS_COLD_OBJECTS_FIELD_NUMBER: _builtins.int
+    ESCAPES_DISK_LIMIT_FIELD_NUMBER: _builtins.int
     url: _builtins.str
     """The broker's `archive.url`."""
     problem: _builtins.str
@@ -149,6 +150,8 @@ class ArchiveReport(_message.Message):
     """The address of a broker in a copy of this cluster that uses the same archive, if there is one."""
     has_cold_objects: _builtins.bool
     """True if a read found an object in a storage class that needs a restore before reading."""
+    escapes_disk_limit: _builtins.bool
+    """True if the broker has a disk limit, and the archive is a folder on the same file system as its logs."""
     @_builtins.property
     def behind(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArchiveFault]:
         """The led partitions whose uploads fail or are overdue."""
@@ -182,10 +185,11 @@ class ArchiveReport(_message.Message):
         copy_address: _builtins.str = ...,
         failed_checks: _abc.Iterable[Global___ArchiveFault] | None = ...,
         has_cold_objects: _builtins.bool = ...,
+        escapes_disk_limit: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["behind", b"behind", "cleanup_fails", b"cleanup_fails", "copy_address", b"copy_address", "failed_checks", b"failed_checks", "has_cold_objects", b"has_cold_objects", "paused", b"paused", "problem", b"problem", "stopped", b"stopped", "unreadable", b"unreadable", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["behind", b"behind", "cleanup_fails", b"cleanup_fails", "copy_address", b"copy_address", "escapes_disk_limit", b"escapes_disk_limit", "failed_checks", b"failed_checks", "has_cold_objects", b"has_cold_objects", "paused", b"paused", "problem", b"problem", "stopped", b"stopped", "unreadable", b"unreadable", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

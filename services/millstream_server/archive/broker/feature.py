@@ -1,6 +1,7 @@
 """Connects the archive to a broker. A broker without an archive imports no object store."""
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
 
@@ -107,6 +108,7 @@ class BrokerArchive:
     def _attach_archiver(self, binding: "ArchiveBinding", offsets: Offsets) -> None:
         from millstream_server.archive.broker.archiving.archiver import Archiver
         from millstream_server.archive.broker.archiving.deleted_topics import DeletedTopicRemover
+        from millstream_server.archive.broker.monitoring.shared_disk import watch_shared_disk
         from millstream_server.archive.broker.repairs.eviction_checks import EvictionChecks
         from millstream_server.archive.broker.repairs.object_watcher import ObjectWatcher
         from millstream_server.archive.broker.state.context import ArchiverContext
@@ -126,6 +128,9 @@ class BrokerArchive:
             "broker-removes-archived-topics": DeletedTopicRemover(context).run,
             "broker-checks-evictions": self._eviction_checks.run,
             "broker-watches-archive": ObjectWatcher(context).run,
+            "broker-watches-shared-disk": partial(
+                watch_shared_disk, self._context, binding, self.progress
+            ),
         }
 
     def _attach_reads(self) -> "ArchivedReads":

@@ -69,6 +69,12 @@ class FolderStore(ObjectStore):
         self._readers.close()
         self._writers.close()
 
+    async def shares_disk_with(self, path: str) -> bool:
+        """Compare the devices. The empty mount point of a share raises StoreError."""
+        return await self._run(
+            self._readers, lambda root: os.fstat(root).st_dev == os.stat(path).st_dev
+        )
+
     async def remove_unfinished(self, is_abandoned: Callable[[str], bool]) -> None:
         """Remove the staged files that no running writer has locked."""
         async with self._request("delete", STAGING_FOLDER, is_counted=False):

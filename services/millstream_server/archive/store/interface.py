@@ -196,6 +196,10 @@ class ObjectStore(ABC):
             failed |= {key: self._explain("delete", key, error) for key, error in errors.items()}
         return failed
 
+    async def shares_disk_with(self, path: str) -> bool:
+        """Return True if the objects are on the same file system as a local path."""
+        return False
+
     async def remove_unfinished(self, is_abandoned: Callable[[str], bool]) -> None:  # noqa: B027
         """Remove the data of writes whose process was killed, which no listing shows. A store that
         cannot see whether a writer still runs asks ``is_abandoned`` about the key."""

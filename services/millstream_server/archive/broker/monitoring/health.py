@@ -11,7 +11,7 @@ from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import ARCHIVE_VERSION
 from millstream_metadata.topics.tiering import REMOTE_STORAGE_ENABLE, lacks_default_tiering
 from millstream_protocol.v1.usage_service_pb2 import ArchiveFault, ArchiveReport
-from millstream_server.archive.broker.monitoring.progress import COPY_ADVICE
+from millstream_server.archive.broker.monitoring.progress import COPY_ADVICE, SHARED_DISK_ADVICE
 from millstream_server.archive.broker.monitoring.usage import has_tiered_topics, resume_advice
 from millstream_server.cluster.health_rules import (
     Finding,
@@ -73,6 +73,13 @@ def _check_settings(image: Image, reports: Mapping[int, ArchiveReport]) -> Itera
         uses = (f"{nodes_are(ids, 'broker')} using {url}" for url, ids in ids_by_url.items())
         text = f"{', and '.join(uses)}: give all brokers the same archive.url"
         yield Finding(FindingCode.ARCHIVE_MISMATCH, Severity.WARNING, text)
+    node_ids = tuple(node_id for node_id in sorted(reports) if reports[node_id].escapes_disk_limit)
+    if node_ids:
+        text = (
+            f"{nodes_are(node_ids, 'broker')} keeping the data and the archive on the same disk, "
+            f"which can fill up, because the disk limit excludes the archive: {SHARED_DISK_ADVICE}"
+        )
+        yield Finding(FindingCode.ARCHIVE_ON_DATA_DISK, Severity.WARNING, text, node_ids)
 
 
 def _check_access(reports: Mapping[int, ArchiveReport]) -> Iterator[Finding]:

@@ -65,6 +65,7 @@ def archive_report(
         cleanup_fails=bool(progress.cleanup_error),
         copy_address=progress.copy_address,
         has_cold_objects=bool(archive.store.cold_keys),
+        escapes_disk_limit=progress.escapes_disk_limit,
     )
     faults_by_state = {
         public.ARCHIVE_STATE_PAUSED: report.paused,
