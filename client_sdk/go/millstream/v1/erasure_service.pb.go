@@ -35,9 +35,12 @@ type PlanErasureRequest struct {
 	// Only records before this time, milliseconds since 1970 UTC.
 	UntilMs *int64 `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3,oneof" json:"until_ms,omitempty"`
 	// Text also matches in keys, and in the names of fields and headers. Set `EraseRequest.anywhere` too.
-	Anywhere      bool `protobuf:"varint,5,opt,name=anywhere,proto3" json:"anywhere,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Anywhere bool `protobuf:"varint,5,opt,name=anywhere,proto3" json:"anywhere,omitempty"`
+	// Also select every dead-letter topic that may have records of the selected topics. The call fails if the caller may not read
+	// and delete one of them, or if some queues cannot be listed.
+	IncludeDeadLetters bool `protobuf:"varint,6,opt,name=include_dead_letters,json=includeDeadLetters,proto3" json:"include_dead_letters,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *PlanErasureRequest) Reset() {
@@ -101,6 +104,13 @@ func (x *PlanErasureRequest) GetUntilMs() int64 {
 func (x *PlanErasureRequest) GetAnywhere() bool {
 	if x != nil {
 		return x.Anywhere
+	}
+	return false
+}
+
+func (x *PlanErasureRequest) GetIncludeDeadLetters() bool {
+	if x != nil {
+		return x.IncludeDeadLetters
 	}
 	return false
 }
@@ -188,8 +198,13 @@ type ErasurePlan struct {
 	UnscannedTopics []string `protobuf:"bytes,7,rep,name=unscanned_topics,json=unscannedTopics,proto3" json:"unscanned_topics,omitempty"`
 	// Number of further records that `anywhere` would match. Unset: a broker of version 0.4.0 took part, which cannot count them.
 	FurtherRecordCount *uint64 `protobuf:"varint,8,opt,name=further_record_count,json=furtherRecordCount,proto3,oneof" json:"further_record_count,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The dead-letter topics that may have records of the selected topics, but are not selected. `(hidden)` stands for those that the
+	// caller may not describe.
+	OmittedDeadLetterTopics []string `protobuf:"bytes,9,rep,name=omitted_dead_letter_topics,json=omittedDeadLetterTopics,proto3" json:"omitted_dead_letter_topics,omitempty"`
+	// True if `include_dead_letters` was applied. Brokers before version 0.6.0 ignore it.
+	IncludesDeadLetters bool `protobuf:"varint,10,opt,name=includes_dead_letters,json=includesDeadLetters,proto3" json:"includes_dead_letters,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *ErasurePlan) Reset() {
@@ -276,6 +291,20 @@ func (x *ErasurePlan) GetFurtherRecordCount() uint64 {
 		return *x.FurtherRecordCount
 	}
 	return 0
+}
+
+func (x *ErasurePlan) GetOmittedDeadLetterTopics() []string {
+	if x != nil {
+		return x.OmittedDeadLetterTopics
+	}
+	return nil
+}
+
+func (x *ErasurePlan) GetIncludesDeadLetters() bool {
+	if x != nil {
+		return x.IncludesDeadLetters
+	}
+	return false
 }
 
 // A folder with the files of a corrupt log.
@@ -1068,19 +1097,20 @@ var File_millstream_v1_erasure_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_erasure_service_proto_rawDesc = "" +
 	"\n" +
-	"#millstream/v1/erasure_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/search_service.proto\"\xb8\x01\n" +
+	"#millstream/v1/erasure_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/search_service.proto\"\xea\x01\n" +
 	"\x12PlanErasureRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x14\n" +
 	"\x05query\x18\x02 \x01(\tR\x05query\x12\x1e\n" +
 	"\bsince_ms\x18\x03 \x01(\x03H\x00R\asinceMs\x88\x01\x01\x12\x1e\n" +
 	"\buntil_ms\x18\x04 \x01(\x03H\x01R\auntilMs\x88\x01\x01\x12\x1a\n" +
-	"\banywhere\x18\x05 \x01(\bR\banywhereB\v\n" +
+	"\banywhere\x18\x05 \x01(\bR\banywhere\x120\n" +
+	"\x14include_dead_letters\x18\x06 \x01(\bR\x12includeDeadLettersB\v\n" +
 	"\t_since_msB\v\n" +
 	"\t_until_ms\"\x99\x01\n" +
 	"\x13PlanErasureResponse\x12)\n" +
 	"\x10partitions_total\x18\x01 \x01(\rR\x0fpartitionsTotal\x12'\n" +
 	"\x0fpartitions_done\x18\x02 \x01(\rR\x0epartitionsDone\x12.\n" +
-	"\x04plan\x18\x03 \x01(\v2\x1a.millstream.v1.ErasurePlanR\x04plan\"\xf1\x03\n" +
+	"\x04plan\x18\x03 \x01(\v2\x1a.millstream.v1.ErasurePlanR\x04plan\"\xe2\x04\n" +
 	"\vErasurePlan\x12\x17\n" +
 	"\aplan_id\x18\x01 \x01(\fR\x06planId\x12Q\n" +
 	"\rrecord_counts\x18\x02 \x03(\v2,.millstream.v1.ErasurePlan.RecordCountsEntryR\frecordCounts\x122\n" +
@@ -1090,7 +1120,10 @@ const file_millstream_v1_erasure_service_proto_rawDesc = "" +
 	"alertCount\x12\x1a\n" +
 	"\bwarnings\x18\x06 \x03(\tR\bwarnings\x12)\n" +
 	"\x10unscanned_topics\x18\a \x03(\tR\x0funscannedTopics\x125\n" +
-	"\x14further_record_count\x18\b \x01(\x04H\x00R\x12furtherRecordCount\x88\x01\x01\x1a?\n" +
+	"\x14further_record_count\x18\b \x01(\x04H\x00R\x12furtherRecordCount\x88\x01\x01\x12;\n" +
+	"\x1aomitted_dead_letter_topics\x18\t \x03(\tR\x17omittedDeadLetterTopics\x122\n" +
+	"\x15includes_dead_letters\x18\n" +
+	" \x01(\bR\x13includesDeadLetters\x1a?\n" +
 	"\x11RecordCountsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\x17\n" +

@@ -1162,6 +1162,80 @@ func (x *ProviderUser) GetExpiresAtMs() int64 {
 	return 0
 }
 
+// The account at the identity provider to which a user name is bound (OpenID Connect Core 1.0, section 5.7). From metadata version 16
+// on, the first single sign-on with a name binds it. An account that the provider has renamed has several names.
+type ProviderAccount struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The user's name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The claim `iss`.
+	Issuer string `protobuf:"bytes,2,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	// The claim `sub`.
+	Subject string `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
+	// A readable name if `name` is an id, and otherwise empty. Users may be able to choose it, so it never decides about access.
+	DisplayName   string `protobuf:"bytes,4,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProviderAccount) Reset() {
+	*x = ProviderAccount{}
+	mi := &file_millstream_v1_security_service_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProviderAccount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProviderAccount) ProtoMessage() {}
+
+func (x *ProviderAccount) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_security_service_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProviderAccount.ProtoReflect.Descriptor instead.
+func (*ProviderAccount) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *ProviderAccount) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ProviderAccount) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *ProviderAccount) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *ProviderAccount) GetDisplayName() string {
+	if x != nil {
+		return x.DisplayName
+	}
+	return ""
+}
+
 // The response of `ListUsers`.
 type ListUsersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1178,7 +1252,7 @@ type ListUsersResponse struct {
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[14]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1190,7 +1264,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[14]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1203,7 +1277,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{14}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -1248,7 +1322,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[15]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1260,7 +1334,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[15]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1273,7 +1347,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{15}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Token) GetTokenId() string {
@@ -1333,7 +1407,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[16]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1345,7 +1419,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[16]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1358,7 +1432,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{16}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CreateTokenRequest) GetUser() string {
@@ -1395,7 +1469,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[17]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1407,7 +1481,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[17]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1420,7 +1494,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{17}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CreateTokenResponse) GetToken() *Token {
@@ -1448,7 +1522,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[18]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1460,7 +1534,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[18]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1473,7 +1547,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{18}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RevokeTokenRequest) GetTokenId() string {
@@ -1492,7 +1566,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[19]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1504,7 +1578,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[19]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1517,7 +1591,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{19}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{20}
 }
 
 // The request of `ListTokens`.
@@ -1529,7 +1603,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[20]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1541,7 +1615,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[20]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1554,7 +1628,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{20}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{21}
 }
 
 // The response of `ListTokens`.
@@ -1568,7 +1642,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[21]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1580,7 +1654,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[21]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1593,7 +1667,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{21}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Token {
@@ -1628,7 +1702,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[22]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1640,7 +1714,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[22]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1653,7 +1727,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{22}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Acl) GetPrincipal() string {
@@ -1716,7 +1790,7 @@ type CreateAclsRequest struct {
 
 func (x *CreateAclsRequest) Reset() {
 	*x = CreateAclsRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[23]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1728,7 +1802,7 @@ func (x *CreateAclsRequest) String() string {
 func (*CreateAclsRequest) ProtoMessage() {}
 
 func (x *CreateAclsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[23]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1741,7 +1815,7 @@ func (x *CreateAclsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateAclsRequest.ProtoReflect.Descriptor instead.
 func (*CreateAclsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{23}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CreateAclsRequest) GetAcls() []*Acl {
@@ -1762,7 +1836,7 @@ type CreateAclsResponse struct {
 
 func (x *CreateAclsResponse) Reset() {
 	*x = CreateAclsResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[24]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1774,7 +1848,7 @@ func (x *CreateAclsResponse) String() string {
 func (*CreateAclsResponse) ProtoMessage() {}
 
 func (x *CreateAclsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[24]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1787,7 +1861,7 @@ func (x *CreateAclsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateAclsResponse.ProtoReflect.Descriptor instead.
 func (*CreateAclsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{24}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CreateAclsResponse) GetCreated() []*Acl {
@@ -1810,7 +1884,7 @@ type DeleteAclsRequest struct {
 
 func (x *DeleteAclsRequest) Reset() {
 	*x = DeleteAclsRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[25]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +1896,7 @@ func (x *DeleteAclsRequest) String() string {
 func (*DeleteAclsRequest) ProtoMessage() {}
 
 func (x *DeleteAclsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[25]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +1909,7 @@ func (x *DeleteAclsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAclsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteAclsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{25}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DeleteAclsRequest) GetFilters() []*Acl {
@@ -1863,7 +1937,7 @@ type DeleteAclsResponse struct {
 
 func (x *DeleteAclsResponse) Reset() {
 	*x = DeleteAclsResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[26]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1875,7 +1949,7 @@ func (x *DeleteAclsResponse) String() string {
 func (*DeleteAclsResponse) ProtoMessage() {}
 
 func (x *DeleteAclsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[26]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1888,7 +1962,7 @@ func (x *DeleteAclsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAclsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteAclsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{26}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DeleteAclsResponse) GetDeleted() []*Acl {
@@ -1909,7 +1983,7 @@ type ListAclsRequest struct {
 
 func (x *ListAclsRequest) Reset() {
 	*x = ListAclsRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[27]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1921,7 +1995,7 @@ func (x *ListAclsRequest) String() string {
 func (*ListAclsRequest) ProtoMessage() {}
 
 func (x *ListAclsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[27]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1934,7 +2008,7 @@ func (x *ListAclsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAclsRequest.ProtoReflect.Descriptor instead.
 func (*ListAclsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{27}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListAclsRequest) GetFilter() *Acl {
@@ -1955,7 +2029,7 @@ type ListAclsResponse struct {
 
 func (x *ListAclsResponse) Reset() {
 	*x = ListAclsResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[28]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1967,7 +2041,7 @@ func (x *ListAclsResponse) String() string {
 func (*ListAclsResponse) ProtoMessage() {}
 
 func (x *ListAclsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[28]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1980,7 +2054,7 @@ func (x *ListAclsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAclsResponse.ProtoReflect.Descriptor instead.
 func (*ListAclsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{28}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListAclsResponse) GetAcls() []*Acl {
@@ -2011,7 +2085,7 @@ type CheckAccessRequest struct {
 
 func (x *CheckAccessRequest) Reset() {
 	*x = CheckAccessRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[29]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2023,7 +2097,7 @@ func (x *CheckAccessRequest) String() string {
 func (*CheckAccessRequest) ProtoMessage() {}
 
 func (x *CheckAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[29]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2036,7 +2110,7 @@ func (x *CheckAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAccessRequest.ProtoReflect.Descriptor instead.
 func (*CheckAccessRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{29}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CheckAccessRequest) GetPrincipal() string {
@@ -2098,7 +2172,7 @@ type CheckAccessResponse struct {
 
 func (x *CheckAccessResponse) Reset() {
 	*x = CheckAccessResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[30]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2110,7 +2184,7 @@ func (x *CheckAccessResponse) String() string {
 func (*CheckAccessResponse) ProtoMessage() {}
 
 func (x *CheckAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[30]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2123,7 +2197,7 @@ func (x *CheckAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAccessResponse.ProtoReflect.Descriptor instead.
 func (*CheckAccessResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{30}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CheckAccessResponse) GetAllowed() bool {
@@ -2167,7 +2241,7 @@ type QuotaEntity struct {
 
 func (x *QuotaEntity) Reset() {
 	*x = QuotaEntity{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[31]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2179,7 +2253,7 @@ func (x *QuotaEntity) String() string {
 func (*QuotaEntity) ProtoMessage() {}
 
 func (x *QuotaEntity) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[31]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2192,7 +2266,7 @@ func (x *QuotaEntity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaEntity.ProtoReflect.Descriptor instead.
 func (*QuotaEntity) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{31}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *QuotaEntity) GetUser() string {
@@ -2222,7 +2296,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[32]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2234,7 +2308,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[32]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2247,7 +2321,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{32}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Quota) GetEntity() *QuotaEntity {
@@ -2281,7 +2355,7 @@ type AlterQuotasRequest struct {
 
 func (x *AlterQuotasRequest) Reset() {
 	*x = AlterQuotasRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[33]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2293,7 +2367,7 @@ func (x *AlterQuotasRequest) String() string {
 func (*AlterQuotasRequest) ProtoMessage() {}
 
 func (x *AlterQuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[33]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2306,7 +2380,7 @@ func (x *AlterQuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQuotasRequest.ProtoReflect.Descriptor instead.
 func (*AlterQuotasRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{33}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AlterQuotasRequest) GetEntity() *QuotaEntity {
@@ -2346,7 +2420,7 @@ type AlterQuotasResponse struct {
 
 func (x *AlterQuotasResponse) Reset() {
 	*x = AlterQuotasResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[34]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2358,7 +2432,7 @@ func (x *AlterQuotasResponse) String() string {
 func (*AlterQuotasResponse) ProtoMessage() {}
 
 func (x *AlterQuotasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[34]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2371,7 +2445,7 @@ func (x *AlterQuotasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQuotasResponse.ProtoReflect.Descriptor instead.
 func (*AlterQuotasResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{34}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{35}
 }
 
 // The request of `ListQuotas`.
@@ -2383,7 +2457,7 @@ type ListQuotasRequest struct {
 
 func (x *ListQuotasRequest) Reset() {
 	*x = ListQuotasRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[35]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2395,7 +2469,7 @@ func (x *ListQuotasRequest) String() string {
 func (*ListQuotasRequest) ProtoMessage() {}
 
 func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[35]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2408,7 +2482,7 @@ func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasRequest.ProtoReflect.Descriptor instead.
 func (*ListQuotasRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{35}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{36}
 }
 
 // The response of `ListQuotas`.
@@ -2422,7 +2496,7 @@ type ListQuotasResponse struct {
 
 func (x *ListQuotasResponse) Reset() {
 	*x = ListQuotasResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[36]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2434,7 +2508,7 @@ func (x *ListQuotasResponse) String() string {
 func (*ListQuotasResponse) ProtoMessage() {}
 
 func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[36]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2447,7 +2521,7 @@ func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasResponse.ProtoReflect.Descriptor instead.
 func (*ListQuotasResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{36}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListQuotasResponse) GetQuotas() []*Quota {
@@ -2517,7 +2591,12 @@ const file_millstream_v1_security_service_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06groups\x18\x02 \x03(\tR\x06groups\x12&\n" +
 	"\x0fconfirmed_at_ms\x18\x03 \x01(\x03R\rconfirmedAtMs\x12\"\n" +
-	"\rexpires_at_ms\x18\x04 \x01(\x03R\vexpiresAtMs\"\xa3\x01\n" +
+	"\rexpires_at_ms\x18\x04 \x01(\x03R\vexpiresAtMs\"z\n" +
+	"\x0fProviderAccount\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06issuer\x18\x02 \x01(\tR\x06issuer\x12\x18\n" +
+	"\asubject\x18\x03 \x01(\tR\asubject\x12!\n" +
+	"\fdisplay_name\x18\x04 \x01(\tR\vdisplayName\"\xa3\x01\n" +
 	"\x11ListUsersResponse\x12)\n" +
 	"\x05users\x18\x01 \x03(\v2\x13.millstream.v1.UserR\x05users\x12B\n" +
 	"\x0eprovider_users\x18\x02 \x03(\v2\x1b.millstream.v1.ProviderUserR\rproviderUsers\x12\x1f\n" +
@@ -2672,7 +2751,7 @@ func file_millstream_v1_security_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_security_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millstream_v1_security_service_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_millstream_v1_security_service_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_millstream_v1_security_service_proto_goTypes = []any{
 	(ScramMechanism)(0),                 // 0: millstream.v1.ScramMechanism
 	(AclResourceType)(0),                // 1: millstream.v1.AclResourceType
@@ -2693,31 +2772,32 @@ var file_millstream_v1_security_service_proto_goTypes = []any{
 	(*ScramCredentialInfo)(nil),         // 16: millstream.v1.ScramCredentialInfo
 	(*User)(nil),                        // 17: millstream.v1.User
 	(*ProviderUser)(nil),                // 18: millstream.v1.ProviderUser
-	(*ListUsersResponse)(nil),           // 19: millstream.v1.ListUsersResponse
-	(*Token)(nil),                       // 20: millstream.v1.Token
-	(*CreateTokenRequest)(nil),          // 21: millstream.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),         // 22: millstream.v1.CreateTokenResponse
-	(*RevokeTokenRequest)(nil),          // 23: millstream.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),         // 24: millstream.v1.RevokeTokenResponse
-	(*ListTokensRequest)(nil),           // 25: millstream.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),          // 26: millstream.v1.ListTokensResponse
-	(*Acl)(nil),                         // 27: millstream.v1.Acl
-	(*CreateAclsRequest)(nil),           // 28: millstream.v1.CreateAclsRequest
-	(*CreateAclsResponse)(nil),          // 29: millstream.v1.CreateAclsResponse
-	(*DeleteAclsRequest)(nil),           // 30: millstream.v1.DeleteAclsRequest
-	(*DeleteAclsResponse)(nil),          // 31: millstream.v1.DeleteAclsResponse
-	(*ListAclsRequest)(nil),             // 32: millstream.v1.ListAclsRequest
-	(*ListAclsResponse)(nil),            // 33: millstream.v1.ListAclsResponse
-	(*CheckAccessRequest)(nil),          // 34: millstream.v1.CheckAccessRequest
-	(*CheckAccessResponse)(nil),         // 35: millstream.v1.CheckAccessResponse
-	(*QuotaEntity)(nil),                 // 36: millstream.v1.QuotaEntity
-	(*Quota)(nil),                       // 37: millstream.v1.Quota
-	(*AlterQuotasRequest)(nil),          // 38: millstream.v1.AlterQuotasRequest
-	(*AlterQuotasResponse)(nil),         // 39: millstream.v1.AlterQuotasResponse
-	(*ListQuotasRequest)(nil),           // 40: millstream.v1.ListQuotasRequest
-	(*ListQuotasResponse)(nil),          // 41: millstream.v1.ListQuotasResponse
-	nil,                                 // 42: millstream.v1.Quota.LimitsEntry
-	nil,                                 // 43: millstream.v1.AlterQuotasRequest.SetEntry
+	(*ProviderAccount)(nil),             // 19: millstream.v1.ProviderAccount
+	(*ListUsersResponse)(nil),           // 20: millstream.v1.ListUsersResponse
+	(*Token)(nil),                       // 21: millstream.v1.Token
+	(*CreateTokenRequest)(nil),          // 22: millstream.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),         // 23: millstream.v1.CreateTokenResponse
+	(*RevokeTokenRequest)(nil),          // 24: millstream.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),         // 25: millstream.v1.RevokeTokenResponse
+	(*ListTokensRequest)(nil),           // 26: millstream.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),          // 27: millstream.v1.ListTokensResponse
+	(*Acl)(nil),                         // 28: millstream.v1.Acl
+	(*CreateAclsRequest)(nil),           // 29: millstream.v1.CreateAclsRequest
+	(*CreateAclsResponse)(nil),          // 30: millstream.v1.CreateAclsResponse
+	(*DeleteAclsRequest)(nil),           // 31: millstream.v1.DeleteAclsRequest
+	(*DeleteAclsResponse)(nil),          // 32: millstream.v1.DeleteAclsResponse
+	(*ListAclsRequest)(nil),             // 33: millstream.v1.ListAclsRequest
+	(*ListAclsResponse)(nil),            // 34: millstream.v1.ListAclsResponse
+	(*CheckAccessRequest)(nil),          // 35: millstream.v1.CheckAccessRequest
+	(*CheckAccessResponse)(nil),         // 36: millstream.v1.CheckAccessResponse
+	(*QuotaEntity)(nil),                 // 37: millstream.v1.QuotaEntity
+	(*Quota)(nil),                       // 38: millstream.v1.Quota
+	(*AlterQuotasRequest)(nil),          // 39: millstream.v1.AlterQuotasRequest
+	(*AlterQuotasResponse)(nil),         // 40: millstream.v1.AlterQuotasResponse
+	(*ListQuotasRequest)(nil),           // 41: millstream.v1.ListQuotasRequest
+	(*ListQuotasResponse)(nil),          // 42: millstream.v1.ListQuotasResponse
+	nil,                                 // 43: millstream.v1.Quota.LimitsEntry
+	nil,                                 // 44: millstream.v1.AlterQuotasRequest.SetEntry
 }
 var file_millstream_v1_security_service_proto_depIdxs = []int32{
 	3,  // 0: millstream.v1.Permissions.operations:type_name -> millstream.v1.AclOperation
@@ -2733,54 +2813,54 @@ var file_millstream_v1_security_service_proto_depIdxs = []int32{
 	16, // 10: millstream.v1.User.credentials:type_name -> millstream.v1.ScramCredentialInfo
 	17, // 11: millstream.v1.ListUsersResponse.users:type_name -> millstream.v1.User
 	18, // 12: millstream.v1.ListUsersResponse.provider_users:type_name -> millstream.v1.ProviderUser
-	20, // 13: millstream.v1.CreateTokenResponse.token:type_name -> millstream.v1.Token
-	20, // 14: millstream.v1.ListTokensResponse.tokens:type_name -> millstream.v1.Token
+	21, // 13: millstream.v1.CreateTokenResponse.token:type_name -> millstream.v1.Token
+	21, // 14: millstream.v1.ListTokensResponse.tokens:type_name -> millstream.v1.Token
 	1,  // 15: millstream.v1.Acl.resource_type:type_name -> millstream.v1.AclResourceType
 	2,  // 16: millstream.v1.Acl.pattern_type:type_name -> millstream.v1.AclPatternType
 	3,  // 17: millstream.v1.Acl.operation:type_name -> millstream.v1.AclOperation
 	4,  // 18: millstream.v1.Acl.permission:type_name -> millstream.v1.AclPermission
-	27, // 19: millstream.v1.CreateAclsRequest.acls:type_name -> millstream.v1.Acl
-	27, // 20: millstream.v1.CreateAclsResponse.created:type_name -> millstream.v1.Acl
-	27, // 21: millstream.v1.DeleteAclsRequest.filters:type_name -> millstream.v1.Acl
-	27, // 22: millstream.v1.DeleteAclsResponse.deleted:type_name -> millstream.v1.Acl
-	27, // 23: millstream.v1.ListAclsRequest.filter:type_name -> millstream.v1.Acl
-	27, // 24: millstream.v1.ListAclsResponse.acls:type_name -> millstream.v1.Acl
+	28, // 19: millstream.v1.CreateAclsRequest.acls:type_name -> millstream.v1.Acl
+	28, // 20: millstream.v1.CreateAclsResponse.created:type_name -> millstream.v1.Acl
+	28, // 21: millstream.v1.DeleteAclsRequest.filters:type_name -> millstream.v1.Acl
+	28, // 22: millstream.v1.DeleteAclsResponse.deleted:type_name -> millstream.v1.Acl
+	28, // 23: millstream.v1.ListAclsRequest.filter:type_name -> millstream.v1.Acl
+	28, // 24: millstream.v1.ListAclsResponse.acls:type_name -> millstream.v1.Acl
 	3,  // 25: millstream.v1.CheckAccessRequest.operation:type_name -> millstream.v1.AclOperation
 	1,  // 26: millstream.v1.CheckAccessRequest.resource_type:type_name -> millstream.v1.AclResourceType
-	27, // 27: millstream.v1.CheckAccessResponse.acl:type_name -> millstream.v1.Acl
-	36, // 28: millstream.v1.Quota.entity:type_name -> millstream.v1.QuotaEntity
-	42, // 29: millstream.v1.Quota.limits:type_name -> millstream.v1.Quota.LimitsEntry
-	36, // 30: millstream.v1.AlterQuotasRequest.entity:type_name -> millstream.v1.QuotaEntity
-	43, // 31: millstream.v1.AlterQuotasRequest.set:type_name -> millstream.v1.AlterQuotasRequest.SetEntry
-	37, // 32: millstream.v1.ListQuotasResponse.quotas:type_name -> millstream.v1.Quota
+	28, // 27: millstream.v1.CheckAccessResponse.acl:type_name -> millstream.v1.Acl
+	37, // 28: millstream.v1.Quota.entity:type_name -> millstream.v1.QuotaEntity
+	43, // 29: millstream.v1.Quota.limits:type_name -> millstream.v1.Quota.LimitsEntry
+	37, // 30: millstream.v1.AlterQuotasRequest.entity:type_name -> millstream.v1.QuotaEntity
+	44, // 31: millstream.v1.AlterQuotasRequest.set:type_name -> millstream.v1.AlterQuotasRequest.SetEntry
+	38, // 32: millstream.v1.ListQuotasResponse.quotas:type_name -> millstream.v1.Quota
 	5,  // 33: millstream.v1.SecurityService.DescribeCaller:input_type -> millstream.v1.DescribeCallerRequest
 	7,  // 34: millstream.v1.SecurityService.DescribePermissions:input_type -> millstream.v1.DescribePermissionsRequest
 	11, // 35: millstream.v1.SecurityService.AlterUser:input_type -> millstream.v1.AlterUserRequest
 	13, // 36: millstream.v1.SecurityService.DeleteUser:input_type -> millstream.v1.DeleteUserRequest
 	15, // 37: millstream.v1.SecurityService.ListUsers:input_type -> millstream.v1.ListUsersRequest
-	21, // 38: millstream.v1.SecurityService.CreateToken:input_type -> millstream.v1.CreateTokenRequest
-	23, // 39: millstream.v1.SecurityService.RevokeToken:input_type -> millstream.v1.RevokeTokenRequest
-	25, // 40: millstream.v1.SecurityService.ListTokens:input_type -> millstream.v1.ListTokensRequest
-	28, // 41: millstream.v1.SecurityService.CreateAcls:input_type -> millstream.v1.CreateAclsRequest
-	30, // 42: millstream.v1.SecurityService.DeleteAcls:input_type -> millstream.v1.DeleteAclsRequest
-	32, // 43: millstream.v1.SecurityService.ListAcls:input_type -> millstream.v1.ListAclsRequest
-	34, // 44: millstream.v1.SecurityService.CheckAccess:input_type -> millstream.v1.CheckAccessRequest
-	38, // 45: millstream.v1.SecurityService.AlterQuotas:input_type -> millstream.v1.AlterQuotasRequest
-	40, // 46: millstream.v1.SecurityService.ListQuotas:input_type -> millstream.v1.ListQuotasRequest
+	22, // 38: millstream.v1.SecurityService.CreateToken:input_type -> millstream.v1.CreateTokenRequest
+	24, // 39: millstream.v1.SecurityService.RevokeToken:input_type -> millstream.v1.RevokeTokenRequest
+	26, // 40: millstream.v1.SecurityService.ListTokens:input_type -> millstream.v1.ListTokensRequest
+	29, // 41: millstream.v1.SecurityService.CreateAcls:input_type -> millstream.v1.CreateAclsRequest
+	31, // 42: millstream.v1.SecurityService.DeleteAcls:input_type -> millstream.v1.DeleteAclsRequest
+	33, // 43: millstream.v1.SecurityService.ListAcls:input_type -> millstream.v1.ListAclsRequest
+	35, // 44: millstream.v1.SecurityService.CheckAccess:input_type -> millstream.v1.CheckAccessRequest
+	39, // 45: millstream.v1.SecurityService.AlterQuotas:input_type -> millstream.v1.AlterQuotasRequest
+	41, // 46: millstream.v1.SecurityService.ListQuotas:input_type -> millstream.v1.ListQuotasRequest
 	6,  // 47: millstream.v1.SecurityService.DescribeCaller:output_type -> millstream.v1.DescribeCallerResponse
 	9,  // 48: millstream.v1.SecurityService.DescribePermissions:output_type -> millstream.v1.DescribePermissionsResponse
 	12, // 49: millstream.v1.SecurityService.AlterUser:output_type -> millstream.v1.AlterUserResponse
 	14, // 50: millstream.v1.SecurityService.DeleteUser:output_type -> millstream.v1.DeleteUserResponse
-	19, // 51: millstream.v1.SecurityService.ListUsers:output_type -> millstream.v1.ListUsersResponse
-	22, // 52: millstream.v1.SecurityService.CreateToken:output_type -> millstream.v1.CreateTokenResponse
-	24, // 53: millstream.v1.SecurityService.RevokeToken:output_type -> millstream.v1.RevokeTokenResponse
-	26, // 54: millstream.v1.SecurityService.ListTokens:output_type -> millstream.v1.ListTokensResponse
-	29, // 55: millstream.v1.SecurityService.CreateAcls:output_type -> millstream.v1.CreateAclsResponse
-	31, // 56: millstream.v1.SecurityService.DeleteAcls:output_type -> millstream.v1.DeleteAclsResponse
-	33, // 57: millstream.v1.SecurityService.ListAcls:output_type -> millstream.v1.ListAclsResponse
-	35, // 58: millstream.v1.SecurityService.CheckAccess:output_type -> millstream.v1.CheckAccessResponse
-	39, // 59: millstream.v1.SecurityService.AlterQuotas:output_type -> millstream.v1.AlterQuotasResponse
-	41, // 60: millstream.v1.SecurityService.ListQuotas:output_type -> millstream.v1.ListQuotasResponse
+	20, // 51: millstream.v1.SecurityService.ListUsers:output_type -> millstream.v1.ListUsersResponse
+	23, // 52: millstream.v1.SecurityService.CreateToken:output_type -> millstream.v1.CreateTokenResponse
+	25, // 53: millstream.v1.SecurityService.RevokeToken:output_type -> millstream.v1.RevokeTokenResponse
+	27, // 54: millstream.v1.SecurityService.ListTokens:output_type -> millstream.v1.ListTokensResponse
+	30, // 55: millstream.v1.SecurityService.CreateAcls:output_type -> millstream.v1.CreateAclsResponse
+	32, // 56: millstream.v1.SecurityService.DeleteAcls:output_type -> millstream.v1.DeleteAclsResponse
+	34, // 57: millstream.v1.SecurityService.ListAcls:output_type -> millstream.v1.ListAclsResponse
+	36, // 58: millstream.v1.SecurityService.CheckAccess:output_type -> millstream.v1.CheckAccessResponse
+	40, // 59: millstream.v1.SecurityService.AlterQuotas:output_type -> millstream.v1.AlterQuotasResponse
+	42, // 60: millstream.v1.SecurityService.ListQuotas:output_type -> millstream.v1.ListQuotasResponse
 	47, // [47:61] is the sub-list for method output_type
 	33, // [33:47] is the sub-list for method input_type
 	33, // [33:33] is the sub-list for extension type_name
@@ -2793,14 +2873,14 @@ func file_millstream_v1_security_service_proto_init() {
 	if File_millstream_v1_security_service_proto != nil {
 		return
 	}
-	file_millstream_v1_security_service_proto_msgTypes[31].OneofWrappers = []any{}
+	file_millstream_v1_security_service_proto_msgTypes[32].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_security_service_proto_rawDesc), len(file_millstream_v1_security_service_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   39,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

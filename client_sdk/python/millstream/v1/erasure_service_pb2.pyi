@@ -30,6 +30,7 @@ class PlanErasureRequest(_message.Message):
     SINCE_MS_FIELD_NUMBER: _builtins.int
     UNTIL_MS_FIELD_NUMBER: _builtins.int
     ANYWHERE_FIELD_NUMBER: _builtins.int
+    INCLUDE_DEAD_LETTERS_FIELD_NUMBER: _builtins.int
     query: _builtins.str
     """The query, which must not be empty. It is neither logged nor stored."""
     since_ms: _builtins.int
@@ -38,6 +39,10 @@ class PlanErasureRequest(_message.Message):
     """Only records before this time, milliseconds since 1970 UTC."""
     anywhere: _builtins.bool
     """Text also matches in keys, and in the names of fields and headers. Set `EraseRequest.anywhere` too."""
+    include_dead_letters: _builtins.bool
+    """Also select every dead-letter topic that may have records of the selected topics. The call fails if the caller may not read
+    and delete one of them, or if some queues cannot be listed.
+    """
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Topic names, glob patterns or `@logs`. They also select deleted topics."""
@@ -50,10 +55,11 @@ class PlanErasureRequest(_message.Message):
         since_ms: _builtins.int | None = ...,
         until_ms: _builtins.int | None = ...,
         anywhere: _builtins.bool = ...,
+        include_dead_letters: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "anywhere", b"anywhere", "query", b"query", "since_ms", b"since_ms", "topics", b"topics", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "anywhere", b"anywhere", "include_dead_letters", b"include_dead_letters", "query", b"query", "since_ms", b"since_ms", "topics", b"topics", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
@@ -132,12 +138,16 @@ class ErasurePlan(_message.Message):
     WARNINGS_FIELD_NUMBER: _builtins.int
     UNSCANNED_TOPICS_FIELD_NUMBER: _builtins.int
     FURTHER_RECORD_COUNT_FIELD_NUMBER: _builtins.int
+    OMITTED_DEAD_LETTER_TOPICS_FIELD_NUMBER: _builtins.int
+    INCLUDES_DEAD_LETTERS_FIELD_NUMBER: _builtins.int
     plan_id: _builtins.bytes
     """Identifies the plan for `Erase`."""
     alert_count: _builtins.int
     """Number of records in the alert topics whose group values match the query. They are erased too."""
     further_record_count: _builtins.int
     """Number of further records that `anywhere` would match. Unset: a broker of version 0.4.0 took part, which cannot count them."""
+    includes_dead_letters: _builtins.bool
+    """True if `include_dead_letters` was applied. Brokers before version 0.6.0 ignore it."""
     @_builtins.property
     def record_counts(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """Number of matching records by topic name, for every selected topic."""
@@ -158,6 +168,12 @@ class ErasurePlan(_message.Message):
     def unscanned_topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The topics whose deleted records may have copies that the scan cannot see. The erasure removes all of these records."""
 
+    @_builtins.property
+    def omitted_dead_letter_topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The dead-letter topics that may have records of the selected topics, but are not selected. `(hidden)` stands for those that the
+        caller may not describe.
+        """
+
     def __init__(
         self,
         *,
@@ -169,10 +185,12 @@ class ErasurePlan(_message.Message):
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         unscanned_topics: _abc.Iterable[_builtins.str] | None = ...,
         further_record_count: _builtins.int | None = ...,
+        omitted_dead_letter_topics: _abc.Iterable[_builtins.str] | None = ...,
+        includes_dead_letters: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "further_record_count", b"further_record_count"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "alert_count", b"alert_count", "further_record_count", b"further_record_count", "plan_id", b"plan_id", "record_counts", b"record_counts", "samples", b"samples", "set_aside_folders", b"set_aside_folders", "unscanned_topics", b"unscanned_topics", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "alert_count", b"alert_count", "further_record_count", b"further_record_count", "includes_dead_letters", b"includes_dead_letters", "omitted_dead_letter_topics", b"omitted_dead_letter_topics", "plan_id", b"plan_id", "record_counts", b"record_counts", "samples", b"samples", "set_aside_folders", b"set_aside_folders", "unscanned_topics", b"unscanned_topics", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__further_record_count: _TypeAlias = _typing.Literal["further_record_count"]  # noqa: Y015
     _WhichOneofArgType__further_record_count: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count"]  # noqa: Y015

@@ -11,7 +11,7 @@ from functools import partial
 from millstream.v1 import monitoring_service_pb2 as pb
 from millstream.v1.broker_service_pb2 import DescribeLogDirsRequest, DescribeLogDirsResponse
 from millstream.v1.metadata_service_pb2 import DescribeQuorumResponse
-from millstream.v1.queue_service_pb2 import ListQueuesRequest, ListQueuesResponse
+from millstream.v1.queue_service_pb2 import ListQueuesResponse
 from millstream_metadata.image import Image, NodeState, TopicState
 from millstream_metadata.topics import topic_config
 from millstream_protocol.errors import Reason, ServiceError
@@ -19,6 +19,7 @@ from millstream_protocol.v1 import usage_service_pb2 as usage_pb
 from millstream_server.alerts.evaluator.evaluation import AlertEvaluator
 from millstream_server.broker.disk_space.servicer import is_limited_topic
 from millstream_server.broker.forwarding.peers import Peers
+from millstream_server.broker.forwarding.queue_listing import list_queues
 from millstream_server.broker.monitoring import queue_health
 from millstream_server.broker.monitoring.health import NodeReports, cluster_facts, health_response
 from millstream_server.broker.monitoring.own_usage import PARTITIONS_PER_STEP
@@ -47,8 +48,6 @@ from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 _NAMED_TOPICS_MAX = 10_000
 # A preview may read the index of every segment.
 _PREVIEW_TIMEOUT_S = 3.0
-# The list waits for the coordinators, which wait for the leaders.
-_QUEUES_TIMEOUT_S = 3 * TIMEOUT_S
 # Brokers of every version serve this request. No topic has this name, so no partition is listed.
 _DISK_ONLY = DescribeLogDirsRequest(topics=["/"])
 
@@ -194,18 +193,7 @@ class MonitoringServicer:
         return NodeReports(quorum, own, silent_ids, ages_ms, usage)
 
     async def _list_queues(self) -> ListQueuesResponse:
-        """This broker calls its own `QueueService`, which collects from all coordinators."""
-        image = self._plane.image
-        if not image.queue_shards:
-            return ListQueuesResponse()
-        try:
-            method = self._peers.queue_stub(image, self._context.node_id).ListQueues
-            listing: ListQueuesResponse = await forward(
-                method, ListQueuesRequest(), None, _QUEUES_TIMEOUT_S
-            )
-        except ServiceError as error:
-            return ListQueuesResponse(problems=[error.message])
-        return listing
+        return await list_queues(self._peers, self._plane.image, self._context.node_id)
 
     async def _queue_findings(
         self, image: Image, listing: ListQueuesResponse, reports: NodeReports, access: Access

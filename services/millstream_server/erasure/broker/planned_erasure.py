@@ -4,15 +4,18 @@ import asyncio
 from collections.abc import Iterator, Sequence
 
 from millstream.v1 import erasure_service_pb2 as pb
+from millstream.v1.queue_service_pb2 import ListQueuesResponse
 from millstream_metadata.metadata_version import check_backups_allowed
 from millstream_metadata.topics.topic_config import settings
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
+from millstream_server.broker.forwarding.queue_listing import list_queues
 from millstream_server.erasure.broker.alert_copies import find_alert_copies
 from millstream_server.erasure.broker.context import ErasureContext
 from millstream_server.erasure.broker.ledger import ErasureLedger
 from millstream_server.erasure.broker.matches import check_run_count
 from millstream_server.erasure.broker.places import committed_point, unrecorded_backup_url
+from millstream_server.erasure.planning.dead_letters import find_dead_letter_topics
 from millstream_server.erasure.planning.plans import (
     add_matches,
     backup_warnings,
@@ -27,6 +30,7 @@ from millstream_server.runtime.rpc.access import Access
 from millstream_server.search.older_versions.secret_terms import check_secret_terms
 
 _CONCURRENT_SCANS = 4
+_LIST_RETRY_S = 0.5
 # A scan may cover years of archived records. It stops early if its caller or its broker does.
 _SCAN_S = 86_400.0
 
@@ -60,12 +64,7 @@ class PlannedErasure:
         await context.routing.refresh()
         check_backups_allowed(context.image.metadata_version)
         check_secret_terms(context.image.metadata_version, self.wanted.query)
-        candidates = await self._candidates()
-        log_topics = context.replicas.context.config.log_topics
-        targets, warnings = select_targets(
-            self.wanted.topics, candidates, context.image, log_topics, access
-        )
-        self.summary.warnings.extend(warnings)
+        targets = await self._select(access)
         self.topic_ids = [target.topic_id for target in targets]
         entries = set(self.wanted.topics)
         self.wanted.topics[:] = sorted({target.name for target in targets})
@@ -85,6 +84,42 @@ class PlannedErasure:
         await self._find_other_copies()
         unrecorded_url = await unrecorded_backup_url(context.replicas.context)
         self.summary.warnings.extend(backup_warnings(self.summary, context.image, unrecorded_url))
+
+    async def _select(self, access: Access) -> list[TargetTopic]:
+        """Return the topics to scan, and add the omitted ones to the summary."""
+        context = self._context
+        queues = await self._list_queues()
+        candidates = await self._candidates()
+        log_topics = context.replicas.context.config.log_topics
+        entries = self.wanted.topics
+        targets, warnings = select_targets(entries, candidates, context.image, log_topics, access)
+        dead_letters = find_dead_letter_topics(
+            {target.name for target in targets}, {each.name for each in candidates}, queues, access
+        )
+        if self.wanted.include_dead_letters:
+            dead_letters.check_erasable(access)
+            targets, warnings = select_targets(
+                entries, candidates, context.image, log_topics, access, also=dead_letters.names
+            )
+            self.summary.includes_dead_letters = True
+            # The scans forward the request, also to older brokers, which do not know this field.
+            self.wanted.include_dead_letters = False
+        else:
+            warnings += dead_letters.warnings()
+            self.summary.omitted_dead_letter_topics.extend(dead_letters.names)
+        self.summary.warnings.extend(warnings)
+        return targets
+
+    async def _list_queues(self) -> ListQueuesResponse:
+        """List all queues, and wait for a coordinator's failover as long as for a leader's."""
+        context = self._context
+        broker = context.replicas.context
+        deadline_ms = broker.clock.monotonic_ms() + broker.config.search_failover_ms
+        while True:
+            listing = await list_queues(context.peers, context.image, broker.node_id)
+            if not listing.problems or broker.clock.monotonic_ms() >= deadline_ms:
+                return listing
+            await asyncio.sleep(_LIST_RETRY_S)
 
     async def _earlier_unscanned(self) -> list[pb.UnscannedRange]:
         topic_ids = {each.topic_id for each in self.records.unscanned}

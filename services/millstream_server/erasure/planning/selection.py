@@ -1,9 +1,8 @@
 """Selects the topics of an erasure, including deleted topics. No I/O."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from typing import NamedTuple
 
-from millstream.record.queue_headers import DEAD_LETTER_SUFFIX
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.access import TOPIC, Access, Operation
@@ -27,13 +26,17 @@ def select_targets(
     image: Image,
     log_topics: LogTopics,
     access: Access,
+    *,
+    also: Container[str] = (),
 ) -> tuple[list[TargetTopic], list[str]]:
-    """Return the selected topics, and warnings about skipped ones. Raises ServiceError."""
+    """Return the selected topics, and warnings about skipped ones. ``also`` names further topics,
+    whose permissions have been checked. Raises ServiceError."""
     scope = Scope(entries, log_topics, access)
     selected = [
         target
         for target in candidates
-        if scope.includes_name(target.name) and access.permits(TOPIC, target.name, Operation.READ)
+        if target.name in also
+        or (scope.includes_name(target.name) and access.permits(TOPIC, target.name, Operation.READ))
     ]
     names = {target.name for target in selected}
     for entry in entries:
@@ -63,13 +66,6 @@ def select_targets(
         f"topic {name} is not selected, but a restore has copied records between it and a "
         "selected topic; erase from it too"
         for name in _relatives(candidates, selected, image)
-        if access.permits(TOPIC, name, Operation.DESCRIBE)
-    )
-    dead_letter_topics = {f"{target.name}{DEAD_LETTER_SUFFIX}" for target in targets} - names
-    warnings += (
-        f"topic {name} is not selected, but a queue may have copied records to it as dead "
-        "letters; erase from it too"
-        for name in sorted(dead_letter_topics & {target.name for target in candidates})
         if access.permits(TOPIC, name, Operation.DESCRIBE)
     )
     return targets, warnings

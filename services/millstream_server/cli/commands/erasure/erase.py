@@ -50,6 +50,14 @@ def erase(
             "text matches in values and in the values of headers.",
         ),
     ] = False,
+    dead_letters: Annotated[
+        bool,
+        typer.Option(
+            "--dead-letters",
+            help="Also erase from the dead-letter topics to which queues may have copied the "
+            "records. Without this, the command only names them.",
+        ),
+    ] = False,
 ) -> None:
     """Erase the records that match a query, for good.
 
@@ -80,6 +88,7 @@ def erase(
         since_ms=since_ms,
         until_ms=until_ms,
         anywhere=anywhere,
+        include_dead_letters=dead_letters,
     )
     with connect(invocation) as client:
         plan = client.plan(request)
@@ -87,6 +96,11 @@ def erase(
             raise CommandError(
                 "the broker runs version 0.4.0, which lacks --anywhere, so nothing was erased; "
                 "upgrade all brokers first"
+            )
+        if dead_letters and not plan.includes_dead_letters:
+            raise CommandError(
+                "the broker runs a version before 0.6.0, which lacks --dead-letters, so nothing "
+                "was erased; name the dead-letter topics instead"
             )
         _erase(invocation, client, plan, wait_s, anywhere=anywhere)
 

@@ -98,9 +98,12 @@ def show_further_records(output: Output, plan: pb.ErasurePlan) -> None:
 
 
 def further_document(plan: pb.ErasurePlan) -> dict[str, Any]:
-    """Return the number of further records for scripts. It is null if it is not known."""
+    """Return where the text may remain, for scripts. An unknown count is null."""
     is_known = plan.HasField("further_record_count")
-    return {"furtherRecordCount": plan.further_record_count if is_known else None}
+    return {
+        "furtherRecordCount": plan.further_record_count if is_known else None,
+        "omittedDeadLetterTopics": list(plan.omitted_dead_letter_topics),
+    }
 
 
 def plan_document(plan: pb.ErasurePlan) -> dict[str, Any]:

@@ -48,11 +48,3 @@ def test_a_restored_copy_that_is_not_selected_is_named():
     image = with_erasures(copies=(TopicCopy(topic_id=OTHER, source_topic_id=LOGS),))
     assert "topic other is not selected" in select("logs", image=image)[1]
     assert select("logs", "other", image=image) == (["logs", "other"], "")
-
-
-def test_a_dead_letter_topic_that_is_not_selected_is_named():
-    candidates = [*CANDIDATES, TargetTopic("other.failed", b"failed", [0])]
-    access = Caller(ANONYMOUS, "", 1).access
-    [warning] = select_targets(["other"], candidates, IMAGE, LogTopics(()), access)[1]
-    assert "topic other.failed is not selected" in warning
-    assert select_targets(["other*"], candidates, IMAGE, LogTopics(()), access)[1] == []

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/security_service.proto.
  */
 export const file_millstream_v1_security_service: GenFile = /*@__PURE__*/
-  fileDesc("CiRtaWxsc3RyZWFtL3YxL3NlY3VyaXR5X3NlcnZpY2UucHJvdG8SDW1pbGxzdHJlYW0udjEiFwoVRGVzY3JpYmVDYWxsZXJSZXF1ZXN0IrQBChZEZXNjcmliZUNhbGxlclJlc3BvbnNlEhEKCXByaW5jaXBhbBgBIAEoCRIOCgZtZXRob2QYAiABKAkSEgoKc3VwZXJfdXNlchgDIAEoCBIVCg1leHBpcmVzX2F0X21zGAQgASgDEhsKE2F1dGhlbnRpY2F0aW9uX21vZGUYBSABKAkSGgoSYXV0aG9yaXphdGlvbl9tb2RlGAYgASgJEhMKC3VzZXJfZ3JvdXBzGAcgAygJIjwKGkRlc2NyaWJlUGVybWlzc2lvbnNSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRIOCgZncm91cHMYAiADKAkiPgoLUGVybWlzc2lvbnMSLwoKb3BlcmF0aW9ucxgBIAMoDjIbLm1pbGxzdHJlYW0udjEuQWNsT3BlcmF0aW9uIoACChtEZXNjcmliZVBlcm1pc3Npb25zUmVzcG9uc2USKwoHY2x1c3RlchgBIAEoCzIaLm1pbGxzdHJlYW0udjEuUGVybWlzc2lvbnMSLQoJYW55X3RvcGljGAIgASgLMhoubWlsbHN0cmVhbS52MS5QZXJtaXNzaW9ucxItCglhbnlfZ3JvdXAYAyABKAsyGi5taWxsc3RyZWFtLnYxLlBlcm1pc3Npb25zEioKBnRvcGljcxgEIAMoCzIaLm1pbGxzdHJlYW0udjEuUGVybWlzc2lvbnMSKgoGZ3JvdXBzGAUgAygLMhoubWlsbHN0cmVhbS52MS5QZXJtaXNzaW9ucyKCAQoOU2FsdGVkUGFzc3dvcmQSMAoJbWVjaGFuaXNtGAEgASgOMh0ubWlsbHN0cmVhbS52MS5TY3JhbU1lY2hhbmlzbRISCgppdGVyYXRpb25zGAIgASgNEgwKBHNhbHQYAyABKAwSHAoPc2FsdGVkX3Bhc3N3b3JkGAQgASgMQgOAAQEiqwEKEEFsdGVyVXNlclJlcXVlc3QSDAoEbmFtZRgBIAEoCRIVCghwYXNzd29yZBgCIAEoCUIDgAEBEjcKEHNhbHRlZF9wYXNzd29yZHMYAyADKAsyHS5taWxsc3RyZWFtLnYxLlNhbHRlZFBhc3N3b3JkEjkKEmRlbGV0ZWRfbWVjaGFuaXNtcxgEIAMoDjIdLm1pbGxzdHJlYW0udjEuU2NyYW1NZWNoYW5pc20iJAoRQWx0ZXJVc2VyUmVzcG9uc2USDwoHY3JlYXRlZBgBIAEoCCIhChFEZWxldGVVc2VyUmVxdWVzdBIMCgRuYW1lGAEgASgJIi8KEkRlbGV0ZVVzZXJSZXNwb25zZRIZChFyZXZva2VkX3Rva2VuX2lkcxgBIAMoCSISChBMaXN0VXNlcnNSZXF1ZXN0IlsKE1NjcmFtQ3JlZGVudGlhbEluZm8SMAoJbWVjaGFuaXNtGAEgASgOMh0ubWlsbHN0cmVhbS52MS5TY3JhbU1lY2hhbmlzbRISCgppdGVyYXRpb25zGAIgASgNIk0KBFVzZXISDAoEbmFtZRgBIAEoCRI3CgtjcmVkZW50aWFscxgCIAMoCzIiLm1pbGxzdHJlYW0udjEuU2NyYW1DcmVkZW50aWFsSW5mbyJcCgxQcm92aWRlclVzZXISDAoEbmFtZRgBIAEoCRIOCgZncm91cHMYAiADKAkSFwoPY29uZmlybWVkX2F0X21zGAMgASgDEhUKDWV4cGlyZXNfYXRfbXMYBCABKAMigQEKEUxpc3RVc2Vyc1Jlc3BvbnNlEiIKBXVzZXJzGAEgAygLMhMubWlsbHN0cmVhbS52MS5Vc2VyEjMKDnByb3ZpZGVyX3VzZXJzGAIgAygLMhsubWlsbHN0cmVhbS52MS5Qcm92aWRlclVzZXISEwoLbG9jYWxfbmFtZXMYAyADKAkiggEKBVRva2VuEhAKCHRva2VuX2lkGAEgASgJEgwKBHVzZXIYAiABKAkSEwoLZGVzY3JpcHRpb24YAyABKAkSFQoNY3JlYXRlZF9hdF9tcxgEIAEoAxIVCg1leHBpcmVzX2F0X21zGAUgASgDEhYKDnNpbmdsZV9zaWduX29uGAYgASgIIkwKEkNyZWF0ZVRva2VuUmVxdWVzdBIMCgR1c2VyGAEgASgJEhMKC2Rlc2NyaXB0aW9uGAIgASgJEhMKC2xpZmV0aW1lX21zGAMgASgEIk8KE0NyZWF0ZVRva2VuUmVzcG9uc2USIwoFdG9rZW4YASABKAsyFC5taWxsc3RyZWFtLnYxLlRva2VuEhMKBnNlY3JldBgCIAEoCUIDgAEBIiYKElJldm9rZVRva2VuUmVxdWVzdBIQCgh0b2tlbl9pZBgBIAEoCSIVChNSZXZva2VUb2tlblJlc3BvbnNlIhMKEUxpc3RUb2tlbnNSZXF1ZXN0IjoKEkxpc3RUb2tlbnNSZXNwb25zZRIkCgZ0b2tlbnMYASADKAsyFC5taWxsc3RyZWFtLnYxLlRva2VuIosCCgNBY2wSEQoJcHJpbmNpcGFsGAEgASgJEgwKBGhvc3QYAiABKAkSNQoNcmVzb3VyY2VfdHlwZRgDIAEoDjIeLm1pbGxzdHJlYW0udjEuQWNsUmVzb3VyY2VUeXBlEhUKDXJlc291cmNlX25hbWUYBCABKAkSMwoMcGF0dGVybl90eXBlGAUgASgOMh0ubWlsbHN0cmVhbS52MS5BY2xQYXR0ZXJuVHlwZRIuCglvcGVyYXRpb24YBiABKA4yGy5taWxsc3RyZWFtLnYxLkFjbE9wZXJhdGlvbhIwCgpwZXJtaXNzaW9uGAcgASgOMhwubWlsbHN0cmVhbS52MS5BY2xQZXJtaXNzaW9uIjUKEUNyZWF0ZUFjbHNSZXF1ZXN0EiAKBGFjbHMYASADKAsyEi5taWxsc3RyZWFtLnYxLkFjbCI5ChJDcmVhdGVBY2xzUmVzcG9uc2USIwoHY3JlYXRlZBgBIAMoCzISLm1pbGxzdHJlYW0udjEuQWNsIk8KEURlbGV0ZUFjbHNSZXF1ZXN0EiMKB2ZpbHRlcnMYASADKAsyEi5taWxsc3RyZWFtLnYxLkFjbBIVCg12YWxpZGF0ZV9vbmx5GAIgASgIIjkKEkRlbGV0ZUFjbHNSZXNwb25zZRIjCgdkZWxldGVkGAEgAygLMhIubWlsbHN0cmVhbS52MS5BY2wiNQoPTGlzdEFjbHNSZXF1ZXN0EiIKBmZpbHRlchgBIAEoCzISLm1pbGxzdHJlYW0udjEuQWNsIjQKEExpc3RBY2xzUmVzcG9uc2USIAoEYWNscxgBIAMoCzISLm1pbGxzdHJlYW0udjEuQWNsIsgBChJDaGVja0FjY2Vzc1JlcXVlc3QSEQoJcHJpbmNpcGFsGAEgASgJEgwKBGhvc3QYAiABKAkSLgoJb3BlcmF0aW9uGAMgASgOMhsubWlsbHN0cmVhbS52MS5BY2xPcGVyYXRpb24SNQoNcmVzb3VyY2VfdHlwZRgEIAEoDjIeLm1pbGxzdHJlYW0udjEuQWNsUmVzb3VyY2VUeXBlEhUKDXJlc291cmNlX25hbWUYBSABKAkSEwoLdXNlcl9ncm91cHMYBiADKAkieAoTQ2hlY2tBY2Nlc3NSZXNwb25zZRIPCgdhbGxvd2VkGAEgASgIEhMKC2V4cGxhbmF0aW9uGAIgASgJEh8KA2FjbBgDIAEoCzISLm1pbGxzdHJlYW0udjEuQWNsEhoKEmF1dGhvcml6YXRpb25fbW9kZRgEIAEoCSJPCgtRdW90YUVudGl0eRIRCgR1c2VyGAEgASgJSACIAQESFgoJY2xpZW50X2lkGAIgASgJSAGIAQFCBwoFX3VzZXJCDAoKX2NsaWVudF9pZCKUAQoFUXVvdGESKgoGZW50aXR5GAEgASgLMhoubWlsbHN0cmVhbS52MS5RdW90YUVudGl0eRIwCgZsaW1pdHMYAiADKAsyIC5taWxsc3RyZWFtLnYxLlF1b3RhLkxpbWl0c0VudHJ5Gi0KC0xpbWl0c0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoAToCOAEiywEKEkFsdGVyUXVvdGFzUmVxdWVzdBIqCgZlbnRpdHkYASABKAsyGi5taWxsc3RyZWFtLnYxLlF1b3RhRW50aXR5EjcKA3NldBgCIAMoCzIqLm1pbGxzdHJlYW0udjEuQWx0ZXJRdW90YXNSZXF1ZXN0LlNldEVudHJ5Eg0KBXVuc2V0GAMgAygJEhUKDXZhbGlkYXRlX29ubHkYBCABKAgaKgoIU2V0RW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgBOgI4ASIVChNBbHRlclF1b3Rhc1Jlc3BvbnNlIhMKEUxpc3RRdW90YXNSZXF1ZXN0IjoKEkxpc3RRdW90YXNSZXNwb25zZRIkCgZxdW90YXMYASADKAsyFC5taWxsc3RyZWFtLnYxLlF1b3RhKmsKDlNjcmFtTWVjaGFuaXNtEh8KG1NDUkFNX01FQ0hBTklTTV9VTlNQRUNJRklFRBAAEhsKF1NDUkFNX01FQ0hBTklTTV9TSEFfMjU2EAESGwoXU0NSQU1fTUVDSEFOSVNNX1NIQV81MTIQAiq1AQoPQWNsUmVzb3VyY2VUeXBlEiEKHUFDTF9SRVNPVVJDRV9UWVBFX1VOU1BFQ0lGSUVEEAASGwoXQUNMX1JFU09VUkNFX1RZUEVfVE9QSUMQAhIbChdBQ0xfUkVTT1VSQ0VfVFlQRV9HUk9VUBADEh0KGUFDTF9SRVNPVVJDRV9UWVBFX0NMVVNURVIQBBImCiJBQ0xfUkVTT1VSQ0VfVFlQRV9UUkFOU0FDVElPTkFMX0lEEAUqiwEKDkFjbFBhdHRlcm5UeXBlEiAKHEFDTF9QQVRURVJOX1RZUEVfVU5TUEVDSUZJRUQQABIaChZBQ0xfUEFUVEVSTl9UWVBFX01BVENIEAISHAoYQUNMX1BBVFRFUk5fVFlQRV9MSVRFUkFMEAMSHQoZQUNMX1BBVFRFUk5fVFlQRV9QUkVGSVhFRBAEKukCCgxBY2xPcGVyYXRpb24SHQoZQUNMX09QRVJBVElPTl9VTlNQRUNJRklFRBAAEhUKEUFDTF9PUEVSQVRJT05fQUxMEAISFgoSQUNMX09QRVJBVElPTl9SRUFEEAMSFwoTQUNMX09QRVJBVElPTl9XUklURRAEEhgKFEFDTF9PUEVSQVRJT05fQ1JFQVRFEAUSGAoUQUNMX09QRVJBVElPTl9ERUxFVEUQBhIXChNBQ0xfT1BFUkFUSU9OX0FMVEVSEAcSGgoWQUNMX09QRVJBVElPTl9ERVNDUklCRRAIEiAKHEFDTF9PUEVSQVRJT05fQ0xVU1RFUl9BQ1RJT04QCRIiCh5BQ0xfT1BFUkFUSU9OX0RFU0NSSUJFX0NPTkZJR1MQChIfChtBQ0xfT1BFUkFUSU9OX0FMVEVSX0NPTkZJR1MQCxIiCh5BQ0xfT1BFUkFUSU9OX0lERU1QT1RFTlRfV1JJVEUQDCpiCg1BY2xQZXJtaXNzaW9uEh4KGkFDTF9QRVJNSVNTSU9OX1VOU1BFQ0lGSUVEEAASFwoTQUNMX1BFUk1JU1NJT05fREVOWRACEhgKFEFDTF9QRVJNSVNTSU9OX0FMTE9XEAMy5QkKD1NlY3VyaXR5U2VydmljZRJiCg5EZXNjcmliZUNhbGxlchIkLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVDYWxsZXJSZXF1ZXN0GiUubWlsbHN0cmVhbS52MS5EZXNjcmliZUNhbGxlclJlc3BvbnNlIgOQAgEScQoTRGVzY3JpYmVQZXJtaXNzaW9ucxIpLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVQZXJtaXNzaW9uc1JlcXVlc3QaKi5taWxsc3RyZWFtLnYxLkRlc2NyaWJlUGVybWlzc2lvbnNSZXNwb25zZSIDkAIBEk4KCUFsdGVyVXNlchIfLm1pbGxzdHJlYW0udjEuQWx0ZXJVc2VyUmVxdWVzdBogLm1pbGxzdHJlYW0udjEuQWx0ZXJVc2VyUmVzcG9uc2USUQoKRGVsZXRlVXNlchIgLm1pbGxzdHJlYW0udjEuRGVsZXRlVXNlclJlcXVlc3QaIS5taWxsc3RyZWFtLnYxLkRlbGV0ZVVzZXJSZXNwb25zZRJTCglMaXN0VXNlcnMSHy5taWxsc3RyZWFtLnYxLkxpc3RVc2Vyc1JlcXVlc3QaIC5taWxsc3RyZWFtLnYxLkxpc3RVc2Vyc1Jlc3BvbnNlIgOQAgESVAoLQ3JlYXRlVG9rZW4SIS5taWxsc3RyZWFtLnYxLkNyZWF0ZVRva2VuUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuQ3JlYXRlVG9rZW5SZXNwb25zZRJUCgtSZXZva2VUb2tlbhIhLm1pbGxzdHJlYW0udjEuUmV2b2tlVG9rZW5SZXF1ZXN0GiIubWlsbHN0cmVhbS52MS5SZXZva2VUb2tlblJlc3BvbnNlElYKCkxpc3RUb2tlbnMSIC5taWxsc3RyZWFtLnYxLkxpc3RUb2tlbnNSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5MaXN0VG9rZW5zUmVzcG9uc2UiA5ACARJRCgpDcmVhdGVBY2xzEiAubWlsbHN0cmVhbS52MS5DcmVhdGVBY2xzUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuQ3JlYXRlQWNsc1Jlc3BvbnNlElEKCkRlbGV0ZUFjbHMSIC5taWxsc3RyZWFtLnYxLkRlbGV0ZUFjbHNSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5EZWxldGVBY2xzUmVzcG9uc2USUAoITGlzdEFjbHMSHi5taWxsc3RyZWFtLnYxLkxpc3RBY2xzUmVxdWVzdBofLm1pbGxzdHJlYW0udjEuTGlzdEFjbHNSZXNwb25zZSIDkAIBElkKC0NoZWNrQWNjZXNzEiEubWlsbHN0cmVhbS52MS5DaGVja0FjY2Vzc1JlcXVlc3QaIi5taWxsc3RyZWFtLnYxLkNoZWNrQWNjZXNzUmVzcG9uc2UiA5ACARJUCgtBbHRlclF1b3RhcxIhLm1pbGxzdHJlYW0udjEuQWx0ZXJRdW90YXNSZXF1ZXN0GiIubWlsbHN0cmVhbS52MS5BbHRlclF1b3Rhc1Jlc3BvbnNlElYKCkxpc3RRdW90YXMSIC5taWxsc3RyZWFtLnYxLkxpc3RRdW90YXNSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5MaXN0UXVvdGFzUmVzcG9uc2UiA5ACAUJHChFkZXYubWlsbHN0cmVhbS52MVABWjBtaWxsc3RyZWFtLmRldi9zZGsvZ28vbWlsbHN0cmVhbS92MTttaWxsc3RyZWFtdjFiBnByb3RvMw");
+  fileDesc("CiRtaWxsc3RyZWFtL3YxL3NlY3VyaXR5X3NlcnZpY2UucHJvdG8SDW1pbGxzdHJlYW0udjEiFwoVRGVzY3JpYmVDYWxsZXJSZXF1ZXN0IrQBChZEZXNjcmliZUNhbGxlclJlc3BvbnNlEhEKCXByaW5jaXBhbBgBIAEoCRIOCgZtZXRob2QYAiABKAkSEgoKc3VwZXJfdXNlchgDIAEoCBIVCg1leHBpcmVzX2F0X21zGAQgASgDEhsKE2F1dGhlbnRpY2F0aW9uX21vZGUYBSABKAkSGgoSYXV0aG9yaXphdGlvbl9tb2RlGAYgASgJEhMKC3VzZXJfZ3JvdXBzGAcgAygJIjwKGkRlc2NyaWJlUGVybWlzc2lvbnNSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRIOCgZncm91cHMYAiADKAkiPgoLUGVybWlzc2lvbnMSLwoKb3BlcmF0aW9ucxgBIAMoDjIbLm1pbGxzdHJlYW0udjEuQWNsT3BlcmF0aW9uIoACChtEZXNjcmliZVBlcm1pc3Npb25zUmVzcG9uc2USKwoHY2x1c3RlchgBIAEoCzIaLm1pbGxzdHJlYW0udjEuUGVybWlzc2lvbnMSLQoJYW55X3RvcGljGAIgASgLMhoubWlsbHN0cmVhbS52MS5QZXJtaXNzaW9ucxItCglhbnlfZ3JvdXAYAyABKAsyGi5taWxsc3RyZWFtLnYxLlBlcm1pc3Npb25zEioKBnRvcGljcxgEIAMoCzIaLm1pbGxzdHJlYW0udjEuUGVybWlzc2lvbnMSKgoGZ3JvdXBzGAUgAygLMhoubWlsbHN0cmVhbS52MS5QZXJtaXNzaW9ucyKCAQoOU2FsdGVkUGFzc3dvcmQSMAoJbWVjaGFuaXNtGAEgASgOMh0ubWlsbHN0cmVhbS52MS5TY3JhbU1lY2hhbmlzbRISCgppdGVyYXRpb25zGAIgASgNEgwKBHNhbHQYAyABKAwSHAoPc2FsdGVkX3Bhc3N3b3JkGAQgASgMQgOAAQEiqwEKEEFsdGVyVXNlclJlcXVlc3QSDAoEbmFtZRgBIAEoCRIVCghwYXNzd29yZBgCIAEoCUIDgAEBEjcKEHNhbHRlZF9wYXNzd29yZHMYAyADKAsyHS5taWxsc3RyZWFtLnYxLlNhbHRlZFBhc3N3b3JkEjkKEmRlbGV0ZWRfbWVjaGFuaXNtcxgEIAMoDjIdLm1pbGxzdHJlYW0udjEuU2NyYW1NZWNoYW5pc20iJAoRQWx0ZXJVc2VyUmVzcG9uc2USDwoHY3JlYXRlZBgBIAEoCCIhChFEZWxldGVVc2VyUmVxdWVzdBIMCgRuYW1lGAEgASgJIi8KEkRlbGV0ZVVzZXJSZXNwb25zZRIZChFyZXZva2VkX3Rva2VuX2lkcxgBIAMoCSISChBMaXN0VXNlcnNSZXF1ZXN0IlsKE1NjcmFtQ3JlZGVudGlhbEluZm8SMAoJbWVjaGFuaXNtGAEgASgOMh0ubWlsbHN0cmVhbS52MS5TY3JhbU1lY2hhbmlzbRISCgppdGVyYXRpb25zGAIgASgNIk0KBFVzZXISDAoEbmFtZRgBIAEoCRI3CgtjcmVkZW50aWFscxgCIAMoCzIiLm1pbGxzdHJlYW0udjEuU2NyYW1DcmVkZW50aWFsSW5mbyJcCgxQcm92aWRlclVzZXISDAoEbmFtZRgBIAEoCRIOCgZncm91cHMYAiADKAkSFwoPY29uZmlybWVkX2F0X21zGAMgASgDEhUKDWV4cGlyZXNfYXRfbXMYBCABKAMiVgoPUHJvdmlkZXJBY2NvdW50EgwKBG5hbWUYASABKAkSDgoGaXNzdWVyGAIgASgJEg8KB3N1YmplY3QYAyABKAkSFAoMZGlzcGxheV9uYW1lGAQgASgJIoEBChFMaXN0VXNlcnNSZXNwb25zZRIiCgV1c2VycxgBIAMoCzITLm1pbGxzdHJlYW0udjEuVXNlchIzCg5wcm92aWRlcl91c2VycxgCIAMoCzIbLm1pbGxzdHJlYW0udjEuUHJvdmlkZXJVc2VyEhMKC2xvY2FsX25hbWVzGAMgAygJIoIBCgVUb2tlbhIQCgh0b2tlbl9pZBgBIAEoCRIMCgR1c2VyGAIgASgJEhMKC2Rlc2NyaXB0aW9uGAMgASgJEhUKDWNyZWF0ZWRfYXRfbXMYBCABKAMSFQoNZXhwaXJlc19hdF9tcxgFIAEoAxIWCg5zaW5nbGVfc2lnbl9vbhgGIAEoCCJMChJDcmVhdGVUb2tlblJlcXVlc3QSDAoEdXNlchgBIAEoCRITCgtkZXNjcmlwdGlvbhgCIAEoCRITCgtsaWZldGltZV9tcxgDIAEoBCJPChNDcmVhdGVUb2tlblJlc3BvbnNlEiMKBXRva2VuGAEgASgLMhQubWlsbHN0cmVhbS52MS5Ub2tlbhITCgZzZWNyZXQYAiABKAlCA4ABASImChJSZXZva2VUb2tlblJlcXVlc3QSEAoIdG9rZW5faWQYASABKAkiFQoTUmV2b2tlVG9rZW5SZXNwb25zZSITChFMaXN0VG9rZW5zUmVxdWVzdCI6ChJMaXN0VG9rZW5zUmVzcG9uc2USJAoGdG9rZW5zGAEgAygLMhQubWlsbHN0cmVhbS52MS5Ub2tlbiKLAgoDQWNsEhEKCXByaW5jaXBhbBgBIAEoCRIMCgRob3N0GAIgASgJEjUKDXJlc291cmNlX3R5cGUYAyABKA4yHi5taWxsc3RyZWFtLnYxLkFjbFJlc291cmNlVHlwZRIVCg1yZXNvdXJjZV9uYW1lGAQgASgJEjMKDHBhdHRlcm5fdHlwZRgFIAEoDjIdLm1pbGxzdHJlYW0udjEuQWNsUGF0dGVyblR5cGUSLgoJb3BlcmF0aW9uGAYgASgOMhsubWlsbHN0cmVhbS52MS5BY2xPcGVyYXRpb24SMAoKcGVybWlzc2lvbhgHIAEoDjIcLm1pbGxzdHJlYW0udjEuQWNsUGVybWlzc2lvbiI1ChFDcmVhdGVBY2xzUmVxdWVzdBIgCgRhY2xzGAEgAygLMhIubWlsbHN0cmVhbS52MS5BY2wiOQoSQ3JlYXRlQWNsc1Jlc3BvbnNlEiMKB2NyZWF0ZWQYASADKAsyEi5taWxsc3RyZWFtLnYxLkFjbCJPChFEZWxldGVBY2xzUmVxdWVzdBIjCgdmaWx0ZXJzGAEgAygLMhIubWlsbHN0cmVhbS52MS5BY2wSFQoNdmFsaWRhdGVfb25seRgCIAEoCCI5ChJEZWxldGVBY2xzUmVzcG9uc2USIwoHZGVsZXRlZBgBIAMoCzISLm1pbGxzdHJlYW0udjEuQWNsIjUKD0xpc3RBY2xzUmVxdWVzdBIiCgZmaWx0ZXIYASABKAsyEi5taWxsc3RyZWFtLnYxLkFjbCI0ChBMaXN0QWNsc1Jlc3BvbnNlEiAKBGFjbHMYASADKAsyEi5taWxsc3RyZWFtLnYxLkFjbCLIAQoSQ2hlY2tBY2Nlc3NSZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIMCgRob3N0GAIgASgJEi4KCW9wZXJhdGlvbhgDIAEoDjIbLm1pbGxzdHJlYW0udjEuQWNsT3BlcmF0aW9uEjUKDXJlc291cmNlX3R5cGUYBCABKA4yHi5taWxsc3RyZWFtLnYxLkFjbFJlc291cmNlVHlwZRIVCg1yZXNvdXJjZV9uYW1lGAUgASgJEhMKC3VzZXJfZ3JvdXBzGAYgAygJIngKE0NoZWNrQWNjZXNzUmVzcG9uc2USDwoHYWxsb3dlZBgBIAEoCBITCgtleHBsYW5hdGlvbhgCIAEoCRIfCgNhY2wYAyABKAsyEi5taWxsc3RyZWFtLnYxLkFjbBIaChJhdXRob3JpemF0aW9uX21vZGUYBCABKAkiTwoLUXVvdGFFbnRpdHkSEQoEdXNlchgBIAEoCUgAiAEBEhYKCWNsaWVudF9pZBgCIAEoCUgBiAEBQgcKBV91c2VyQgwKCl9jbGllbnRfaWQilAEKBVF1b3RhEioKBmVudGl0eRgBIAEoCzIaLm1pbGxzdHJlYW0udjEuUXVvdGFFbnRpdHkSMAoGbGltaXRzGAIgAygLMiAubWlsbHN0cmVhbS52MS5RdW90YS5MaW1pdHNFbnRyeRotCgtMaW1pdHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAE6AjgBIssBChJBbHRlclF1b3Rhc1JlcXVlc3QSKgoGZW50aXR5GAEgASgLMhoubWlsbHN0cmVhbS52MS5RdW90YUVudGl0eRI3CgNzZXQYAiADKAsyKi5taWxsc3RyZWFtLnYxLkFsdGVyUXVvdGFzUmVxdWVzdC5TZXRFbnRyeRINCgV1bnNldBgDIAMoCRIVCg12YWxpZGF0ZV9vbmx5GAQgASgIGioKCFNldEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoAToCOAEiFQoTQWx0ZXJRdW90YXNSZXNwb25zZSITChFMaXN0UXVvdGFzUmVxdWVzdCI6ChJMaXN0UXVvdGFzUmVzcG9uc2USJAoGcXVvdGFzGAEgAygLMhQubWlsbHN0cmVhbS52MS5RdW90YSprCg5TY3JhbU1lY2hhbmlzbRIfChtTQ1JBTV9NRUNIQU5JU01fVU5TUEVDSUZJRUQQABIbChdTQ1JBTV9NRUNIQU5JU01fU0hBXzI1NhABEhsKF1NDUkFNX01FQ0hBTklTTV9TSEFfNTEyEAIqtQEKD0FjbFJlc291cmNlVHlwZRIhCh1BQ0xfUkVTT1VSQ0VfVFlQRV9VTlNQRUNJRklFRBAAEhsKF0FDTF9SRVNPVVJDRV9UWVBFX1RPUElDEAISGwoXQUNMX1JFU09VUkNFX1RZUEVfR1JPVVAQAxIdChlBQ0xfUkVTT1VSQ0VfVFlQRV9DTFVTVEVSEAQSJgoiQUNMX1JFU09VUkNFX1RZUEVfVFJBTlNBQ1RJT05BTF9JRBAFKosBCg5BY2xQYXR0ZXJuVHlwZRIgChxBQ0xfUEFUVEVSTl9UWVBFX1VOU1BFQ0lGSUVEEAASGgoWQUNMX1BBVFRFUk5fVFlQRV9NQVRDSBACEhwKGEFDTF9QQVRURVJOX1RZUEVfTElURVJBTBADEh0KGUFDTF9QQVRURVJOX1RZUEVfUFJFRklYRUQQBCrpAgoMQWNsT3BlcmF0aW9uEh0KGUFDTF9PUEVSQVRJT05fVU5TUEVDSUZJRUQQABIVChFBQ0xfT1BFUkFUSU9OX0FMTBACEhYKEkFDTF9PUEVSQVRJT05fUkVBRBADEhcKE0FDTF9PUEVSQVRJT05fV1JJVEUQBBIYChRBQ0xfT1BFUkFUSU9OX0NSRUFURRAFEhgKFEFDTF9PUEVSQVRJT05fREVMRVRFEAYSFwoTQUNMX09QRVJBVElPTl9BTFRFUhAHEhoKFkFDTF9PUEVSQVRJT05fREVTQ1JJQkUQCBIgChxBQ0xfT1BFUkFUSU9OX0NMVVNURVJfQUNUSU9OEAkSIgoeQUNMX09QRVJBVElPTl9ERVNDUklCRV9DT05GSUdTEAoSHwobQUNMX09QRVJBVElPTl9BTFRFUl9DT05GSUdTEAsSIgoeQUNMX09QRVJBVElPTl9JREVNUE9URU5UX1dSSVRFEAwqYgoNQWNsUGVybWlzc2lvbhIeChpBQ0xfUEVSTUlTU0lPTl9VTlNQRUNJRklFRBAAEhcKE0FDTF9QRVJNSVNTSU9OX0RFTlkQAhIYChRBQ0xfUEVSTUlTU0lPTl9BTExPVxADMuUJCg9TZWN1cml0eVNlcnZpY2USYgoORGVzY3JpYmVDYWxsZXISJC5taWxsc3RyZWFtLnYxLkRlc2NyaWJlQ2FsbGVyUmVxdWVzdBolLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVDYWxsZXJSZXNwb25zZSIDkAIBEnEKE0Rlc2NyaWJlUGVybWlzc2lvbnMSKS5taWxsc3RyZWFtLnYxLkRlc2NyaWJlUGVybWlzc2lvbnNSZXF1ZXN0GioubWlsbHN0cmVhbS52MS5EZXNjcmliZVBlcm1pc3Npb25zUmVzcG9uc2UiA5ACARJOCglBbHRlclVzZXISHy5taWxsc3RyZWFtLnYxLkFsdGVyVXNlclJlcXVlc3QaIC5taWxsc3RyZWFtLnYxLkFsdGVyVXNlclJlc3BvbnNlElEKCkRlbGV0ZVVzZXISIC5taWxsc3RyZWFtLnYxLkRlbGV0ZVVzZXJSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5EZWxldGVVc2VyUmVzcG9uc2USUwoJTGlzdFVzZXJzEh8ubWlsbHN0cmVhbS52MS5MaXN0VXNlcnNSZXF1ZXN0GiAubWlsbHN0cmVhbS52MS5MaXN0VXNlcnNSZXNwb25zZSIDkAIBElQKC0NyZWF0ZVRva2VuEiEubWlsbHN0cmVhbS52MS5DcmVhdGVUb2tlblJlcXVlc3QaIi5taWxsc3RyZWFtLnYxLkNyZWF0ZVRva2VuUmVzcG9uc2USVAoLUmV2b2tlVG9rZW4SIS5taWxsc3RyZWFtLnYxLlJldm9rZVRva2VuUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuUmV2b2tlVG9rZW5SZXNwb25zZRJWCgpMaXN0VG9rZW5zEiAubWlsbHN0cmVhbS52MS5MaXN0VG9rZW5zUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuTGlzdFRva2Vuc1Jlc3BvbnNlIgOQAgESUQoKQ3JlYXRlQWNscxIgLm1pbGxzdHJlYW0udjEuQ3JlYXRlQWNsc1JlcXVlc3QaIS5taWxsc3RyZWFtLnYxLkNyZWF0ZUFjbHNSZXNwb25zZRJRCgpEZWxldGVBY2xzEiAubWlsbHN0cmVhbS52MS5EZWxldGVBY2xzUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuRGVsZXRlQWNsc1Jlc3BvbnNlElAKCExpc3RBY2xzEh4ubWlsbHN0cmVhbS52MS5MaXN0QWNsc1JlcXVlc3QaHy5taWxsc3RyZWFtLnYxLkxpc3RBY2xzUmVzcG9uc2UiA5ACARJZCgtDaGVja0FjY2VzcxIhLm1pbGxzdHJlYW0udjEuQ2hlY2tBY2Nlc3NSZXF1ZXN0GiIubWlsbHN0cmVhbS52MS5DaGVja0FjY2Vzc1Jlc3BvbnNlIgOQAgESVAoLQWx0ZXJRdW90YXMSIS5taWxsc3RyZWFtLnYxLkFsdGVyUXVvdGFzUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuQWx0ZXJRdW90YXNSZXNwb25zZRJWCgpMaXN0UXVvdGFzEiAubWlsbHN0cmVhbS52MS5MaXN0UXVvdGFzUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuTGlzdFF1b3Rhc1Jlc3BvbnNlIgOQAgFCRwoRZGV2Lm1pbGxzdHJlYW0udjFQAVowbWlsbHN0cmVhbS5kZXYvc2RrL2dvL21pbGxzdHJlYW0vdjE7bWlsbHN0cmVhbXYxYgZwcm90bzM");
 
 /**
  * The request of `DescribeCaller`.
@@ -453,6 +453,49 @@ export const ProviderUserSchema: GenMessage<ProviderUser> = /*@__PURE__*/
   messageDesc(file_millstream_v1_security_service, 13);
 
 /**
+ * The account at the identity provider to which a user name is bound (OpenID Connect Core 1.0, section 5.7). From metadata version 16
+ * on, the first single sign-on with a name binds it. An account that the provider has renamed has several names.
+ *
+ * @generated from message millstream.v1.ProviderAccount
+ */
+export type ProviderAccount = Message<"millstream.v1.ProviderAccount"> & {
+  /**
+   * The user's name.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * The claim `iss`.
+   *
+   * @generated from field: string issuer = 2;
+   */
+  issuer: string;
+
+  /**
+   * The claim `sub`.
+   *
+   * @generated from field: string subject = 3;
+   */
+  subject: string;
+
+  /**
+   * A readable name if `name` is an id, and otherwise empty. Users may be able to choose it, so it never decides about access.
+   *
+   * @generated from field: string display_name = 4;
+   */
+  displayName: string;
+};
+
+/**
+ * Describes the message millstream.v1.ProviderAccount.
+ * Use `create(ProviderAccountSchema)` to create a new message.
+ */
+export const ProviderAccountSchema: GenMessage<ProviderAccount> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_security_service, 14);
+
+/**
  * The response of `ListUsers`.
  *
  * @generated from message millstream.v1.ListUsersResponse
@@ -486,7 +529,7 @@ export type ListUsersResponse = Message<"millstream.v1.ListUsersResponse"> & {
  * Use `create(ListUsersResponseSchema)` to create a new message.
  */
 export const ListUsersResponseSchema: GenMessage<ListUsersResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 14);
+  messageDesc(file_millstream_v1_security_service, 15);
 
 /**
  * An API token, without its secret.
@@ -542,7 +585,7 @@ export type Token = Message<"millstream.v1.Token"> & {
  * Use `create(TokenSchema)` to create a new message.
  */
 export const TokenSchema: GenMessage<Token> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 15);
+  messageDesc(file_millstream_v1_security_service, 16);
 
 /**
  * The request of `CreateToken`.
@@ -577,7 +620,7 @@ export type CreateTokenRequest = Message<"millstream.v1.CreateTokenRequest"> & {
  * Use `create(CreateTokenRequestSchema)` to create a new message.
  */
 export const CreateTokenRequestSchema: GenMessage<CreateTokenRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 16);
+  messageDesc(file_millstream_v1_security_service, 17);
 
 /**
  * The response of `CreateToken`.
@@ -605,7 +648,7 @@ export type CreateTokenResponse = Message<"millstream.v1.CreateTokenResponse"> &
  * Use `create(CreateTokenResponseSchema)` to create a new message.
  */
 export const CreateTokenResponseSchema: GenMessage<CreateTokenResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 17);
+  messageDesc(file_millstream_v1_security_service, 18);
 
 /**
  * The request of `RevokeToken`.
@@ -626,7 +669,7 @@ export type RevokeTokenRequest = Message<"millstream.v1.RevokeTokenRequest"> & {
  * Use `create(RevokeTokenRequestSchema)` to create a new message.
  */
 export const RevokeTokenRequestSchema: GenMessage<RevokeTokenRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 18);
+  messageDesc(file_millstream_v1_security_service, 19);
 
 /**
  * The response of `RevokeToken`.
@@ -641,7 +684,7 @@ export type RevokeTokenResponse = Message<"millstream.v1.RevokeTokenResponse"> &
  * Use `create(RevokeTokenResponseSchema)` to create a new message.
  */
 export const RevokeTokenResponseSchema: GenMessage<RevokeTokenResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 19);
+  messageDesc(file_millstream_v1_security_service, 20);
 
 /**
  * The request of `ListTokens`.
@@ -656,7 +699,7 @@ export type ListTokensRequest = Message<"millstream.v1.ListTokensRequest"> & {
  * Use `create(ListTokensRequestSchema)` to create a new message.
  */
 export const ListTokensRequestSchema: GenMessage<ListTokensRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 20);
+  messageDesc(file_millstream_v1_security_service, 21);
 
 /**
  * The response of `ListTokens`.
@@ -677,7 +720,7 @@ export type ListTokensResponse = Message<"millstream.v1.ListTokensResponse"> & {
  * Use `create(ListTokensResponseSchema)` to create a new message.
  */
 export const ListTokensResponseSchema: GenMessage<ListTokensResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 21);
+  messageDesc(file_millstream_v1_security_service, 22);
 
 /**
  * A rule that allows or denies an operation. As a filter, an unset field matches every value.
@@ -742,7 +785,7 @@ export type Acl = Message<"millstream.v1.Acl"> & {
  * Use `create(AclSchema)` to create a new message.
  */
 export const AclSchema: GenMessage<Acl> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 22);
+  messageDesc(file_millstream_v1_security_service, 23);
 
 /**
  * The request of `CreateAcls`.
@@ -763,7 +806,7 @@ export type CreateAclsRequest = Message<"millstream.v1.CreateAclsRequest"> & {
  * Use `create(CreateAclsRequestSchema)` to create a new message.
  */
 export const CreateAclsRequestSchema: GenMessage<CreateAclsRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 23);
+  messageDesc(file_millstream_v1_security_service, 24);
 
 /**
  * The response of `CreateAcls`.
@@ -784,7 +827,7 @@ export type CreateAclsResponse = Message<"millstream.v1.CreateAclsResponse"> & {
  * Use `create(CreateAclsResponseSchema)` to create a new message.
  */
 export const CreateAclsResponseSchema: GenMessage<CreateAclsResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 24);
+  messageDesc(file_millstream_v1_security_service, 25);
 
 /**
  * The request of `DeleteAcls`.
@@ -812,7 +855,7 @@ export type DeleteAclsRequest = Message<"millstream.v1.DeleteAclsRequest"> & {
  * Use `create(DeleteAclsRequestSchema)` to create a new message.
  */
 export const DeleteAclsRequestSchema: GenMessage<DeleteAclsRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 25);
+  messageDesc(file_millstream_v1_security_service, 26);
 
 /**
  * The response of `DeleteAcls`.
@@ -833,7 +876,7 @@ export type DeleteAclsResponse = Message<"millstream.v1.DeleteAclsResponse"> & {
  * Use `create(DeleteAclsResponseSchema)` to create a new message.
  */
 export const DeleteAclsResponseSchema: GenMessage<DeleteAclsResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 26);
+  messageDesc(file_millstream_v1_security_service, 27);
 
 /**
  * The request of `ListAcls`.
@@ -854,7 +897,7 @@ export type ListAclsRequest = Message<"millstream.v1.ListAclsRequest"> & {
  * Use `create(ListAclsRequestSchema)` to create a new message.
  */
 export const ListAclsRequestSchema: GenMessage<ListAclsRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 27);
+  messageDesc(file_millstream_v1_security_service, 28);
 
 /**
  * The response of `ListAcls`.
@@ -875,7 +918,7 @@ export type ListAclsResponse = Message<"millstream.v1.ListAclsResponse"> & {
  * Use `create(ListAclsResponseSchema)` to create a new message.
  */
 export const ListAclsResponseSchema: GenMessage<ListAclsResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 28);
+  messageDesc(file_millstream_v1_security_service, 29);
 
 /**
  * The request of `CheckAccess`.
@@ -931,7 +974,7 @@ export type CheckAccessRequest = Message<"millstream.v1.CheckAccessRequest"> & {
  * Use `create(CheckAccessRequestSchema)` to create a new message.
  */
 export const CheckAccessRequestSchema: GenMessage<CheckAccessRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 29);
+  messageDesc(file_millstream_v1_security_service, 30);
 
 /**
  * The response of `CheckAccess`.
@@ -973,7 +1016,7 @@ export type CheckAccessResponse = Message<"millstream.v1.CheckAccessResponse"> &
  * Use `create(CheckAccessResponseSchema)` to create a new message.
  */
 export const CheckAccessResponseSchema: GenMessage<CheckAccessResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 30);
+  messageDesc(file_millstream_v1_security_service, 31);
 
 /**
  * The clients that a quota applies to. At least one field is set, and the empty string selects the default.
@@ -1001,7 +1044,7 @@ export type QuotaEntity = Message<"millstream.v1.QuotaEntity"> & {
  * Use `create(QuotaEntitySchema)` to create a new message.
  */
 export const QuotaEntitySchema: GenMessage<QuotaEntity> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 31);
+  messageDesc(file_millstream_v1_security_service, 32);
 
 /**
  * The quotas of one entity.
@@ -1029,7 +1072,7 @@ export type Quota = Message<"millstream.v1.Quota"> & {
  * Use `create(QuotaSchema)` to create a new message.
  */
 export const QuotaSchema: GenMessage<Quota> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 32);
+  messageDesc(file_millstream_v1_security_service, 33);
 
 /**
  * The request of `AlterQuotas`.
@@ -1071,7 +1114,7 @@ export type AlterQuotasRequest = Message<"millstream.v1.AlterQuotasRequest"> & {
  * Use `create(AlterQuotasRequestSchema)` to create a new message.
  */
 export const AlterQuotasRequestSchema: GenMessage<AlterQuotasRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 33);
+  messageDesc(file_millstream_v1_security_service, 34);
 
 /**
  * The response of `AlterQuotas`.
@@ -1086,7 +1129,7 @@ export type AlterQuotasResponse = Message<"millstream.v1.AlterQuotasResponse"> &
  * Use `create(AlterQuotasResponseSchema)` to create a new message.
  */
 export const AlterQuotasResponseSchema: GenMessage<AlterQuotasResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 34);
+  messageDesc(file_millstream_v1_security_service, 35);
 
 /**
  * The request of `ListQuotas`.
@@ -1101,7 +1144,7 @@ export type ListQuotasRequest = Message<"millstream.v1.ListQuotasRequest"> & {
  * Use `create(ListQuotasRequestSchema)` to create a new message.
  */
 export const ListQuotasRequestSchema: GenMessage<ListQuotasRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 35);
+  messageDesc(file_millstream_v1_security_service, 36);
 
 /**
  * The response of `ListQuotas`.
@@ -1122,7 +1165,7 @@ export type ListQuotasResponse = Message<"millstream.v1.ListQuotasResponse"> & {
  * Use `create(ListQuotasResponseSchema)` to create a new message.
  */
 export const ListQuotasResponseSchema: GenMessage<ListQuotasResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 36);
+  messageDesc(file_millstream_v1_security_service, 37);
 
 /**
  * The hash function of a SCRAM credential. The numbers are Kafka's.

@@ -223,3 +223,21 @@ def test_health_warns_before_and_after_unfinished_records_are_deleted(operator):
     wait_until(lambda: operator.findings() == {"QUEUE_RECORDS_DELETED"})
     operator.run("queue delete NAME --yes")
     wait_until(lambda: not operator.findings())
+
+
+def test_erase_names_and_includes_current_and_former_dead_letter_topics(operator):
+    name = operator.name
+    topics = [f"first-{name}", f"second-{name}"]
+    for topic in topics:
+        operator.admin.alter_queue(name, {}, dead_letter_topics={name: topic})
+        operator.send("password hunter2")
+        operator.fail(1)
+    wait_until(lambda: len(operator.waiting()) == 2, "both dead letters")
+
+    out, err = operator.run("erase NAME hunter2 --dry-run --format json")
+    assert json.loads(out)["omittedDeadLetterTopics"] == topics
+    assert all(f"topic {topic} is not selected" in err for topic in topics)
+
+    erased = operator.json("erase NAME hunter2 --dead-letters --yes")
+    assert (erased["recordCount"], erased["omittedDeadLetterTopics"]) == (4, [])
+    assert operator.waiting() == []

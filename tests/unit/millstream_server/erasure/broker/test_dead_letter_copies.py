@@ -1,0 +1,77 @@
+"""An erasure finds every dead-letter topic that may have its text."""
+
+import pytest
+
+from millstream.record.queue_headers import HIDDEN_TOPIC
+from millstream.v1.queue_service_pb2 import DeadLetterBacklog, ListQueuesResponse, Queue
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.erasure.planning.dead_letters import find_dead_letter_topics
+from millstream_server.runtime.rpc.access import Operation
+
+KNOWN = {"jobs", "mails", "mails.failed", "parked", "retries"}
+
+
+class Denying:
+    """Permits all operations except the given ones."""
+
+    def __init__(self, *operations):
+        self._denied = operations
+
+    def permits(self, kind, name, operation):
+        return operation not in self._denied
+
+
+def queue(*former, **routes):
+    used = KNOWN & {*former, *routes.values()}
+    backlogs = [DeadLetterBacklog(topic=name) for name in used]
+    return Queue(dead_letter_topics=routes, dead_letter_backlogs=backlogs)
+
+
+def find(*queues, selected=("jobs",), denied=(), problems=()):
+    listing = ListQueuesResponse(queues=queues, problems=problems)
+    return find_dead_letter_topics(set(selected), KNOWN, listing, Denying(*denied))
+
+
+ROUTES = {
+    "two queues": ([queue(jobs="parked"), queue(jobs="retries")], ["parked", "retries"]),
+    "a chain": ([queue(retries="parked"), queue(jobs="retries")], ["parked", "retries"]),
+    "a cycle": ([queue(jobs="retries"), queue(retries="jobs")], ["retries"]),
+    "a chain through a forgotten topic": ([queue(jobs="gone"), queue(gone="parked")], ["parked"]),
+    "a former topic": ([queue("parked", jobs="")], ["parked"]),
+    "another topic's queue": ([queue(mails="parked")], []),
+    "another topic's default": ([queue(jobs="parked", mails="mails.failed")], ["parked"]),
+}
+
+
+@pytest.mark.parametrize("routes", ROUTES)
+def test_dead_letters_are_followed_through_all_queues(routes):
+    queues, names = ROUTES[routes]
+    assert find(*queues).names == names
+
+
+def test_the_default_dead_letter_topic_is_named_without_a_queue_unless_it_is_selected():
+    [warning] = find(selected=["mails"]).warnings()
+    assert "topic mails.failed is not selected" in warning
+    assert find(selected=["mails", "mails.failed"]).warnings() == []
+
+
+def test_a_hidden_dead_letter_topic_is_reported_without_its_name():
+    found = find(queue(jobs="parked"), denied=[Operation.DESCRIBE])
+    assert found.names == [HIDDEN_TOPIC]
+    [warning] = found.warnings()
+    assert "a topic that you may not describe" in warning
+
+
+@pytest.mark.parametrize("operation", [Operation.DESCRIBE, Operation.READ, Operation.DELETE])
+def test_including_a_dead_letter_topic_needs_its_permissions(operation):
+    with pytest.raises(ServiceError) as caught:
+        find(queue(jobs="parked"), denied=[operation]).check_erasable(Denying(operation))
+    assert caught.value.reason is Reason.PERMISSION_DENIED
+    assert ("parked" in caught.value.message) == (operation is not Operation.DESCRIBE)
+
+
+def test_an_incomplete_list_of_queues_is_reported_and_prevents_the_inclusion():
+    found = find(problems=["coordinator 7 is down"])
+    assert "coordinator 7 is down" in found.warnings()[0]
+    with pytest.raises(ServiceError, match="coordinator 7 is down; nothing was erased"):
+        found.check_erasable(Denying())
