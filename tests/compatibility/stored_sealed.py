@@ -15,6 +15,9 @@ from tests.waiting import wait_until
 
 _LINES = "lines"
 _TRANSACTIONS = "transactions"
+# The open transaction keeps at most two segments unsealed. They may be the only local ones, because
+# the others of a snapshot have been evicted.
+_OPEN_TRANSACTION_BYTES_MAX = 2 * 65_536
 _FIRST_MS = 1_760_000_000_000
 # Each query, and a text that only the matching lines contain.
 _QUERIES = {
@@ -34,7 +37,7 @@ def seal_topics(address: str, topics: Sequence[str], *, with_transactions: bool)
 
         def is_mostly_sealed() -> bool:
             (usage,) = admin.describe_topic_usage(partly).topics
-            return 2 * usage.sealed_disk_bytes > usage.disk_bytes
+            return usage.disk_bytes - usage.sealed_disk_bytes <= _OPEN_TRANSACTION_BYTES_MAX
 
         if partly:
             wait_until(is_mostly_sealed, "the ended transactions to be sealed", pause_s=0.05)
