@@ -78,6 +78,15 @@ def test_every_format_can_be_relaxed():
         (r"(?=ab)(?<!x)", ["abc"], ["ac"]),
         (r"(?i:a){12,14}\Z", ["aA" * 6], ["a" * 9, "a" * 12 + "b"]),
         (r"(a|b)\1c", ["aac"], ["xac"]),
+        (r"((?P<open><))?a(?(open)>):", ["<a>:", "a:"], ["<a:", "a>:"]),
+        (r"(?P<quote>')a(?P=quote)", ["'a'"], ["'b'"]),
+        (r"[](|][^]\]]\(", ["]a(", "|)("], ["a((", "(]("]),
+        (r"\x41\102\u0043\N{COLON}{2}", ["ABC::"], ["ABC:;"]),
+        (r"a{,2}b{2,}+c{}d{x}", ["bbbc{}d{x}"], ["aaabb", "abc", "bbcd"]),
+        (r"(?:ab)+?(?>c|d)(?#a comment)*e", ["ababe", "abdce"], ["abbe"]),
+        (r"(?i)a(?-i:b)c", ["AbC"], ["aBc"]),
+        ("(?x) a + [ ] b  # a (comment\n c", ["aa bc"], ["abc"]),
+        (r"a(?!)|b", ["b"], ["a"]),
     ],
 )
 def test_a_relaxed_pattern_still_rejects_texts(pattern, possible, impossible):

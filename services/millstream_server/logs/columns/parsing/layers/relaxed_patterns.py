@@ -8,29 +8,33 @@ about the few texts that remain.
 
 The result is meant for ``Texts.array``, in which each text ends with a line feed. The format's
 pattern must be ASCII, with the flag ``re.ASCII``, and a condition must follow the group that it
-tests. Python has no public parser for its patterns, so any unknown part relaxes to "any text".
+tests. A backreference relaxes to "any text".
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import cache
 from itertools import groupby, product
-from re import _compiler, _parser  # type: ignore[attr-defined]
-from typing import Any
 
+from millstream_server.logs.columns.parsing.layers.pattern_tree import (
+    Alternatives,
+    Anchor,
+    Capture,
+    Character,
+    Condition,
+    Lookaround,
+    Node,
+    Nodes,
+    Repetition,
+    descendants,
+    parse_pattern,
+)
 from millstream_server.logs.columns.texts import ZEROED, class_regex
-
-#: The name of an operation, and its arguments.
-_Node = tuple[Any, Any]
-
 
 _ALL_CODES = bytes(range(256)).decode("latin-1")
 _ANY_TEXT = r"[\x00-\xff]*"
 _NOTHING = r"[^\x00-\xff]"
 _OR_END = "|$"
-_CHARACTERS = ("LITERAL", "NOT_LITERAL", "IN", "ANY")
-_REPEATS = ("MAX_REPEAT", "MIN_REPEAT", "POSSESSIVE_REPEAT")
-_ASSERTIONS = ("ASSERT", "ASSERT_NOT", "AT")
 # RE2 copies the repeated part for each count, and compiles a pattern again for each column.
 _COUNT_MAX = 10
 
@@ -38,12 +42,10 @@ _COUNT_MAX = 10
 @cache
 def relaxed(pattern: re.Pattern[str]) -> str:
     """Return a pattern that RE2 finds in every text whose start matches ``pattern``."""
-    tree = _parsed(pattern)
-    tested = sorted(
-        {argument[0] for name, argument in _nodes_in(tree) if name == "GROUPREF_EXISTS"}
-    )
+    tree = parse_pattern(pattern)
+    tested = sorted({node.group for node in descendants(tree) if isinstance(node, Condition)})
     cases = [
-        _Translation(pattern.flags, dict(zip(tested, are_set, strict=True)))
+        _Translation(dict(zip(tested, are_set, strict=True)))
         for are_set in product((False, True), repeat=len(tested))
     ]
     return f"^{_any_of([case.sequence(tree, is_last=True) for case in cases])}"
@@ -51,18 +53,13 @@ def relaxed(pattern: re.Pattern[str]) -> str:
 
 @cache
 def required_literal(pattern: re.Pattern[str]) -> bytes:
-    """Return the longest literal outside all groups, which every match contains. It may be
-    empty."""
-    if pattern.flags & re.IGNORECASE:
-        return b""
-    runs = groupby(_parsed(pattern), lambda node: node[0].name == "LITERAL")
-    literals = (bytes(code for _, code in run) for is_literal, run in runs if is_literal)
-    return max(literals, key=len, default=b"")
-
-
-def _parsed(pattern: re.Pattern[str]) -> Sequence[_Node]:
-    tree: Sequence[_Node] = _parser.parse(pattern.pattern, pattern.flags)
-    return tree
+    """Return the longest literal outside all capturing groups, which every match contains. It may
+    be empty."""
+    matched = [
+        _matched_by(node) if isinstance(node, Character) else "" for node in parse_pattern(pattern)
+    ]
+    literals = ("".join(run) for count, run in groupby(matched, len) if count == 1)
+    return max(literals, key=len, default="").encode("latin-1")
 
 
 def for_whole_texts(relaxed_pattern: str) -> str:
@@ -73,98 +70,77 @@ def for_whole_texts(relaxed_pattern: str) -> str:
 class _Translation:
     """Translates for the matches in which certain groups take part, and others do not."""
 
-    def __init__(self, flags: int, takes_part: Mapping[int, bool]) -> None:
-        self._flags = flags
+    def __init__(self, takes_part: Mapping[int, bool]) -> None:
         self._takes_part = takes_part
 
-    def sequence(self, nodes: Sequence[_Node], *, is_last: bool = False) -> str:
+    def sequence(self, nodes: Nodes, *, is_last: bool = False) -> str:
         """``is_last`` means that nothing follows the nodes in the whole pattern."""
-        nodes = list(nodes)
         parts: list[str] = []
-        for index, (operation, argument) in enumerate(nodes):
+        for index, node in enumerate(nodes):
             rest = nodes[index + 1 :]
-            is_lookahead = operation.name == "ASSERT" and argument[0] > 0
-            if is_last and is_lookahead and all(later.name in _ASSERTIONS for later, _ in rest):
+            if (
+                is_last
+                and isinstance(node, Lookaround)
+                and node.opening == "(?="
+                and all(isinstance(later, Anchor | Lookaround) for later in rest)
+            ):
                 # Nothing else consumes the text, so the lookahead can.
-                return "".join(parts) + self.sequence(argument[1], is_last=True)
-            parts.append(self._node(operation, argument, is_last=is_last and not rest))
+                return "".join(parts) + self.sequence(node.nodes, is_last=True)
+            parts.append(self._node(node, is_last=is_last and not rest))
         return "".join(parts)
 
-    def _node(self, operation: Any, argument: Any, *, is_last: bool) -> str:
-        name = operation.name
-        if name in _CHARACTERS:
-            return _character_class(operation, _hashable(argument), self._flags)
-        if name in _REPEATS:
-            return self._repetition(*argument)
-        if name == "SUBPATTERN":
-            return self._group(*argument, is_last=is_last)
-        if name == "ATOMIC_GROUP":
-            return self.sequence(argument, is_last=is_last)
-        if name == "BRANCH":
-            _, branches = argument
-            branches = list(filter(self._has_required_group, branches)) or branches
-            return _any_of([self.sequence(branch, is_last=is_last) for branch in branches])
-        if name == "GROUPREF_EXISTS":
-            group, if_set, if_unset = argument
-            cases = {True: if_set, False: if_unset or []}
-            possible = [nodes for case, nodes in cases.items() if self._may_be(group, case)]
-            return _any_of([self.sequence(nodes, is_last=is_last) for nodes in possible])
-        return _assertion(name, argument)
+    def _node(self, node: Node, *, is_last: bool) -> str:
+        match node:
+            case Character():
+                return _character_class(node)
+            case Repetition():
+                return self._repetition(node)
+            case Capture():
+                may_take_part = self._may_be(node.number, True)
+                return self.sequence(node.nodes, is_last=is_last) if may_take_part else _NOTHING
+            case Alternatives():
+                branches = tuple(filter(self._has_required_group, node.branches)) or node.branches
+                return _any_of([self.sequence(branch, is_last=is_last) for branch in branches])
+            case Condition():
+                cases = {True: node.if_set, False: node.if_unset}
+                possible = [cases[is_set] for is_set in cases if self._may_be(node.group, is_set)]
+                return _any_of([self.sequence(nodes, is_last=is_last) for nodes in possible])
+            case Lookaround(opening="(?!", nodes=()):
+                return _NOTHING
+            case Anchor(source=r"\Z"):
+                return r"\n?$"
+            case Anchor() | Lookaround():
+                return ""
+        return _ANY_TEXT
 
-    def _group(
-        self, group: int | None, added: int, removed: int, nodes: Sequence[_Node], *, is_last: bool
-    ) -> str:
-        if group is not None and not self._may_be(group, True):
-            return _NOTHING
-        inner = _Translation((self._flags | added) & ~removed, self._takes_part)
-        return inner.sequence(nodes, is_last=is_last)
-
-    def _repetition(self, low: int, high: int, nodes: Sequence[_Node]) -> str:
+    def _repetition(self, node: Repetition) -> str:
         # In a longer repetition, a group may take part in only one of the rounds.
-        inner = self if high == 1 else _Translation(self._flags, {})
-        low = min(_COUNT_MAX, max(low, int(self._has_required_group(nodes))))
-        return f"(?:{inner.sequence(nodes)}){{{low},{high if high <= _COUNT_MAX else ''}}}"
+        inner = self if node.high == 1 else _Translation({})
+        low = min(_COUNT_MAX, max(node.low, int(self._has_required_group(node.nodes))))
+        high = "" if node.high is None or node.high > _COUNT_MAX else node.high
+        return f"(?:{inner.sequence(node.nodes)}){{{low},{high}}}"
 
     def _may_be(self, group: int, is_set: bool) -> bool:
         return self._takes_part.get(group, is_set) == is_set
 
-    def _has_required_group(self, nodes: Sequence[_Node]) -> bool:
-        groups = (argument[0] for name, argument in _nodes_in(nodes) if name == "SUBPATTERN")
+    def _has_required_group(self, nodes: Nodes) -> bool:
+        groups = (node.number for node in descendants(nodes) if isinstance(node, Capture))
         return any(self._takes_part.values()) and any(map(self._takes_part.get, groups))
-
-
-def _assertion(name: str, argument: Any) -> str:
-    if name == "FAILURE" or (name == "ASSERT_NOT" and not argument[1]):
-        return _NOTHING
-    if name == "AT" and argument.name == "AT_END_STRING":
-        return r"\n?$"
-    return "" if name in _ASSERTIONS else _ANY_TEXT
 
 
 def _any_of(patterns: Sequence[str]) -> str:
     return f"(?:{'|'.join(patterns)})"
 
 
-def _hashable(argument: Any) -> Any:
-    return tuple(argument) if isinstance(argument, list) else argument
+@cache
+def _matched_by(node: Character) -> str:
+    """Ask Python which of the first 256 characters a node matches."""
+    return "".join(re.findall(node.source, _ALL_CODES, node.flags))
 
 
 @cache
-def _character_class(operation: Any, argument: Any, flags: int) -> str:
-    """Ask Python which codes a node matches, and write them as ranges."""
-    tree = _parser.SubPattern(_parser.State(), [(operation, argument)])
-    characters = set(_compiler.compile(tree, flags).findall(_ALL_CODES))
+def _character_class(node: Character) -> str:
+    characters = set(_matched_by(node))
     if not characters.isdisjoint(ZEROED):
         characters.add("0")
     return f"(?:{class_regex(map(ord, characters))}{_OR_END})"
-
-
-def _nodes_in(part: Any) -> Iterator[tuple[str, Any]]:
-    """Yield the name and the arguments of every node within any part of a tree."""
-    if isinstance(part, _parser.SubPattern):
-        for operation, argument in part:
-            yield operation.name, argument
-            yield from _nodes_in(argument)
-    elif isinstance(part, tuple | list):
-        for inner in part:
-            yield from _nodes_in(inner)
