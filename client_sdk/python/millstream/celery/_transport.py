@@ -5,8 +5,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any, Self
 
-from celery import Celery
-from celery._state import get_current_worker_task
+from celery import Celery, current_app
 from celery.signals import worker_init
 from kombu import Connection
 from kombu.exceptions import ChannelError, OperationalError
@@ -78,7 +77,7 @@ class Transport(base.Transport):
 
         The address of another cluster may be wrong, so a task does not wait for that cluster.
         """
-        task = get_current_worker_task()
+        task = current_app.current_worker_task
         return (
             task is not None
             and not task.request.is_eager

@@ -20,6 +20,7 @@ from kombu import pools
 from millstream.celery._channel import Channel
 from millstream.celery._messages import TaskMessage
 from millstream.celery._pools import PoolWatch, watch_pool
+from millstream.celery._private_names import check_private_names
 
 
 def extend(app: Celery) -> None:
@@ -62,6 +63,7 @@ class TaskLocks(bootsteps.StartStopStep):
     def start(self, consumer: Any) -> None:
         """Begin to watch the tasks of a new connection."""
         if self._pool is None:
+            check_private_names(consumer.pool)
             self._pool = watch_pool(consumer.pool, _drop_if_lock_lost)
             signals.task_failure.connect(self._on_failure)
             signals.task_received.connect(self._on_received, sender=consumer)

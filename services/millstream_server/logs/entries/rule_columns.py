@@ -9,8 +9,8 @@ from itertools import compress, repeat, starmap
 from operator import itemgetter, methodcaller, ne, not_
 from typing import NamedTuple
 
+from millstream_server.logs.entries.bare_regex import NO_SPAN, SpanSearch, span_search
 from millstream_server.logs.entries.sparse_columns import mapped
-from millstream_server.logs.line.bare_regex import NO_SPAN, SpanSearch, span_search
 from millstream_server.logs.line.formats.text import COLOUR
 from millstream_server.logs.line.layers import ABSENT_VALUES
 from millstream_server.logs.line.parsers.rule import ParserRule

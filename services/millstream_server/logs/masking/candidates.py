@@ -13,7 +13,6 @@ import pyarrow as pa
 
 from millstream_server.logs.columns import buffers
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.line.bare_regex import span_search
 
 _Form = TypeVar("_Form")
 # A hint such as ``a[^z]*`` may run through all later items, so one search covers only this many.
@@ -37,15 +36,15 @@ class JoinedItems:
         count = len(self.items)
         starts = self._starts
         found_items = []
-        for search in map(span_search, hints):
+        for hint in hints:
             item = 0
             while item < count:
                 end = min(item + _SEARCHED_ITEMS_MAX, count)
-                position = search(self._data, starts[item], starts[end] - 1)[0][0]
-                if position < 0:
+                found = hint.search(self._data, starts[item], starts[end] - 1)
+                if found is None:
                     item = end
                 else:
-                    item = bisect_right(starts, position)
+                    item = bisect_right(starts, found.start())
                     found_items.append(item - 1)
         is_candidate = np.zeros(count, bool)
         is_candidate[found_items] = True

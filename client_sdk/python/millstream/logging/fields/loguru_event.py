@@ -43,14 +43,16 @@ def restore_loguru_event(record: logging.LogRecord) -> LoguruEvent | None:
 
 
 def _find(bound: object) -> Any:
-    """Return loguru's rendered ``Message`` whose attribute ``record`` has these bound fields."""
+    """Return the message that has these bound fields. loguru documents the message for a sink as
+    a string with the attribute ``record``."""
     frame: FrameType | None = sys._getframe(2)
     for _ in range(_FRAMES_MAX):
         if frame is None:
             break
-        if frame.f_globals.get("__name__") == "loguru._handler":
+        if frame.f_globals.get("__package__") == "loguru":
             for value in frame.f_locals.values():
-                if type(value).__name__ == "Message" and value.record["extra"] is bound:
+                event = getattr(value, "record", None) if isinstance(value, str) else None
+                if isinstance(event, dict) and event.get("extra") is bound:
                     return value
         frame = frame.f_back
     return None
