@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.logs.line.formats.table import TEXT_FORMATS
 from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.masking.candidates import _SEARCHED_ITEMS_MAX
 from millstream_server.logs.masking.columns import RecordColumns, mask_columns
 from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.replacements import replacement_of
@@ -37,6 +38,17 @@ def test_keys_and_headers_are_masked_and_nulls_stay():
         PlainRecord(b"", None, ((b"pin", None), (b"split_line", b"MASKED-x"))),
         PlainRecord(b"\xff\x00MASKED-x\xfe", b""),
     ]
+
+
+@pytest.mark.parametrize("searches", [1, 2])
+@pytest.mark.parametrize("surplus", [-1, 0, 1])
+def test_a_secret_is_masked_after_as_many_clean_records_as_searches_cover(searches, surplus):
+    texts = [b"clean %d" % number for number in range(searches * _SEARCHED_ITEMS_MAX + surplus)]
+    clean = [PlainRecord(text, text, ((b"to", text),)) for text in texts]
+    secret = PlainRecord(b"a@example.com", b"b@example.com", ((b"to", b"c@example.com"),))
+
+    masked = PlainRecord(b"MASKED-x", b"MASKED-x", ((b"to", b"MASKED-x"),))
+    assert masked_records(EMAILS, [*clean, secret] * 2) == [*clean, masked] * 2
 
 
 def test_only_the_selected_rows_of_sliced_columns_change():
