@@ -60,20 +60,6 @@ async def test_hits_and_counts_agree_with_the_line_parser_while_parsers_change(s
             await check_query(log, lines, query_for_parsers(random), counted)
 
 
-async def test_a_repeated_search_uses_no_cached_fields_of_an_earlier_parser(tmp_path):
-    values = [f"ann|bob|transfer {number}".encode() for number in range(200)]
-    batches = batches_of(Records(values, [[]] * len(values)))
-    payers = {"<payer>|<payee>|<message>": "ann", "<payee>|<payer>|<message>": "bob"}
-    sealed = SealedLog(tmp_path, batches, group_bytes=1 << 20)
-    sealed.may_need_refresh = True
-    for log in (sealed, UnsealedLog(batches)):
-        for text, payer in payers.items():
-            log.parsers = ParserSet([rule(format=text)])
-            counts = (await log.search("", count={"fields": ["payer"]})).counts
-            assert {each.values[0]: each.count for each in counts} == {payer: 200}
-            assert len((await log.search("payer=ann")).hits) == (200 if payer == "ann" else 0)
-
-
 @pytest.mark.parametrize("copies", [1, 30])
 async def test_each_attempt_of_nginx_is_a_value(copies, tmp_path):
     text = "$status $upstream_response_time $upstream_status $host"

@@ -10,6 +10,7 @@ import pytest
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.parsing import parsed_lines
+from millstream_server.logs.line.parsers.parser_set import ParserSet
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.search.results.counts import collector as count_collector
 from millstream_server.search.scan.batches import payload_layout
@@ -17,7 +18,9 @@ from millstream_server.search.scan.batches import source as batch_source
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.scan import scan
+from millstream_server.search.tasks import run_task
 from tests.fakes.kafka_batches import NOW_MS
+from tests.fakes.parsed_lines import rule
 from tests.fakes.sealed_search import SealedLog
 from tests.fakes.stored_batches import framed, stored_batch
 
@@ -159,3 +162,33 @@ async def test_the_scans_of_one_row_group_read_and_parse_it_once(tmp_path, work,
     assert len((await log.search(count={"fields": ["user"]})).counts) == 9000
     assert len(log.scans) > 1
     assert (reads["value"], work["parsed"]) == (1, 9000)
+
+
+@pytest.mark.parametrize("is_sealed", [False, True])
+def test_a_cached_block_is_parsed_again_after_a_parser_has_changed(is_sealed, tmp_path, work):
+    batch = stored_batch([(at, NOW_MS, None, b"ann|bob|paid %d" % at, []) for at in range(200)])
+    if is_sealed:
+        (paths,) = SealedLog(tmp_path, [batch], group_bytes=1 << 20).segments.values()
+        files = {"parquet_path": paths.parquet.encode(), "index_path": paths.index.encode()}
+        source = {"sealed": files}
+    else:
+        path = tmp_path / "0.log"
+        source = {"segment": {"path": bytes(path), "size_bytes": path.write_bytes(framed(batch))}}
+
+    def payers(line_format):
+        request = pb.SearchSpanRequest(
+            topic="logs",
+            start_offset=1,  # A row group is cached only if a scan leaves a part of it.
+            end_offset=200,
+            bytes_max=1 << 30,
+            parsers=ParserSet([rule(format=line_format)]).encoded,
+            counts={"counting": {"fields": ["payer"]}, "groups_max": 99},
+        )
+        groups = run_task(pb.ScanTask(request=request, **source)).response.counts.groups
+        return [group.values[0] for group in groups]
+
+    assert payers("<payer>|<payee>|<message>") == ["ann"]
+    work.clear()
+    assert payers("<payer>|<payee>|<message>") == ["ann"]
+    assert not work, "the block is not cached"
+    assert payers("<payee>|<payer>|<message>") == ["bob"]
