@@ -26,6 +26,14 @@ def test_backups_keep_the_invariants(name: str) -> None:
     assert REACHED[name] | {"points", "restores"} <= report.counts.keys()
 
 
+@pytest.mark.parametrize("name", ["backups-to-unreliable-archive", "backups-with-slow-leader"])
+def test_a_degraded_cluster_keeps_taking_complete_backups(name: str) -> None:
+    plan = draw_scene(name, 1, BACKUP_SCENES)
+    report = play(plan)
+    assert report.violations == [], tell(plan, report)
+    assert {"transactions_committed", "restores"} <= report.counts.keys()
+
+
 @pytest.mark.full
 @pytest.mark.parametrize(
     ("name", "counter"),

@@ -97,7 +97,10 @@ class BackupRound:
         sequence: int,
         retention_ms: int,
         checkpoints: CheckpointStore | None = None,
+        on_retry: Callable[[str], None] = lambda _: None,
     ) -> None:
+        """``on_retry`` receives the reason of each failed attempt that is not the last."""
+        self._on_retry = on_retry
         self._cuts = cuts
         self._copy = copy
         self._previous = previous
@@ -124,6 +127,7 @@ class BackupRound:
                     pauses = deque(_PAUSES_S)
                 if error.reason in _FINAL or not pauses:
                     raise
+                self._on_retry(error.message)
             await asyncio.sleep(pauses.popleft())
 
     async def _attempt(self, *, is_last: bool) -> RoundResult:

@@ -171,6 +171,28 @@ def _commits_during_cuts(random: Random) -> Plan:
     return _backed_up(plan, backup=BackupPlan(interval_ms=400))
 
 
+def _lastingly_degraded(faults: list[Fault], partitions: int, gap_s_max: float) -> Plan:
+    """Every partition stays available and has transactions, so a point can skip none of them."""
+    program = ProgramPlan("sdk0", 60_000, 90_000, 0.3, work_s=0.1, abort_share=0.0, bytes_max=40)
+    plan = scene_plan(
+        faults, SLOW, partitions=partitions, replicas=1, coordinators=1, programs=(program,)
+    )
+    return _backed_up(plan, backup=replace(_UNCOLLECTED, interval_ms=2_000, gap_s_max=gap_s_max))
+
+
+def _backups_to_unreliable_archive(random: Random) -> Plan:
+    """The archive fails about a sixth of its requests, so some copy fails in nearly every round."""
+    failing = Fault(2.0, "archive_fails", amount=random.uniform(0.4, 0.6), lasts_s=13.0)
+    return _lastingly_degraded([failing], partitions=12, gap_s_max=12.0)
+
+
+def _backups_with_slow_leader(random: Random) -> Plan:
+    """The driver's requests take seconds to reach one leader."""
+    driver, slow = 0, random.choice((1, 2))
+    delay = replace(link(2.0, "delay", driver, slow, 55.0), amount=4.0)
+    return _lastingly_degraded([delay], partitions=3, gap_s_max=50.0)
+
+
 def _crashes_while_seeding(random: Random) -> Plan:
     """Each broker of the new cluster crashes as soon as a restored log appears on its disk."""
     plan = scene_plan([], _WRITER, partitions=6, lasts_s=3.0)
@@ -200,5 +222,7 @@ BACKUP_SCENES: dict[str, Callable[[Random], Plan]] = {
         _commits_during_cuts,
         _crashes_while_seeding,
         _restore_with_slow_broker,
+        _backups_to_unreliable_archive,
+        _backups_with_slow_leader,
     )
 }

@@ -1,6 +1,6 @@
 """Compares every backup point with the clients' histories (invariants 51 and 52)."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
@@ -29,8 +29,9 @@ class BackupVerdict:
     ledger: Ledger
     excuses: Excuses
 
-    def violations(self, points: Iterable[Point]) -> Found:
-        """Yield the violations of the first point that has any."""
+    def violations(self, points: Collection[Point]) -> Found:
+        """Yield long gaps between points, and the violations of the first point that has any."""
+        yield from self._is_not_starved(points)
         for previous, point in pairwise([Point(Backup(0, 0), 0, 0), *points]):
             found = [
                 *self._has_acknowledged(point),
@@ -41,6 +42,17 @@ class BackupVerdict:
                 yield name, f"point {point.backup.sequence} of {point.begun_s:.3f} s: {text}"
             if found:
                 return
+
+    def _is_not_starved(self, points: Iterable[Point]) -> Found:
+        limit_s = self.plan.backup.gap_s_max
+        complete_s = [
+            point.committed_s
+            for point in points
+            if not any(log.is_stale for log in point.backup.logs.values())
+        ]
+        for earlier_s, later_s in pairwise([0.0, *complete_s]):
+            if limit_s is not None and later_s - earlier_s > limit_s:
+                yield "backup-starved", f"no complete point from {earlier_s:.1f} to {later_s:.1f} s"
 
     def _has_acknowledged(self, point: Point) -> Found:
         logs = point.backup.by_name()

@@ -21,6 +21,7 @@ from tests.waiting import wait_until
 from tools.campaigns.faults.backups.commands import LIMIT_S, Commands
 from tools.campaigns.faults.backups.leaks import SECRET, TOPICS, Leaks, leak_anomalies
 from tools.campaigns.faults.backups.restoring import read_records, restore
+from tools.campaigns.faults.backups.starvation import StarvationCheck
 from tools.campaigns.faults.backups.verification import verify_backup
 from tools.campaigns.faults.world import FSYNC_TOPICS, World
 
@@ -56,6 +57,8 @@ class Backups:
         self.wait()
         self._backing_up = self._spawn(self._repeat, self._back_up)
         self._erasing = self._spawn(self._repeat, self._leak_and_erase)
+        if self._world.archive:
+            self._spawn(self._watch_continuous)
 
     def begin_restores(self) -> None:
         """Stop the work, copy the backups as a disaster would leave them, and restore them."""
@@ -104,6 +107,13 @@ class Backups:
     def _repeat(self, step: Callable[[], None]) -> None:
         while not self._stopping.wait(self._random.uniform(*_PAUSE_S)):
             step()
+
+    def _watch_continuous(self) -> None:
+        check = StarvationCheck()
+        check.watch(self._commands.servers, self._stopping)
+        self._world.counts["continuous-points"] = check.point_count
+        self._world.counts["continuous-wait-s-max"] = round(check.longest_wait_s)
+        self._anomalies.extend(check.anomalies())
 
     def _leak_and_erase(self) -> None:
         self._leaks.write()

@@ -8,6 +8,7 @@ begin at every ``backup.interval.ms``, and on request: for example, `millstream 
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 
 import structlog
 
@@ -29,6 +30,7 @@ from millstream_server.backup.broker.continuous.published import (
     ensure_published,
     explain_lost_point,
 )
+from millstream_server.backup.broker.continuous.store_retries import StoreRetries
 from millstream_server.backup.broker.monitoring.progress import BackupProgress
 from millstream_server.backup.broker.rules.commits import PublishedPoint
 from millstream_server.backup.broker.rules.purging import erasures_to_purge
@@ -81,6 +83,8 @@ class BackupDriver:
         self._skipped = ""
         self._defect = ""
         self._lost_point = ""
+        # Why the last attempt of the round in progress has failed.
+        self._retried = ""
         self._progress.deleted_topics = ()
 
     async def run_now(self, lost_keys: Sequence[str] = (), *, force: bool = False) -> None:
@@ -192,9 +196,18 @@ class BackupDriver:
         self._report()
         return failure
 
+    def _note_retry(self, reason: str) -> None:
+        """Report the failure at once, because all attempts of a round can take minutes."""
+        if not self._retried:
+            _log.info("a round of the continuous backup is retried", reason=reason)
+        self._retried = reason
+        self._report()
+
     def _report(self) -> None:
         failure = self._round_backoff.reason or self._erasure_backoff.reason
-        self._progress.error = failure or self._lost_point or self._skipped or self._defect
+        self._progress.error = (
+            failure or self._lost_point or self._skipped or self._defect or self._retried
+        )
         self._progress.cleanup_error = self._cleanup_backoff.reason
 
     async def _take_point(self) -> None:
@@ -208,8 +221,13 @@ class BackupDriver:
                 if not force:
                     await check_new_start(self._context, previous)
                 _log.warning("the continuous backup is lost, so all records are copied again")
-            self._next = NextPoint(self._context, self._cuts, self._leaders, previous)
-        problems = (await self._next.take(lost_keys, force=force)).problems
+            self._next = NextPoint(
+                self._context, self._cuts, self._leaders, previous, self._note_retry
+            )
+        try:
+            problems = (await self._next.take(lost_keys, force=force)).problems
+        finally:
+            self._retried = ""
         self._next = None
         self._skipped = ""
         if problems:
@@ -228,7 +246,7 @@ class BackupDriver:
         return defect_problem(defect, context.archive.store.url) if defect else ""
 
     async def _publish(self) -> PublishedPoint:
-        published = await ensure_published(self._context)
+        published = await StoreRetries(self._clock).run(partial(ensure_published, self._context))
         self._published = published.image.backups.commit
         self._lost_point = explain_lost_point(self._context, published) if published.is_lost else ""
         self._progress.deleted_topics = [

@@ -5,7 +5,8 @@ sequence number 8, and the controller accepts the commit only while 7 is still t
 If two brokers drive at once, one of them therefore fails, and its objects become garbage.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -15,6 +16,7 @@ from millstream_protocol.v1.continuous_backup_service_pb2 import CopyPartitionsR
 from millstream_server.archive.broker.state.context import ArchiverContext
 from millstream_server.backup.broker.continuous.leader_calls import CopyResults, LeaderCalls
 from millstream_server.backup.broker.continuous.published import ensure_published
+from millstream_server.backup.broker.continuous.store_retries import StoreRetries
 from millstream_server.backup.broker.rules.commits import (
     PublishedPoint,
     changed_keys,
@@ -51,6 +53,7 @@ class NextPoint:
         cuts: CutSource,
         leaders: LeaderCalls,
         previous: PublishedPoint,
+        on_retry: Callable[[str], None],
     ) -> None:
         self._context = context
         self._cluster = context.broker.cluster
@@ -66,6 +69,7 @@ class NextPoint:
             sequence=previous.sequence + 1,
             retention_ms=context.config.backup_retention_ms,
             checkpoints=None if previous.sequence else checkpoints,  # Later rounds are short.
+            on_retry=on_retry,
         )
         self._committed = backups_by_key(previous.point)
         self._force = False
@@ -90,9 +94,11 @@ class NextPoint:
             obstacle = erasure_obstacle(self._cluster.image, result)
             if obstacle:
                 raise ServiceError(Reason.UNAVAILABLE, obstacle)
-            ref = await write_point(context.archive.store, root, result.point, context.random)
+            retries = StoreRetries(context.clock)
+            write = partial(write_point, context.archive.store, root, result.point, context.random)
+            ref = await retries.run(write)
             changed = changed_keys(self._previous, result)
-            published = await ensure_published(context)
+            published = await retries.run(partial(ensure_published, context))
             if not self.follows(published):
                 raise ServiceError(Reason.UNAVAILABLE, _CHANGED)
             if not any(self._is_unpinned(published.image, key) for key in changed):

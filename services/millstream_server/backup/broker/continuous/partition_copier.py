@@ -19,6 +19,7 @@ from millstream_server.archive.manifests.names import ObjectStem, PartitionFolde
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.backup.blockages import lost_records_problem
 from millstream_server.backup.broker.continuous.failures import reason_of
+from millstream_server.backup.broker.continuous.store_retries import StoreRetries
 from millstream_server.backup.broker.cuts.captures import LogCaptures
 from millstream_server.backup.comparison import LogComparison
 from millstream_server.backup.copying.copier import LogCopier
@@ -57,8 +58,9 @@ class PartitionCopier:
         image = self._cluster.image
         if request.archive_id != image.archive.archive_id:
             raise ServiceError(Reason.VERSION_CONFLICT, "the archive has been replaced")
+        retries = StoreRetries(context.clock)
         try:
-            await context.archive.confirm()
+            await retries.run(context.archive.confirm)
         except StoreError as error:
             raise ServiceError(Reason.UNAVAILABLE, reason_of(error)) from error
         context.pins.forget_drafts()
@@ -74,8 +76,9 @@ class PartitionCopier:
                 await asyncio.sleep(0)  # Otherwise unchanged partitions would block the event loop.
                 task = json.decode(encoded, type=CopyTask)
                 folder = PartitionFolder(root_of(image), task.topic, *task.key)
+                copy = partial(self._copy, request.cut_id, folder, task, plan)
                 try:
-                    return json.encode(await self._copy(request.cut_id, folder, task, plan))
+                    return json.encode(await retries.run(copy))
                 except Exception as error:  # noqa: BLE001 - one partition must not stop the others
                     return json.encode(reason_of(error))
 

@@ -21,6 +21,7 @@ from millstream_server.backup.broker.rules.cuts import (
     capture_order,
     describe_cut,
 )
+from millstream_server.backup.broker.rules.time_limits import AdaptiveLimit
 from millstream_server.backup.rounds.cut import Cut, CutPartition
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.replicas.context import BrokerContext
@@ -30,9 +31,11 @@ from millstream_server.cluster.transactions.coordinators import TransactionCoord
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.storage.model.log_key import LogKey
 
-_CALL_TIMEOUT_S = 2.0
-# The longest time for which a crashed or frozen broker can delay commits.
-_HOLD_MS = 3_000
+# The bounds of the time for a leader's response.
+_RESPONSE_MS = (2_000, 5_000)
+# The bounds of the time for which a crashed or frozen broker can delay commits. The upper one
+# allows for two slow responses, and is below the timeout of a call to a coordinator.
+_HOLD_MS = (3_000, 12_000)
 _Captured = dict[LogKey, CutPartition]
 
 
@@ -51,6 +54,8 @@ class ClusterCutter:
         self._peers = peers
         self._coordinators = coordinators
         self._random = random
+        self._response_limit = AdaptiveLimit(*_RESPONSE_MS)
+        self._hold_limit = AdaptiveLimit(*_HOLD_MS)
 
     async def take(self, *, is_final: bool) -> Cut:
         """Capture the logs of all available leaders. Raises ServiceError."""
@@ -63,11 +68,14 @@ class ClusterCutter:
         if not is_final:
             captured = await self._capture(cut_id, image, backed_up_topics(image), is_final=False)
         else:
+            begun_ms = self._context.clock.monotonic_ms()
             try:
                 image, captured = await self._capture_consistently(cut_id)
             except ServiceError:
                 await self.renew(cut_id, release=True)
                 raise
+            finally:
+                self._hold_limit.note(self._context.clock.monotonic_ms() - begun_ms)
         # The logs may have producer ids that were allocated during the cut.
         image = replace(image, next_producer_id=self._cluster.image.next_producer_id)
         return await run_job(
@@ -82,12 +90,12 @@ class ClusterCutter:
 
         async def ask(node: NodeState) -> None:
             stub = self._peers.capture_stub(image, node.node_id)
-            await forward(stub.RenewCaptures, request, None, _CALL_TIMEOUT_S)
+            await forward(stub.RenewCaptures, request, None, self._response_limit.ms / 1000)
 
         await ask_each((node for node in image.nodes.values() if "broker" in node.roles), ask)
 
     async def _capture_consistently(self, cut_id: bytes) -> tuple[Image, _Captured]:
-        async with self._coordinators.holding_commits(cut_id, _HOLD_MS) as held:
+        async with self._coordinators.holding_commits(cut_id, self._hold_limit.ms) as held:
             image = held.image
             captured: _Captured = {}
             for topics in capture_order(image):
@@ -114,6 +122,11 @@ class ClusterCutter:
                         topic_id=topic.topic_id, partition=number, leader_epoch=state.leader_epoch
                     )
                     led.setdefault(state.leader_id, []).append(log)
+        # A cut that delays no commits waits longest, and thereby measures the slow leaders. A
+        # leader that does not respond at all does not raise the limit.
+        timeout_ms = self._response_limit.ms if is_final else self._response_limit.ms_max
+        begun_ms = self._context.clock.monotonic_ms()
+        durations_ms = [0]
 
         async def ask(node_id: int) -> None:
             request = pb.CaptureLogsRequest(
@@ -122,7 +135,10 @@ class ClusterCutter:
             results: Sequence[pb.CaptureLogsResponse.Result]
             try:
                 stub = self._peers.capture_stub(image, node_id)
-                results = (await forward(stub.CaptureLogs, request, None, _CALL_TIMEOUT_S)).results
+                results = (
+                    await forward(stub.CaptureLogs, request, None, timeout_ms / 1000)
+                ).results
+                durations_ms.append(self._context.clock.monotonic_ms() - begun_ms)
             except ServiceError as error:
                 problem = f"its leader, broker {node_id}, did not respond: {error.message}"
                 results = [pb.CaptureLogsResponse.Result(problem=problem)] * len(request.logs)
@@ -135,4 +151,5 @@ class ClusterCutter:
                 )
 
         await asyncio.gather(*map(ask, led))
+        self._response_limit.note(max(durations_ms))
         return captured
