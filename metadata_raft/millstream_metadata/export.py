@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from millstream_metadata.backup_state import BackupState
+from millstream_metadata.clock.state import ClockState
 from millstream_metadata.default_retention import DefaultRetention
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.image_codec import encode_image
@@ -26,6 +27,7 @@ def export_metadata(image: Image) -> bytes:
             retention=DefaultRetention(image.retention.applied()),
             catalog=replace(image.catalog, destinations=destinations),
             backups=BackupState(erasures=image.backups.erasures, origin=_parent(image)),
+            clock=ClockState(jumps=image.clock.jumps),
         )
     )
 

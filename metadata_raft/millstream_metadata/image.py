@@ -18,6 +18,7 @@ from msgspec.structs import astuple
 from millstream_metadata.archive import ArchiveState
 from millstream_metadata.backup_state import BackupState
 from millstream_metadata.catalog import Catalog
+from millstream_metadata.clock.state import ClockState
 from millstream_metadata.default_retention import DefaultRetention
 from millstream_metadata.metadata_version import (
     ALERTS_VERSION,
@@ -370,6 +371,7 @@ class Image(Struct, frozen=True, dict=True):
     catalog: Catalog = field(default_factory=Catalog)
     archive: ArchiveState = field(default_factory=ArchiveState)
     backups: BackupState = field(default_factory=BackupState)
+    clock: ClockState = field(default_factory=ClockState)
 
     def topic(self, name: str) -> TopicState | None:
         """The topic with a name, None if there is none."""

@@ -14,6 +14,7 @@ from msgspec.structs import asdict, force_setattr, replace
 from millstream_metadata.archive import ArchiveState
 from millstream_metadata.backup_state import BackupState
 from millstream_metadata.catalog import Catalog
+from millstream_metadata.clock.state import ClockState
 from millstream_metadata.default_retention import (
     DefaultRetention,
     report_of,
@@ -82,6 +83,7 @@ def encode_image(image: Image) -> bytes:
         catalog=image.catalog.snapshot() if image.catalog.revision else None,
         archive=image.archive.record() if image.archive.archive_id else None,
         backups=None if image.backups == BackupState() else image.backups.record(),
+        clock=None if image.clock == ClockState() else image.clock.record(),
     )
     marker = _MARKER if image.metadata_version > FIRST_VERSION else b""
     pieces = [marker, head.SerializeToString(deterministic=True)]
@@ -122,6 +124,7 @@ def decode_image(data: bytes) -> Image:
         catalog=Catalog().changed(snapshot.catalog),
         archive=ArchiveState.of(snapshot.archive),
         backups=BackupState.of(snapshot.backups),
+        clock=ClockState.of(snapshot.clock),
     )
     if len(image.topics) != len(snapshot.topics) or len(image.topic_ids) != len(image.topics):
         raise CorruptImageError("two topics have the same id or name")

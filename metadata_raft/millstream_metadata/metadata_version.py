@@ -80,6 +80,8 @@ QUEUES_VERSION = 15
 HANDOVER_VERSION = 16
 #: The version that binds the users of single sign-on to their issuer and subject.
 IDENTITY_VERSION = 16
+#: The version that stores the cluster's time, and the jumps of its clock.
+CLOCK_VERSION = 16
 #: The highest version that this software supports.
 LATEST_VERSION = 16
 
@@ -121,6 +123,7 @@ COMMAND_VERSIONS: Mapping[str, int] = {
     "set_node_log_topics": LOG_TOPICS_VERSION,
     "complete_handover": HANDOVER_VERSION,
     "record_trim": HANDOVER_VERSION,
+    "set_clock": CLOCK_VERSION,
 }
 
 

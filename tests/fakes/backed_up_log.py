@@ -5,6 +5,7 @@ from contextlib import closing
 from random import Random
 
 from millstream.record import parse_header
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.archive.segment_upload import SegmentUpload
 from millstream_server.backup.copying.copier import LogCopier
 from millstream_server.backup.copying.plan import BackupLimits, CopyPlan
@@ -153,7 +154,7 @@ class BackedUpLog:
         self.log.capture()
         plan = CopyPlan(
             sequence=self.sequence + 1,
-            now_ms=self.now_ms,
+            now=Timeline(self.now_ms),
             retention_ms=RETENTION_MS,
             erasures=self.erasures,
             archive=self.archive.pointer,

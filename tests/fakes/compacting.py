@@ -8,6 +8,7 @@ from millstream.record import (
     iterate_frames,
     parse_header,
 )
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.batches.payloads import columns_of, uncompressed
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.appends import IncomingBatch
@@ -75,10 +76,10 @@ def compact(
     """Compact as the broker does; False if nothing was due."""
     log = appender.log
     end = log.written_end_offset if end_offset is None else end_offset
-    plan = log.plan_compaction(now_ms, end, all_in_sync=all_in_sync)
+    plan = log.plan_compaction(Timeline(now_ms), end, all_in_sync=all_in_sync)
     if plan is None:
         return False
-    compaction = log.compaction(plan, now_ms, keys_max)
+    compaction = log.compaction(plan, Timeline(now_ms), keys_max)
     while not compaction.is_done:
         done = log.compact_some(compaction)
         between()

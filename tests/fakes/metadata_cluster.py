@@ -10,6 +10,7 @@ from prometheus_client import CollectorRegistry
 
 from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_raft.consensus import StateMachine
+from millstream_server.cluster.clock.cluster_clock import ClusterClock
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.serving.metadata_servicer import MetadataServicer
@@ -112,7 +113,7 @@ class MetadataCluster:
         view = ClusterView(
             own,
             self.bootstrap,
-            clock=SystemClock(),
+            clock=ClusterClock(SystemClock()),
             random=random.Random(node_id),
             config=config,
             registration=NodeRegistration(

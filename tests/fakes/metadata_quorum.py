@@ -9,6 +9,7 @@ from prometheus_client import CollectorRegistry
 from millstream_raft.joining.disk_recovery import RecoveryPoint
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.storage.directory import format_node, format_non_voting
+from millstream_server.cluster.clock.cluster_clock import ClusterClock
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.session.view import ClusterView
@@ -97,7 +98,7 @@ class Quorum:
         return ClusterView(
             identity(beside or node_id, self._ports.get(beside, 1), {"broker"}, b"v" * 16),
             self.voters,
-            clock=SystemClock(),
+            clock=ClusterClock(SystemClock()),
             random=random.Random(node_id),
             config=ClusterConfig(reconnect_ms_min=20),
             registration=NodeRegistration(directory_id=b"d" * 16),

@@ -3,6 +3,7 @@
 import re
 from contextlib import closing
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.model.appends import IncomingBatch
 from tests.fakes.compacting import rows_of
 from tests.fakes.memory_files import MemoryFiles
@@ -34,7 +35,7 @@ def leave_free(appender: Appender, free_bytes: int) -> None:
 def retain(appender: Appender, end_offset: int | None = None, now_ms: int = 2000) -> None:
     """Apply retention as the broker does, and empty the trash."""
     log = appender.log
-    while log.retain(now_ms, end_offset or log.end_offset) or log.is_trimming:
+    while log.retain(Timeline(now_ms), end_offset or log.end_offset) or log.is_trimming:
         pass
     while appender.directory.trash.free_some():
         pass

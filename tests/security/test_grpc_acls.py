@@ -102,6 +102,7 @@ CASES = {
     "DescribeBrokerUsage": ({}, SEE_CLUSTER),
     "PreviewRetention": ({"topic": "a"}, [("DESCRIBE_CONFIGS", A)]),
     "ConfirmRetention": ({}, [("ALTER_CONFIGS", "cluster")]),
+    "AcceptClock": ({}, [("ALTER_CONFIGS", "cluster")]),
     "ApplyAlerts": (
         {"rules": [{"topics": ["a"]}], "destinations": [{}]},
         [*ALTER_CLUSTER, ("READ", A)],

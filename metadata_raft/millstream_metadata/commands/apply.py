@@ -18,6 +18,7 @@ from google.protobuf.message import DecodeError
 from msgspec import Struct
 from msgspec.structs import replace
 
+from millstream_metadata.clock.state import ClockState
 from millstream_metadata.commands import archive, backups, nodes, partitions, topics
 from millstream_metadata.commands.image_builder import ImageBuilder
 from millstream_metadata.default_retention import report_of, settings_of
@@ -32,6 +33,7 @@ from millstream_metadata.security_records import changed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as controller_pb
 from millstream_protocol.v1 import metadata_command_pb2 as pb
+from millstream_protocol.v1.clock_pb2 import ClockRecord
 
 SESSIONS_MAX = 10_000
 REPLIES_PER_SESSION_MAX = 16
@@ -196,6 +198,12 @@ def _confirm_retention(builder: ImageBuilder, command: pb.ConfirmRetention) -> N
     builder.retention = builder.retention.confirmed(settings_of(command.settings))
 
 
+def _set_clock(builder: ImageBuilder, command: ClockRecord) -> None:
+    if command.revision != builder.clock.revision + 1:
+        raise ServiceError(Reason.VERSION_CONFLICT, "the cluster's clock has changed meanwhile")
+    builder.clock = ClockState.of(command)
+
+
 _APPLY: Mapping[str, Callable[[ImageBuilder, Any], None]] = {
     "controller_elected": nodes.apply_controller_elected,
     "register_node": nodes.apply_register_node,
@@ -225,6 +233,7 @@ _APPLY: Mapping[str, Callable[[ImageBuilder, Any], None]] = {
     "change_security": _change_security,
     "report_retention": _report_retention,
     "confirm_retention": _confirm_retention,
+    "set_clock": _set_clock,
     "change_catalog": _change_catalog,
     "bind_archive": archive.apply_bind_archive,
     "commit_archive_pointers": archive.apply_commit_pointers,

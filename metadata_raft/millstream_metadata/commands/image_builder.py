@@ -48,6 +48,7 @@ class ImageBuilder:
         self.shards = base.shards
         self.security = base.security
         self.retention = base.retention
+        self.clock = base.clock
         self.catalog = base.catalog
         self.archive = base.archive
         self.backups = base.backups
@@ -238,6 +239,7 @@ class ImageBuilder:
             shards=self.shards,
             security=self.security,
             retention=self.retention,
+            clock=self.clock,
             catalog=self.catalog,
             archive=self.archive,
             backups=self.backups,

@@ -9,8 +9,11 @@ changed.
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from millstream.v1.metadata_service_pb2 import AcceptClockResponse
 from millstream_metadata.backups import check_imported
 from millstream_metadata.catalog import check_destination_allowed
+from millstream_metadata.clock.decisions import accept
+from millstream_metadata.clock.timeline import unexplained_ms
 from millstream_metadata.commands.apply import REPLIES_WITHOUT_VERSION, SESSIONS_MAX, answered
 from millstream_metadata.commands.backups import apply_change_backups
 from millstream_metadata.commands.image_builder import ImageBuilder
@@ -157,6 +160,17 @@ def _confirm_retention(
     return Decision(pb.ExecuteResponse(), (command_pb.MetadataCommand(confirm_retention=command),))
 
 
+def _accept_clock(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults) -> Decision:
+    jump_ms = unexplained_ms(image.clock.jumps)
+    reply = pb.ExecuteResponse(accept_clock=AcceptClockResponse(jump_ms=jump_ms))
+    if body.validate_only or not jump_ms:
+        return Decision(reply)
+    if body.HasField("expected_jump_ms") and body.expected_jump_ms != jump_ms:
+        raise ServiceError(Reason.INVALID_REQUEST, "the clock has jumped again; check it first")
+    state = accept(image.clock, keep_ages=body.keep_ages)
+    return Decision(reply, (command_pb.MetadataCommand(set_clock=state.record()),))
+
+
 def _change_backups(
     image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
 ) -> Decision:
@@ -191,6 +205,7 @@ _DECIDE: Mapping[str, Callable[[Image, Any, bytes, ClusterDefaults], Decision]] 
     "report_damaged_logs": in_sync.report_damaged_logs,
     "alter_security": _alter_security,
     "confirm_retention": _confirm_retention,
+    "accept_clock": _accept_clock,
     "alter_catalog": _alter_catalog,
     "bind_archive": archive.bind_archive,
     "commit_archive_pointers": archive.commit_pointers,

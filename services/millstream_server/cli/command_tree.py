@@ -238,6 +238,7 @@ COMMANDS: Sequence[Command | CommandGroup] = (
             Command("health", "clusters.cluster:health", Access.READ),
             Command("replicate", "clusters.replicate:replicate", Access.WRITE),
             Command("confirm-retention", "clusters.retention:confirm", Access.CONFIRM),
+            Command("accept-clock", "clusters.clock:accept", Access.CONFIRM),
         ),
         ("clusters",),
     ),

@@ -33,7 +33,7 @@ from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, dial_plaintext
 from millstream_server.runtime.network.reconnect_probe import ReconnectProbe, TcpReconnectProbe
 from millstream_server.runtime.rpc.table import CallTable
-from millstream_server.runtime.system.interfaces import Clock, Files
+from millstream_server.runtime.system.interfaces import Files, MachineClock
 
 if TYPE_CHECKING:
     from millstream_server.archive.store.interface import ObjectStore
@@ -65,7 +65,7 @@ def quorum_on_disk(
     directory: str,
     raft_config: RaftConfig,
     *,
-    clock: Clock,
+    clock: MachineClock,
     files: Files,
     random: random.Random,
     dial: Dial = dial_plaintext,
@@ -104,7 +104,7 @@ class MetadataApp:
         identity: NodeIdentity,
         consensus: ConsensusFactory,
         *,
-        clock: Clock,
+        clock: MachineClock,
         random: random.Random,
         metrics: CollectorRegistry,
         probe: ReconnectProbe | None = None,

@@ -33,9 +33,10 @@ from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.idle_sessions import IdleSessions
 from millstream_server.metadata.metrics import MetadataMetrics
 from millstream_server.metadata.node_sessions import NodeSessions
+from millstream_server.metadata.timekeeper import Timekeeper
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.reconnect_probe import ReconnectProbe
-from millstream_server.runtime.system.interfaces import Clock
+from millstream_server.runtime.system.interfaces import MachineClock
 
 _log = structlog.get_logger()
 _WATCH_MS_MIN = 20
@@ -93,7 +94,7 @@ class NodeLiveness:
         controller: Controller,
         identity: NodeIdentity,
         config: MetadataConfig,
-        clock: Clock,
+        clock: MachineClock,
         probe: ReconnectProbe,
         metrics: MetadataMetrics,
     ) -> None:
@@ -104,6 +105,7 @@ class NodeLiveness:
         self._probe = probe
         self._metrics = metrics
         self.sessions = NodeSessions()
+        self._timekeeper = Timekeeper(controller, identity.node_id, clock)
         self._idle = IdleSessions(config.request_session_idle_ms)
         self._idle_checked_ms = clock.monotonic_ms()
         self._streams: dict[int, NodeSessionStream] = {}
@@ -221,6 +223,9 @@ class NodeLiveness:
             self.archive_usable[node.node_id] = heartbeat.archive_usable
         else:
             self.archive_usable.pop(node.node_id, None)
+        if heartbeat.HasField("clock"):
+            await self._timekeeper.note(node.node_id, heartbeat.clock)
+            node = self._registered(stream)
         commands = decide_listeners(self._controller.image, stream.registration)
         commands += decide_log_topics(self._controller.image, stream.registration)
         commands += decide_heartbeat(node, heartbeat)
@@ -237,6 +242,7 @@ class NodeLiveness:
             may_stop=stream.may_stop,
             version=image.version,
             controller_epoch=image.controller_epoch,
+            clock=self._timekeeper.reading(heartbeat.clock),
         )
 
     def closed(self, stream: NodeSessionStream, *, by_node: bool) -> None:

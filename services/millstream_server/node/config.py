@@ -615,7 +615,7 @@ class NodeConfig(BaseModel):
         "search.workers",
         0,
         "Number of low-priority processes that scan a broker's logs for searches. 0: one fewer "
-        "than the machine has processors, between 1 and 4. Alert rules use as many further "
+        "than the usable processors, between 1 and 4. Alert rules use as many further "
         "processes, but at most 2, and one more while they load their windows.",
         ge=0,
         le=64,

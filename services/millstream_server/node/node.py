@@ -21,6 +21,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_raft.directory_errors import REPLACE_DISK, RaftDirectoryError
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.interfaces import FailStop
+from millstream_server.cluster.clock.cluster_clock import ClusterClock
 from millstream_server.cluster.fencing import disconnect_when_fenced
 from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.serving.listener_warnings import ListenerWarnings
@@ -44,7 +45,7 @@ from millstream_server.runtime.network.tls import TlsError
 from millstream_server.runtime.rpc.grpc_server import READY, STARTUP, GrpcServer
 from millstream_server.runtime.rpc.overload import OverloadMetrics
 from millstream_server.runtime.system.descriptors import DescriptorWatch
-from millstream_server.runtime.system.interfaces import Clock, Files
+from millstream_server.runtime.system.interfaces import Files, MachineClock
 from millstream_server.runtime.system.platform import raise_descriptor_limit, usable_processors
 from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.security.authentication.node_logins import NodeLogins
@@ -86,14 +87,16 @@ class Node:
         self,
         config: NodeConfig,
         *,
-        clock: Clock,
+        clock: MachineClock,
         files: Files,
         fail_stop: FailStop = exit_process,
     ) -> None:
         """``fail_stop`` terminates the process when a metadata node cannot continue safely."""
         self._fail_stop = fail_stop
         self._config = config
+        # Credentials expire by the machine's clock, which runs on without a controller.
         self._clock = clock
+        self._cluster_clock = ClusterClock(clock)
         self._random = random.SystemRandom()
         self._metrics = CollectorRegistry()
         register_process_metrics(self._metrics)
@@ -396,7 +399,6 @@ class Node:
     async def _wire(self, identity: NodeIdentity, server: GrpcServer) -> None:
         config = self._config
         ports: dict[str, Any] = {
-            "clock": self._clock,
             "random": self._random,
             "metrics": self._metrics,
         }
@@ -422,7 +424,9 @@ class Node:
                 dial=dial,
                 fail_stop=self._fail_stop,
             )
-            self._metadata = MetadataApp(metadata_config, identity, quorum, dial=dial, **ports)
+            self._metadata = MetadataApp(
+                metadata_config, identity, quorum, clock=self._clock, dial=dial, **ports
+            )
         registration = NodeRegistration() if "coordinator" in identity.roles else None
         if "broker" in identity.roles:
             from millstream_server.broker.app import BrokerApp
@@ -433,6 +437,7 @@ class Node:
                 settings.broker_config(config, self._descriptor_limit, usable_processors()),
                 identity,
                 self._folder.log_path,
+                clock=self._cluster_clock,
                 files=self._ballast.broker_files,
                 dial=dial,
                 **ports,
@@ -444,7 +449,7 @@ class Node:
         self._view = ClusterView(
             identity,
             voters,
-            clock=self._clock,
+            clock=self._cluster_clock,
             random=self._random,
             config=cluster_config,
             registration=registration,
@@ -479,6 +484,7 @@ class Node:
                 settings.coordinator_config(config),
                 identity,
                 cluster=self._view,
+                clock=self._cluster_clock,
                 dial=dial,
                 queue_config=settings.queue_config(config),
                 **ports,

@@ -152,6 +152,7 @@ class LogDirectory:
             config.recovery_point_bytes,
             self.require_format,
             random,
+            clock.timeline,
         )
         # Guards format upgrades. In page-cache mode the event loop writes too.
         self._format_lock = Lock()

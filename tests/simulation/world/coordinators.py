@@ -4,6 +4,7 @@ from functools import partial
 
 from prometheus_client import CollectorRegistry
 
+from millstream_server.cluster.clock.cluster_clock import ClusterClock
 from millstream_server.cluster.groups.group_front import GroupFront
 from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.serving.metadata_servicer import MetadataServicer
@@ -32,10 +33,11 @@ class CoordinatorMachine(Machine):
         dial = partial(self.dial, process)
         server = SimServer(world.network, process)
         server.add_insecure_port(self.address)
+        clock = ClusterClock(process)
         view = ClusterView(
             identity,
             world.voters,
-            clock=process,
+            clock=clock,
             random=process.random,
             config=world.settings.cluster,
             registration=NodeRegistration(),
@@ -46,7 +48,7 @@ class CoordinatorMachine(Machine):
             world.settings.coordinator,
             identity,
             cluster=view,
-            clock=process,
+            clock=clock,
             random=process.random,
             metrics=CollectorRegistry(),
             dial=dial,

@@ -8,6 +8,7 @@ from random import Random
 from tests.simulation.world.administration import Operator
 from tests.simulation.world.archive.faults import ArchiveFaults
 from tests.simulation.world.backups.erasures import Erasures
+from tests.simulation.world.clock_jumps import ClockFaults
 from tests.simulation.world.disk_faults import DiskFaults
 from tests.simulation.world.group_faults import GroupFaults
 from tests.simulation.world.groups import Groups
@@ -58,6 +59,7 @@ class FaultInjector:
         self._archive = ArchiveFaults(world, plan.topics, operator, self.strike)
         self.erasures = Erasures(world, self.strike)
         self.policies = PolicyChanges(world)
+        self._clocks = ClockFaults(world)
         self._plan = plan
         self._operator = operator
         self._promises = promises
@@ -81,6 +83,7 @@ class FaultInjector:
             self._archive,
             self.erasures,
             self.policies,
+            self._clocks,
         )
         elsewhere = next((one for one in others if hasattr(one, fault.kind)), None)
         name = fault.kind if elsewhere is not None else f"_{fault.kind}"

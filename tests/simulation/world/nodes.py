@@ -18,6 +18,7 @@ from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_protocol.errors import ServiceError
 from millstream_server.broker.app import BrokerApp
 from millstream_server.broker.resources.config import BrokerConfig
+from millstream_server.cluster.clock.cluster_clock import ClusterClock
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.fencing import disconnect_when_fenced
 from millstream_server.cluster.serving.metadata_servicer import MetadataServicer
@@ -89,6 +90,8 @@ class Machine(ABC):
         # The drift of its monotonic clock in parts per million, and the offset of its wall clock.
         self.drift_ppm = 0
         self.wall_offset_ms = 0
+        # A further, gross error of the wall clock, which the cluster must detect.
+        self.wall_error_ms = 0
         # If set, the machine dies after this many more disk operations. ``dies_dark`` makes that a
         # power failure.
         self.dies_in: int | None = None
@@ -124,7 +127,7 @@ class Machine(ABC):
             f"{self.host}#{self._starts}",
             self.host,
             rate=1 + self.drift_ppm / 1e6,
-            wall_offset_ms=self.wall_offset_ms,
+            wall_offset_ms=self.wall_offset_ms + self.wall_error_ms,
         )
         process.on_death(self._clean_up)
         self._starting = process.spawn(self._main(process))
@@ -352,11 +355,12 @@ class BrokerMachine(Machine):
         identity = self.identity(process, "broker")
         dial = partial(self.dial, process)
         server = SimServer(world.network, process)
+        clock = ClusterClock(process)
         app = BrokerApp(
             world.settings.broker,
             identity,
             LOG_PATH,
-            clock=process,
+            clock=clock,
             files=self.disk,
             random=process.random,
             metrics=CollectorRegistry(),
@@ -372,7 +376,7 @@ class BrokerMachine(Machine):
         view = ClusterView(
             identity,
             world.voters,
-            clock=process,
+            clock=clock,
             random=process.random,
             config=world.settings.cluster,
             registration=app.registration,
@@ -454,7 +458,7 @@ class MetadataMachine(Machine):
         settings = world.settings
         needs_features = settings.has_transactions or settings.has_sealing or settings.has_archive
         held_back = world.seed <= LAST_HELD_BACK_SEED and not (
-            needs_features or world.tokens.are_sent or world.queues
+            needs_features or world.tokens.are_sent or world.queues or settings.has_wrong_clocks
         )
         version_max = 1 if held_back else 0
 
@@ -504,6 +508,7 @@ class Settings:
         self.cluster_id = CLUSTER_ID
         self.has_archive = tiering or backup is not None
         self.has_sealing = sealing
+        self.has_wrong_clocks = False
         self.has_transactions = transactions is not None
         self.broker = BrokerConfig(
             topic_defaults=topic_configs,
@@ -544,6 +549,12 @@ class Settings:
             classic_gathering_ms=700,
             transactions=transactions or TransactionConfig(),
         )
+
+    def expect_wrong_clocks(self) -> None:
+        """Check the ages of records and committed offsets within any fault."""
+        self.has_wrong_clocks = True
+        self.broker = replace(self.broker, retention_interval_ms=_RETENTION_MS)
+        self.coordinator = replace(self.coordinator, expiry_interval_ms=_RETENTION_MS)
 
     def restore(self, brokers: int) -> None:
         """Configure a new cluster that restores the backup in the bucket."""

@@ -237,6 +237,11 @@ class Plan:
         return any(fault.kind == "erase" for fault in self.faults)
 
     @property
+    def has_wrong_clocks(self) -> bool:
+        """True if wall clocks jump by more than the retention."""
+        return any(fault.kind == "wrong_clocks" for fault in self.faults)
+
+    @property
     def sealing(self) -> bool:
         """True if its topics are sealed."""
         return any(("seal.enable", "true") in topic.configs for topic in self.topics)

@@ -13,6 +13,7 @@ from contextlib import suppress
 from random import Random
 from typing import Any, TypeVar
 
+from millstream_metadata.clock.timeline import Timeline
 from tests.simulation.world.loop import CURRENT, Scheduled, SimLoop
 
 T = TypeVar("T")
@@ -54,6 +55,7 @@ class Process:
         self.tasks: list[Any] = []
         self._started_at = loop.now
         # Each monotonic clock has its own origin.
+        self.boot_id = f"{name} at {loop.now}"
         self._base_s = random.uniform(10, 100_000)
         # Callbacks that could not run. They are kept after death, so that nothing is finalised
         # early.
@@ -76,6 +78,14 @@ class Process:
     def wall_ms(self) -> int:
         """See ``Clock``."""
         return WALL_MS + int(self.loop.now * 1000) + self.wall_offset_ms
+
+    def elapsed_ms(self) -> int:
+        """See ``MachineClock``."""
+        return self.monotonic_ms()
+
+    def timeline(self) -> Timeline:
+        """See ``Clock``."""
+        return Timeline(self.wall_ms())
 
     def wall_s(self) -> float:
         """See the SDK's ``Clock``."""

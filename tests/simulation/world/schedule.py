@@ -181,6 +181,8 @@ class _Schedule:
         self._writers: list[Writer | KafkaWriter] = []
         self._readers: list[Reader | KafkaReader] = []
         self._unreplicated = {one.name for one in plan.topics if one.replication_factor == 1}
+        if plan.has_wrong_clocks:
+            world.settings.expect_wrong_clocks()
         world.network.delay_s = plan.delay_s
         disturbed = zip(world.brokers, plan.drift_ppm, plan.sync_s, strict=True)
         for machine, drift_ppm, sync_s in disturbed:
@@ -595,6 +597,7 @@ class _Schedule:
             self._report.violations += self._queue.final_violations(excuses.lost_records)
         if self._plan.tiering:
             self._report.violations += self._archive.row_violations(self._offsets_read())
+        if self._plan.tiering or self._plan.has_wrong_clocks:
             self._check_start_offsets(excuses)
         if self._plan.backup:
             self._judge_backups(excuses)

@@ -14,6 +14,7 @@ from millstream_metadata.image import EMPTY_IMAGE, Image, PartitionState
 from millstream_metadata.image_codec import decode_image, encode_image
 from millstream_metadata.metadata_version import NewerMetadataError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
+from millstream_protocol.v1.clock_pb2 import ClockJumpRecord, ClockRecord
 from tests.fakes import metadata_images as images
 from tests.fakes.image_checks import check_image, check_step
 
@@ -134,6 +135,12 @@ COMMANDS = {
         pb.RetentionReport, node_id=NODES, settings=RETENTION, has_overdue_records=st.booleans()
     ),
     "confirm_retention": built(pb.ConfirmRetention, settings=RETENTION),
+    "set_clock": built(
+        ClockRecord,
+        revision=st.integers(0, 3),
+        offset_ms=st.integers(-2, 2),
+        jumps=st.lists(built(ClockJumpRecord, skipped_ms=st.integers(-2, 2)), max_size=2),
+    ),
     "set_node_listeners": built(
         pb.SetNodeListeners,
         node_id=NODES,

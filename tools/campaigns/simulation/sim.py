@@ -6,8 +6,8 @@ Variables, in addition to those of ``simulated.py``:
 - REPLICAS: the topics' replication factor. By default, each seed chooses 1 or 3.
 - FAULTS=0: runs the schedules without faults.
 - SCHEDULES: runs only ``groups``, ``kafka``, ``kafka-groups``, ``transactions``, ``sealing``,
-  ``archive``, ``backups``, ``clones``, ``policies``, ``queues``, or one scene from a ``scenes.py``
-  or ``plans.py`` below ``tests/simulation/world``.
+  ``archive``, ``backups``, ``clones``, ``policies``, ``queues``, ``clocks``, or one scene from a
+  ``scenes.py`` or ``plans.py`` below ``tests/simulation/world``.
 
 To replay a failing seed, set FIRST_SEED to it and SEEDS to 1.
 """
@@ -22,6 +22,7 @@ from tests.simulation.world.archive.plans import ARCHIVE_SCENES, with_archive
 from tests.simulation.world.backups.clone_plans import draw_clone_plan
 from tests.simulation.world.backups.plans import BACKUP_SCENES, with_backups
 from tests.simulation.world.branches import WANTED
+from tests.simulation.world.clock_jumps import with_clock_jumps
 from tests.simulation.world.group_plan import draw_group_plan
 from tests.simulation.world.kafka.plans import with_kafka
 from tests.simulation.world.leader_plan import draw_leader_plan
@@ -51,6 +52,7 @@ _KINDS = (
     "clones",
     "policies",
     "queues",
+    "clocks",
 )
 _ALL_SCENES = (
     SCENES
@@ -74,6 +76,8 @@ _WITH_ARCHIVE, _WITH_ARCHIVE_SCENE = (23, 33, 35, 32), 24
 # Compaction with Kafka, an archive with random faults, sealed transactions, and leader moves.
 _WITH_BACKUPS, _WITH_BACKUP_SCENE = (27, 32, 34, 9), 38
 _WITH_CLONES = 30
+# Of every 11 seeds, so that they meet every other kind.
+_WITH_CLOCKS = 5
 # Of every 200 seeds.
 _WITH_POLICIES = (103, 108, 129, 148, 163, 188)
 _WITH_QUEUES, _WITH_QUEUE_SCENES = (28, 41, 68, 83, 121, 165, 168), (46, 86, 126, 166)
@@ -126,6 +130,8 @@ def schedules_of(kind: str, *, faults: bool, replicas: int = 0) -> Callable[[int
     """Return the function that draws the schedule of a seed, for a value of SCHEDULES."""
     if kind == "groups":
         return partial(draw_group_plan, faults=faults)
+    if kind == "clocks":
+        return _draw_with_clock_jumps if faults else partial(draw_plan, faults=False)
     if kind == "clones":
         return partial(draw_clone_plan, faults=faults)
     if kind == "queues":
@@ -155,7 +161,7 @@ def schedules_of(kind: str, *, faults: bool, replicas: int = 0) -> Callable[[int
         return scene if faults else lambda seed: scene(seed).with_faults(())
     if replicas or not faults:
         return partial(draw_plan, faults=faults, replication_factor=replicas)
-    return _draw
+    return lambda seed: (_draw_with_clock_jumps if seed % 11 == _WITH_CLOCKS else _draw)(seed)
 
 
 def _draw(seed: int) -> Plan:
@@ -190,6 +196,11 @@ def _draw(seed: int) -> Plan:
     elif seed % 40 in _WITH_SEALING:
         plan = with_sealing(plan)
     return with_backups(plan) if seed % 40 in _WITH_BACKUPS else plan
+
+
+def _draw_with_clock_jumps(seed: int) -> Plan:
+    """Clones have schedules of another form, so a queue takes their place."""
+    return with_clock_jumps(draw_queue_plan(seed) if seed % 40 == _WITH_CLONES else _draw(seed))
 
 
 def _draw_with_policies(seed: int) -> Plan:

@@ -4104,6 +4104,125 @@ func (x *ConfirmRetentionResponse) GetVersion() uint64 {
 	return 0
 }
 
+// Accepts the unexplained jumps of the cluster's clock.
+type AcceptClockRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The jumps have corrected a wrong clock, so they do not count as time that has passed.
+	KeepAges bool `protobuf:"varint,1,opt,name=keep_ages,json=keepAges,proto3" json:"keep_ages,omitempty"`
+	// Only report the jumps.
+	ValidateOnly bool `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// If set, the call fails with INVALID_REQUEST if the jumps add up to another value.
+	ExpectedJumpMs *int64 `protobuf:"varint,3,opt,name=expected_jump_ms,json=expectedJumpMs,proto3,oneof" json:"expected_jump_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *AcceptClockRequest) Reset() {
+	*x = AcceptClockRequest{}
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptClockRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptClockRequest) ProtoMessage() {}
+
+func (x *AcceptClockRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptClockRequest.ProtoReflect.Descriptor instead.
+func (*AcceptClockRequest) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *AcceptClockRequest) GetKeepAges() bool {
+	if x != nil {
+		return x.KeepAges
+	}
+	return false
+}
+
+func (x *AcceptClockRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
+func (x *AcceptClockRequest) GetExpectedJumpMs() int64 {
+	if x != nil && x.ExpectedJumpMs != nil {
+		return *x.ExpectedJumpMs
+	}
+	return 0
+}
+
+// The accepted jumps.
+type AcceptClockResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Version of the metadata that includes the change.
+	Version uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	// How far the jumps have moved the clock ahead, in milliseconds. Negative: back. Zero: there were none.
+	JumpMs        int64 `protobuf:"varint,2,opt,name=jump_ms,json=jumpMs,proto3" json:"jump_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptClockResponse) Reset() {
+	*x = AcceptClockResponse{}
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptClockResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptClockResponse) ProtoMessage() {}
+
+func (x *AcceptClockResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptClockResponse.ProtoReflect.Descriptor instead.
+func (*AcceptClockResponse) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *AcceptClockResponse) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *AcceptClockResponse) GetJumpMs() int64 {
+	if x != nil {
+		return x.JumpMs
+	}
+	return 0
+}
+
 var File_millstream_v1_metadata_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_metadata_service_proto_rawDesc = "" +
@@ -4421,7 +4540,15 @@ const file_millstream_v1_metadata_service_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"4\n" +
 	"\x18ConfirmRetentionResponse\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\x04R\aversion*n\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\"\x9a\x01\n" +
+	"\x12AcceptClockRequest\x12\x1b\n" +
+	"\tkeep_ages\x18\x01 \x01(\bR\bkeepAges\x12#\n" +
+	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x12-\n" +
+	"\x10expected_jump_ms\x18\x03 \x01(\x03H\x00R\x0eexpectedJumpMs\x88\x01\x01B\x13\n" +
+	"\x11_expected_jump_ms\"H\n" +
+	"\x13AcceptClockResponse\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x17\n" +
+	"\ajump_ms\x18\x02 \x01(\x03R\x06jumpMs*n\n" +
 	"\bNodeRole\x12\x19\n" +
 	"\x15NODE_ROLE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10NODE_ROLE_BROKER\x10\x01\x12\x16\n" +
@@ -4443,7 +4570,7 @@ const file_millstream_v1_metadata_service_proto_rawDesc = "" +
 	"\fElectionKind\x12\x1d\n" +
 	"\x19ELECTION_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17ELECTION_KIND_PREFERRED\x10\x01\x12\x19\n" +
-	"\x15ELECTION_KIND_UNCLEAN\x10\x022\xd4\x10\n" +
+	"\x15ELECTION_KIND_UNCLEAN\x10\x022\xaf\x11\n" +
 	"\x0fMetadataService\x12^\n" +
 	"\fWatchCluster\x12\".millstream.v1.WatchClusterRequest\x1a#.millstream.v1.WatchClusterResponse\"\x03\x90\x02\x010\x01\x12e\n" +
 	"\x0fDescribeCluster\x12%.millstream.v1.DescribeClusterRequest\x1a&.millstream.v1.DescribeClusterResponse\"\x03\x90\x02\x01\x12V\n" +
@@ -4466,7 +4593,8 @@ const file_millstream_v1_metadata_service_proto_rawDesc = "" +
 	"\x1aListPartitionReassignments\x120.millstream.v1.ListPartitionReassignmentsRequest\x1a1.millstream.v1.ListPartitionReassignmentsResponse\"\x03\x90\x02\x01\x12i\n" +
 	"\x12DecommissionBroker\x12(.millstream.v1.DecommissionBrokerRequest\x1a).millstream.v1.DecommissionBrokerResponse\x12T\n" +
 	"\vDrainBroker\x12!.millstream.v1.DrainBrokerRequest\x1a\".millstream.v1.DrainBrokerResponse\x12h\n" +
-	"\x10ConfirmRetention\x12&.millstream.v1.ConfirmRetentionRequest\x1a'.millstream.v1.ConfirmRetentionResponse\"\x03\x90\x02\x02BG\n" +
+	"\x10ConfirmRetention\x12&.millstream.v1.ConfirmRetentionRequest\x1a'.millstream.v1.ConfirmRetentionResponse\"\x03\x90\x02\x02\x12Y\n" +
+	"\vAcceptClock\x12!.millstream.v1.AcceptClockRequest\x1a\".millstream.v1.AcceptClockResponse\"\x03\x90\x02\x02BG\n" +
 	"\x11dev.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3"
 
 var (
@@ -4482,7 +4610,7 @@ func file_millstream_v1_metadata_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_metadata_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millstream_v1_metadata_service_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_millstream_v1_metadata_service_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_millstream_v1_metadata_service_proto_goTypes = []any{
 	(NodeRole)(0),                               // 0: millstream.v1.NodeRole
 	(KeyPartitioner)(0),                         // 1: millstream.v1.KeyPartitioner
@@ -4544,18 +4672,20 @@ var file_millstream_v1_metadata_service_proto_goTypes = []any{
 	(*DrainBrokerResponse)(nil),                 // 57: millstream.v1.DrainBrokerResponse
 	(*ConfirmRetentionRequest)(nil),             // 58: millstream.v1.ConfirmRetentionRequest
 	(*ConfirmRetentionResponse)(nil),            // 59: millstream.v1.ConfirmRetentionResponse
-	nil,                                         // 60: millstream.v1.Topic.ConfigsEntry
-	nil,                                         // 61: millstream.v1.DescribeTopicsResponse.RetentionMsEntry
-	nil,                                         // 62: millstream.v1.CreateTopicRequest.ConfigsEntry
-	nil,                                         // 63: millstream.v1.AlterConfigsRequest.SetEntry
-	nil,                                         // 64: millstream.v1.ConfirmRetentionRequest.SettingsEntry
-	(ErrorReason)(0),                            // 65: millstream.v1.ErrorReason
-	(RetryAdvice)(0),                            // 66: millstream.v1.RetryAdvice
+	(*AcceptClockRequest)(nil),                  // 60: millstream.v1.AcceptClockRequest
+	(*AcceptClockResponse)(nil),                 // 61: millstream.v1.AcceptClockResponse
+	nil,                                         // 62: millstream.v1.Topic.ConfigsEntry
+	nil,                                         // 63: millstream.v1.DescribeTopicsResponse.RetentionMsEntry
+	nil,                                         // 64: millstream.v1.CreateTopicRequest.ConfigsEntry
+	nil,                                         // 65: millstream.v1.AlterConfigsRequest.SetEntry
+	nil,                                         // 66: millstream.v1.ConfirmRetentionRequest.SettingsEntry
+	(ErrorReason)(0),                            // 67: millstream.v1.ErrorReason
+	(RetryAdvice)(0),                            // 68: millstream.v1.RetryAdvice
 }
 var file_millstream_v1_metadata_service_proto_depIdxs = []int32{
 	0,  // 0: millstream.v1.Node.roles:type_name -> millstream.v1.NodeRole
 	9,  // 1: millstream.v1.Topic.partitions:type_name -> millstream.v1.Partition
-	60, // 2: millstream.v1.Topic.configs:type_name -> millstream.v1.Topic.ConfigsEntry
+	62, // 2: millstream.v1.Topic.configs:type_name -> millstream.v1.Topic.ConfigsEntry
 	1,  // 3: millstream.v1.Topic.key_partitioner:type_name -> millstream.v1.KeyPartitioner
 	7,  // 4: millstream.v1.WatchClusterResponse.nodes:type_name -> millstream.v1.Node
 	10, // 5: millstream.v1.WatchClusterResponse.topics:type_name -> millstream.v1.Topic
@@ -4566,9 +4696,9 @@ var file_millstream_v1_metadata_service_proto_depIdxs = []int32{
 	10, // 10: millstream.v1.ListTopicsResponse.topics:type_name -> millstream.v1.Topic
 	6,  // 11: millstream.v1.DescribeTopicsRequest.consistency:type_name -> millstream.v1.ReadConsistency
 	10, // 12: millstream.v1.DescribeTopicsResponse.topics:type_name -> millstream.v1.Topic
-	61, // 13: millstream.v1.DescribeTopicsResponse.retention_ms:type_name -> millstream.v1.DescribeTopicsResponse.RetentionMsEntry
+	63, // 13: millstream.v1.DescribeTopicsResponse.retention_ms:type_name -> millstream.v1.DescribeTopicsResponse.RetentionMsEntry
 	5,  // 14: millstream.v1.CreateTopicRequest.request_id:type_name -> millstream.v1.RequestId
-	62, // 15: millstream.v1.CreateTopicRequest.configs:type_name -> millstream.v1.CreateTopicRequest.ConfigsEntry
+	64, // 15: millstream.v1.CreateTopicRequest.configs:type_name -> millstream.v1.CreateTopicRequest.ConfigsEntry
 	10, // 16: millstream.v1.CreateTopicResponse.topic:type_name -> millstream.v1.Topic
 	5,  // 17: millstream.v1.DeleteTopicRequest.request_id:type_name -> millstream.v1.RequestId
 	5,  // 18: millstream.v1.CreatePartitionsRequest.request_id:type_name -> millstream.v1.RequestId
@@ -4577,7 +4707,7 @@ var file_millstream_v1_metadata_service_proto_depIdxs = []int32{
 	2,  // 21: millstream.v1.ConfigEntry.source:type_name -> millstream.v1.ConfigSource
 	28, // 22: millstream.v1.DescribeConfigsResponse.entries:type_name -> millstream.v1.ConfigEntry
 	5,  // 23: millstream.v1.AlterConfigsRequest.request_id:type_name -> millstream.v1.RequestId
-	63, // 24: millstream.v1.AlterConfigsRequest.set:type_name -> millstream.v1.AlterConfigsRequest.SetEntry
+	65, // 24: millstream.v1.AlterConfigsRequest.set:type_name -> millstream.v1.AlterConfigsRequest.SetEntry
 	7,  // 25: millstream.v1.FindCoordinatorResponse.node:type_name -> millstream.v1.Node
 	40, // 26: millstream.v1.DescribeQuorumResponse.nodes:type_name -> millstream.v1.QuorumNode
 	40, // 27: millstream.v1.DescribeQuorumResponse.learners:type_name -> millstream.v1.QuorumNode
@@ -4587,18 +4717,18 @@ var file_millstream_v1_metadata_service_proto_depIdxs = []int32{
 	4,  // 31: millstream.v1.ElectLeadersRequest.kind:type_name -> millstream.v1.ElectionKind
 	44, // 32: millstream.v1.ElectLeadersRequest.partitions:type_name -> millstream.v1.ElectionTarget
 	46, // 33: millstream.v1.ElectLeadersResponse.results:type_name -> millstream.v1.ElectionResult
-	65, // 34: millstream.v1.ElectionResult.error:type_name -> millstream.v1.ErrorReason
-	66, // 35: millstream.v1.ElectionResult.retry:type_name -> millstream.v1.RetryAdvice
+	67, // 34: millstream.v1.ElectionResult.error:type_name -> millstream.v1.ErrorReason
+	68, // 35: millstream.v1.ElectionResult.retry:type_name -> millstream.v1.RetryAdvice
 	5,  // 36: millstream.v1.AlterPartitionReassignmentsRequest.request_id:type_name -> millstream.v1.RequestId
 	48, // 37: millstream.v1.AlterPartitionReassignmentsRequest.partitions:type_name -> millstream.v1.PartitionReassignment
 	50, // 38: millstream.v1.AlterPartitionReassignmentsResponse.results:type_name -> millstream.v1.PartitionReassignmentResult
-	65, // 39: millstream.v1.PartitionReassignmentResult.error:type_name -> millstream.v1.ErrorReason
-	66, // 40: millstream.v1.PartitionReassignmentResult.retry:type_name -> millstream.v1.RetryAdvice
+	67, // 39: millstream.v1.PartitionReassignmentResult.error:type_name -> millstream.v1.ErrorReason
+	68, // 40: millstream.v1.PartitionReassignmentResult.retry:type_name -> millstream.v1.RetryAdvice
 	6,  // 41: millstream.v1.ListPartitionReassignmentsRequest.consistency:type_name -> millstream.v1.ReadConsistency
 	53, // 42: millstream.v1.ListPartitionReassignmentsResponse.reassignments:type_name -> millstream.v1.OngoingReassignment
 	5,  // 43: millstream.v1.DecommissionBrokerRequest.request_id:type_name -> millstream.v1.RequestId
 	5,  // 44: millstream.v1.DrainBrokerRequest.request_id:type_name -> millstream.v1.RequestId
-	64, // 45: millstream.v1.ConfirmRetentionRequest.settings:type_name -> millstream.v1.ConfirmRetentionRequest.SettingsEntry
+	66, // 45: millstream.v1.ConfirmRetentionRequest.settings:type_name -> millstream.v1.ConfirmRetentionRequest.SettingsEntry
 	11, // 46: millstream.v1.MetadataService.WatchCluster:input_type -> millstream.v1.WatchClusterRequest
 	13, // 47: millstream.v1.MetadataService.DescribeCluster:input_type -> millstream.v1.DescribeClusterRequest
 	15, // 48: millstream.v1.MetadataService.ListTopics:input_type -> millstream.v1.ListTopicsRequest
@@ -4620,29 +4750,31 @@ var file_millstream_v1_metadata_service_proto_depIdxs = []int32{
 	54, // 64: millstream.v1.MetadataService.DecommissionBroker:input_type -> millstream.v1.DecommissionBrokerRequest
 	56, // 65: millstream.v1.MetadataService.DrainBroker:input_type -> millstream.v1.DrainBrokerRequest
 	58, // 66: millstream.v1.MetadataService.ConfirmRetention:input_type -> millstream.v1.ConfirmRetentionRequest
-	12, // 67: millstream.v1.MetadataService.WatchCluster:output_type -> millstream.v1.WatchClusterResponse
-	14, // 68: millstream.v1.MetadataService.DescribeCluster:output_type -> millstream.v1.DescribeClusterResponse
-	16, // 69: millstream.v1.MetadataService.ListTopics:output_type -> millstream.v1.ListTopicsResponse
-	18, // 70: millstream.v1.MetadataService.DescribeTopics:output_type -> millstream.v1.DescribeTopicsResponse
-	20, // 71: millstream.v1.MetadataService.OpenRequestSession:output_type -> millstream.v1.OpenRequestSessionResponse
-	22, // 72: millstream.v1.MetadataService.CreateTopic:output_type -> millstream.v1.CreateTopicResponse
-	24, // 73: millstream.v1.MetadataService.DeleteTopic:output_type -> millstream.v1.DeleteTopicResponse
-	26, // 74: millstream.v1.MetadataService.CreatePartitions:output_type -> millstream.v1.CreatePartitionsResponse
-	29, // 75: millstream.v1.MetadataService.DescribeConfigs:output_type -> millstream.v1.DescribeConfigsResponse
-	31, // 76: millstream.v1.MetadataService.AlterConfigs:output_type -> millstream.v1.AlterConfigsResponse
-	33, // 77: millstream.v1.MetadataService.AllocateProducerId:output_type -> millstream.v1.AllocateProducerIdResponse
-	35, // 78: millstream.v1.MetadataService.FindCoordinator:output_type -> millstream.v1.FindCoordinatorResponse
-	37, // 79: millstream.v1.MetadataService.DescribeQuorum:output_type -> millstream.v1.DescribeQuorumResponse
-	39, // 80: millstream.v1.MetadataService.AlterQuorum:output_type -> millstream.v1.AlterQuorumResponse
-	42, // 81: millstream.v1.MetadataService.UnregisterNode:output_type -> millstream.v1.UnregisterNodeResponse
-	45, // 82: millstream.v1.MetadataService.ElectLeaders:output_type -> millstream.v1.ElectLeadersResponse
-	49, // 83: millstream.v1.MetadataService.AlterPartitionReassignments:output_type -> millstream.v1.AlterPartitionReassignmentsResponse
-	52, // 84: millstream.v1.MetadataService.ListPartitionReassignments:output_type -> millstream.v1.ListPartitionReassignmentsResponse
-	55, // 85: millstream.v1.MetadataService.DecommissionBroker:output_type -> millstream.v1.DecommissionBrokerResponse
-	57, // 86: millstream.v1.MetadataService.DrainBroker:output_type -> millstream.v1.DrainBrokerResponse
-	59, // 87: millstream.v1.MetadataService.ConfirmRetention:output_type -> millstream.v1.ConfirmRetentionResponse
-	67, // [67:88] is the sub-list for method output_type
-	46, // [46:67] is the sub-list for method input_type
+	60, // 67: millstream.v1.MetadataService.AcceptClock:input_type -> millstream.v1.AcceptClockRequest
+	12, // 68: millstream.v1.MetadataService.WatchCluster:output_type -> millstream.v1.WatchClusterResponse
+	14, // 69: millstream.v1.MetadataService.DescribeCluster:output_type -> millstream.v1.DescribeClusterResponse
+	16, // 70: millstream.v1.MetadataService.ListTopics:output_type -> millstream.v1.ListTopicsResponse
+	18, // 71: millstream.v1.MetadataService.DescribeTopics:output_type -> millstream.v1.DescribeTopicsResponse
+	20, // 72: millstream.v1.MetadataService.OpenRequestSession:output_type -> millstream.v1.OpenRequestSessionResponse
+	22, // 73: millstream.v1.MetadataService.CreateTopic:output_type -> millstream.v1.CreateTopicResponse
+	24, // 74: millstream.v1.MetadataService.DeleteTopic:output_type -> millstream.v1.DeleteTopicResponse
+	26, // 75: millstream.v1.MetadataService.CreatePartitions:output_type -> millstream.v1.CreatePartitionsResponse
+	29, // 76: millstream.v1.MetadataService.DescribeConfigs:output_type -> millstream.v1.DescribeConfigsResponse
+	31, // 77: millstream.v1.MetadataService.AlterConfigs:output_type -> millstream.v1.AlterConfigsResponse
+	33, // 78: millstream.v1.MetadataService.AllocateProducerId:output_type -> millstream.v1.AllocateProducerIdResponse
+	35, // 79: millstream.v1.MetadataService.FindCoordinator:output_type -> millstream.v1.FindCoordinatorResponse
+	37, // 80: millstream.v1.MetadataService.DescribeQuorum:output_type -> millstream.v1.DescribeQuorumResponse
+	39, // 81: millstream.v1.MetadataService.AlterQuorum:output_type -> millstream.v1.AlterQuorumResponse
+	42, // 82: millstream.v1.MetadataService.UnregisterNode:output_type -> millstream.v1.UnregisterNodeResponse
+	45, // 83: millstream.v1.MetadataService.ElectLeaders:output_type -> millstream.v1.ElectLeadersResponse
+	49, // 84: millstream.v1.MetadataService.AlterPartitionReassignments:output_type -> millstream.v1.AlterPartitionReassignmentsResponse
+	52, // 85: millstream.v1.MetadataService.ListPartitionReassignments:output_type -> millstream.v1.ListPartitionReassignmentsResponse
+	55, // 86: millstream.v1.MetadataService.DecommissionBroker:output_type -> millstream.v1.DecommissionBrokerResponse
+	57, // 87: millstream.v1.MetadataService.DrainBroker:output_type -> millstream.v1.DrainBrokerResponse
+	59, // 88: millstream.v1.MetadataService.ConfirmRetention:output_type -> millstream.v1.ConfirmRetentionResponse
+	61, // 89: millstream.v1.MetadataService.AcceptClock:output_type -> millstream.v1.AcceptClockResponse
+	68, // [68:90] is the sub-list for method output_type
+	46, // [46:68] is the sub-list for method input_type
 	46, // [46:46] is the sub-list for extension type_name
 	46, // [46:46] is the sub-list for extension extendee
 	0,  // [0:46] is the sub-list for field type_name
@@ -4665,13 +4797,14 @@ func file_millstream_v1_metadata_service_proto_init() {
 	file_millstream_v1_metadata_service_proto_msgTypes[39].OneofWrappers = []any{}
 	file_millstream_v1_metadata_service_proto_msgTypes[41].OneofWrappers = []any{}
 	file_millstream_v1_metadata_service_proto_msgTypes[42].OneofWrappers = []any{}
+	file_millstream_v1_metadata_service_proto_msgTypes[55].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_metadata_service_proto_rawDesc), len(file_millstream_v1_metadata_service_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   60,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

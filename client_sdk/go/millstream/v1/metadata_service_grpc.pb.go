@@ -42,6 +42,7 @@ const (
 	MetadataService_DecommissionBroker_FullMethodName          = "/millstream.v1.MetadataService/DecommissionBroker"
 	MetadataService_DrainBroker_FullMethodName                 = "/millstream.v1.MetadataService/DrainBroker"
 	MetadataService_ConfirmRetention_FullMethodName            = "/millstream.v1.MetadataService/ConfirmRetention"
+	MetadataService_AcceptClock_FullMethodName                 = "/millstream.v1.MetadataService/AcceptClock"
 )
 
 // MetadataServiceClient is the client API for MetadataService service.
@@ -104,6 +105,9 @@ type MetadataServiceClient interface {
 	// `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
 	// UNSUPPORTED below metadata version 6.
 	ConfirmRetention(ctx context.Context, in *ConfirmRetentionRequest, opts ...grpc.CallOption) (*ConfirmRetentionResponse, error)
+	// Confirms that the clock is right after a jump that the cluster could not verify. The jump then counts as time that has passed,
+	// so retention may delete data. Without such a jump, the call has no effect.
+	AcceptClock(ctx context.Context, in *AcceptClockRequest, opts ...grpc.CallOption) (*AcceptClockResponse, error)
 }
 
 type metadataServiceClient struct {
@@ -333,6 +337,16 @@ func (c *metadataServiceClient) ConfirmRetention(ctx context.Context, in *Confir
 	return out, nil
 }
 
+func (c *metadataServiceClient) AcceptClock(ctx context.Context, in *AcceptClockRequest, opts ...grpc.CallOption) (*AcceptClockResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AcceptClockResponse)
+	err := c.cc.Invoke(ctx, MetadataService_AcceptClock_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MetadataServiceServer is the server API for MetadataService service.
 // All implementations must embed UnimplementedMetadataServiceServer
 // for forward compatibility.
@@ -393,6 +407,9 @@ type MetadataServiceServer interface {
 	// `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
 	// UNSUPPORTED below metadata version 6.
 	ConfirmRetention(context.Context, *ConfirmRetentionRequest) (*ConfirmRetentionResponse, error)
+	// Confirms that the clock is right after a jump that the cluster could not verify. The jump then counts as time that has passed,
+	// so retention may delete data. Without such a jump, the call has no effect.
+	AcceptClock(context.Context, *AcceptClockRequest) (*AcceptClockResponse, error)
 	mustEmbedUnimplementedMetadataServiceServer()
 }
 
@@ -465,6 +482,9 @@ func (UnimplementedMetadataServiceServer) DrainBroker(context.Context, *DrainBro
 }
 func (UnimplementedMetadataServiceServer) ConfirmRetention(context.Context, *ConfirmRetentionRequest) (*ConfirmRetentionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ConfirmRetention not implemented")
+}
+func (UnimplementedMetadataServiceServer) AcceptClock(context.Context, *AcceptClockRequest) (*AcceptClockResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcceptClock not implemented")
 }
 func (UnimplementedMetadataServiceServer) mustEmbedUnimplementedMetadataServiceServer() {}
 func (UnimplementedMetadataServiceServer) testEmbeddedByValue()                         {}
@@ -858,6 +878,24 @@ func _MetadataService_ConfirmRetention_Handler(srv interface{}, ctx context.Cont
 	return interceptor(ctx, in, info, handler)
 }
 
+func _MetadataService_AcceptClock_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcceptClockRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetadataServiceServer).AcceptClock(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MetadataService_AcceptClock_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetadataServiceServer).AcceptClock(ctx, req.(*AcceptClockRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // MetadataService_ServiceDesc is the grpc.ServiceDesc for MetadataService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -944,6 +982,10 @@ var MetadataService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ConfirmRetention",
 			Handler:    _MetadataService_ConfirmRetention_Handler,
+		},
+		{
+			MethodName: "AcceptClock",
+			Handler:    _MetadataService_AcceptClock_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -320,6 +320,23 @@ class AsyncAdmin:
         """
         await _topics.confirm_retention(self._operation(), settings)
 
+    async def accept_clock(
+        self,
+        *,
+        keep_ages: bool = False,
+        validate_only: bool = False,
+        expected_jump_ms: int | None = None,
+    ) -> int:
+        """Confirm that the cluster's clock is right after a jump, and return the jump in
+        milliseconds, or 0 if there was none.
+
+        The jump then counts as time that has passed, which deletes expired data, unless
+        ``keep_ages`` is set. Raises InvalidRequestError if it differs from ``expected_jump_ms``.
+        """
+        return await _topics.accept_clock(
+            self._operation(), keep_ages, validate_only, expected_jump_ms
+        )
+
     async def describe_health(self) -> ClusterHealth:
         """Return the problems of the cluster, by the rules of ``millstream cluster health``."""
         return await _monitoring.describe_health(self._operation())

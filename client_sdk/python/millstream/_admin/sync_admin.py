@@ -68,6 +68,7 @@ class Admin:
     alter_configs = blocking(AsyncAdmin.alter_configs)
     preview_retention = blocking(AsyncAdmin.preview_retention)
     confirm_retention = blocking(AsyncAdmin.confirm_retention)
+    accept_clock = blocking(AsyncAdmin.accept_clock)
 
     describe_cluster = blocking(AsyncAdmin.describe_cluster)
     describe_quorum = blocking(AsyncAdmin.describe_quorum)

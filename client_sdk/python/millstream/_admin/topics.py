@@ -183,6 +183,16 @@ async def confirm_retention(operation: Operation, settings: Mapping[str, int | s
     await operation.call(methods.CONFIRM_RETENTION, pb.ConfirmRetentionRequest(settings=numbers))
 
 
+async def accept_clock(
+    operation: Operation, keep_ages: bool, validate_only: bool, expected_jump_ms: int | None
+) -> int:
+    """Let retention count a jump of the clock, and return that jump."""
+    request = pb.AcceptClockRequest(
+        keep_ages=keep_ages, validate_only=validate_only, expected_jump_ms=expected_jump_ms
+    )
+    return (await operation.call(methods.ACCEPT_CLOCK, request)).jump_ms
+
+
 async def resume_archiving(
     operation: Operation, topic: str, partition: int, archive_is_lost: bool
 ) -> str:

@@ -137,6 +137,9 @@ CONFIRM_RETENTION = Method(
     metadata.ConfirmRetentionRequest,
     metadata.ConfirmRetentionResponse,
 )
+ACCEPT_CLOCK = Method(
+    _metadata("AcceptClock"), metadata.AcceptClockRequest, metadata.AcceptClockResponse
+)
 ALTER_CONFIGS = Method(
     _metadata("AlterConfigs"), metadata.AlterConfigsRequest, metadata.AlterConfigsResponse
 )

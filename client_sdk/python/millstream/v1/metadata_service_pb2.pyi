@@ -2170,3 +2170,61 @@ class ConfirmRetentionResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ConfirmRetentionResponse: _TypeAlias = ConfirmRetentionResponse  # noqa: Y015
+
+@_typing.final
+class AcceptClockRequest(_message.Message):
+    """Accepts the unexplained jumps of the cluster's clock."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEEP_AGES_FIELD_NUMBER: _builtins.int
+    VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
+    EXPECTED_JUMP_MS_FIELD_NUMBER: _builtins.int
+    keep_ages: _builtins.bool
+    """The jumps have corrected a wrong clock, so they do not count as time that has passed."""
+    validate_only: _builtins.bool
+    """Only report the jumps."""
+    expected_jump_ms: _builtins.int
+    """If set, the call fails with INVALID_REQUEST if the jumps add up to another value."""
+    def __init__(
+        self,
+        *,
+        keep_ages: _builtins.bool = ...,
+        validate_only: _builtins.bool = ...,
+        expected_jump_ms: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_expected_jump_ms", b"_expected_jump_ms", "expected_jump_ms", b"expected_jump_ms"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_expected_jump_ms", b"_expected_jump_ms", "expected_jump_ms", b"expected_jump_ms", "keep_ages", b"keep_ages", "validate_only", b"validate_only"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__expected_jump_ms: _TypeAlias = _typing.Literal["expected_jump_ms"]  # noqa: Y015
+    _WhichOneofArgType__expected_jump_ms: _TypeAlias = _typing.Literal["_expected_jump_ms", b"_expected_jump_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__expected_jump_ms) -> _WhichOneofReturnType__expected_jump_ms | None: ...
+
+Global___AcceptClockRequest: _TypeAlias = AcceptClockRequest  # noqa: Y015
+
+@_typing.final
+class AcceptClockResponse(_message.Message):
+    """The accepted jumps."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VERSION_FIELD_NUMBER: _builtins.int
+    JUMP_MS_FIELD_NUMBER: _builtins.int
+    version: _builtins.int
+    """Version of the metadata that includes the change."""
+    jump_ms: _builtins.int
+    """How far the jumps have moved the clock ahead, in milliseconds. Negative: back. Zero: there were none."""
+    def __init__(
+        self,
+        *,
+        version: _builtins.int = ...,
+        jump_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["jump_ms", b"jump_ms", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AcceptClockResponse: _TypeAlias = AcceptClockResponse  # noqa: Y015

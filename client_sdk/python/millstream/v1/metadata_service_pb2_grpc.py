@@ -144,6 +144,11 @@ class MetadataServiceStub(object):
                 request_serializer=millstream_dot_v1_dot_metadata__service__pb2.ConfirmRetentionRequest.SerializeToString,
                 response_deserializer=millstream_dot_v1_dot_metadata__service__pb2.ConfirmRetentionResponse.FromString,
                 _registered_method=True)
+        self.AcceptClock = channel.unary_unary(
+                '/millstream.v1.MetadataService/AcceptClock',
+                request_serializer=millstream_dot_v1_dot_metadata__service__pb2.AcceptClockRequest.SerializeToString,
+                response_deserializer=millstream_dot_v1_dot_metadata__service__pb2.AcceptClockResponse.FromString,
+                _registered_method=True)
 
 
 class MetadataServiceServicer(object):
@@ -309,6 +314,14 @@ class MetadataServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AcceptClock(self, request, context):
+        """Confirms that the clock is right after a jump that the cluster could not verify. The jump then counts as time that has passed,
+        so retention may delete data. Without such a jump, the call has no effect.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_MetadataServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -416,6 +429,11 @@ def add_MetadataServiceServicer_to_server(servicer, server):
                     servicer.ConfirmRetention,
                     request_deserializer=millstream_dot_v1_dot_metadata__service__pb2.ConfirmRetentionRequest.FromString,
                     response_serializer=millstream_dot_v1_dot_metadata__service__pb2.ConfirmRetentionResponse.SerializeToString,
+            ),
+            'AcceptClock': grpc.unary_unary_rpc_method_handler(
+                    servicer.AcceptClock,
+                    request_deserializer=millstream_dot_v1_dot_metadata__service__pb2.AcceptClockRequest.FromString,
+                    response_serializer=millstream_dot_v1_dot_metadata__service__pb2.AcceptClockResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -990,6 +1008,33 @@ class MetadataService(object):
             '/millstream.v1.MetadataService/ConfirmRetention',
             millstream_dot_v1_dot_metadata__service__pb2.ConfirmRetentionRequest.SerializeToString,
             millstream_dot_v1_dot_metadata__service__pb2.ConfirmRetentionResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AcceptClock(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream.v1.MetadataService/AcceptClock',
+            millstream_dot_v1_dot_metadata__service__pb2.AcceptClockRequest.SerializeToString,
+            millstream_dot_v1_dot_metadata__service__pb2.AcceptClockResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -94,6 +94,10 @@ class MetadataServiceStub:
     `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
     UNSUPPORTED below metadata version 6.
     """
+    AcceptClock: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.AcceptClockRequest, _metadata_service_pb2.AcceptClockResponse]
+    """Confirms that the clock is right after a jump that the cluster could not verify. The jump then counts as time that has passed,
+    so retention may delete data. Without such a jump, the call has no effect.
+    """
 
 @_typing.type_check_only
 class MetadataServiceAsyncStub(MetadataServiceStub):
@@ -160,6 +164,10 @@ class MetadataServiceAsyncStub(MetadataServiceStub):
     """Applies the lower default retention with which the nodes were started, and so deletes records.
     `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
     UNSUPPORTED below metadata version 6.
+    """
+    AcceptClock: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.AcceptClockRequest, _metadata_service_pb2.AcceptClockResponse]  # type: ignore[assignment]
+    """Confirms that the clock is right after a jump that the cluster could not verify. The jump then counts as time that has passed,
+    so retention may delete data. Without such a jump, the call has no effect.
     """
 
 class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
@@ -350,6 +358,16 @@ class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
         """Applies the lower default retention with which the nodes were started, and so deletes records.
         `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
         UNSUPPORTED below metadata version 6.
+        """
+
+    @_abc_1.abstractmethod
+    def AcceptClock(
+        self,
+        request: _metadata_service_pb2.AcceptClockRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_metadata_service_pb2.AcceptClockResponse, _abc.Awaitable[_metadata_service_pb2.AcceptClockResponse]]:
+        """Confirms that the clock is right after a jump that the cluster could not verify. The jump then counts as time that has passed,
+        so retention may delete data. Without such a jump, the call has no effect.
         """
 
 def add_MetadataServiceServicer_to_server(servicer: MetadataServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -9,6 +9,7 @@ from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from millstream.v1 import metadata_service_pb2 as _metadata_service_pb2
 from millstream_protocol.v1 import backup_metadata_pb2 as _backup_metadata_pb2
+from millstream_protocol.v1 import clock_pb2 as _clock_pb2
 from millstream_protocol.v1 import metadata_command_pb2 as _metadata_command_pb2
 from millstream_protocol.v1 import raft_pb2 as _raft_pb2
 import builtins as _builtins
@@ -238,6 +239,7 @@ class NodeHeartbeat(_message.Message):
     DISK_REFUSES_FIELD_NUMBER: _builtins.int
     RETENTION_FIELD_NUMBER: _builtins.int
     ARCHIVE_USABLE_FIELD_NUMBER: _builtins.int
+    CLOCK_FIELD_NUMBER: _builtins.int
     node_epoch: _builtins.int
     """Epoch of the node."""
     sequence: _builtins.int
@@ -258,6 +260,10 @@ class NodeHeartbeat(_message.Message):
     def retention(self) -> _metadata_command_pb2.RetentionReport:
         """The node's default retention. Set only while the cluster has metadata version 6 and the node's image lacks this report."""
 
+    @_builtins.property
+    def clock(self) -> _clock_pb2.ClockReport:
+        """The node's clocks. Unset: the node is older than 0.6.0."""
+
     def __init__(
         self,
         *,
@@ -269,10 +275,11 @@ class NodeHeartbeat(_message.Message):
         disk_refuses: _builtins.bool = ...,
         retention: _metadata_command_pb2.RetentionReport | None = ...,
         archive_usable: _builtins.bool | None = ...,
+        clock: _clock_pb2.ClockReport | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_archive_usable", b"_archive_usable", "archive_usable", b"archive_usable", "retention", b"retention"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_archive_usable", b"_archive_usable", "archive_usable", b"archive_usable", "clock", b"clock", "retention", b"retention"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_archive_usable", b"_archive_usable", "archive_usable", b"archive_usable", "disk_refuses", b"disk_refuses", "log_dir_offline", b"log_dir_offline", "node_epoch", b"node_epoch", "retention", b"retention", "sequence", b"sequence", "shutting_down", b"shutting_down", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_archive_usable", b"_archive_usable", "archive_usable", b"archive_usable", "clock", b"clock", "disk_refuses", b"disk_refuses", "log_dir_offline", b"log_dir_offline", "node_epoch", b"node_epoch", "retention", b"retention", "sequence", b"sequence", "shutting_down", b"shutting_down", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__archive_usable: _TypeAlias = _typing.Literal["archive_usable"]  # noqa: Y015
     _WhichOneofArgType__archive_usable: _TypeAlias = _typing.Literal["_archive_usable", b"_archive_usable"]  # noqa: Y015
@@ -290,6 +297,7 @@ class NodeHeartbeatAck(_message.Message):
     MAY_STOP_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     CONTROLLER_EPOCH_FIELD_NUMBER: _builtins.int
+    CLOCK_FIELD_NUMBER: _builtins.int
     sequence: _builtins.int
     """Sequence of the heartbeat."""
     may_stop: _builtins.bool
@@ -300,6 +308,10 @@ class NodeHeartbeatAck(_message.Message):
     """
     controller_epoch: _builtins.int
     """Epoch of the responding controller."""
+    @_builtins.property
+    def clock(self) -> _clock_pb2.ClockReading:
+        """The cluster's time. Unset until this controller has stored it."""
+
     def __init__(
         self,
         *,
@@ -307,10 +319,11 @@ class NodeHeartbeatAck(_message.Message):
         may_stop: _builtins.bool = ...,
         version: _builtins.int = ...,
         controller_epoch: _builtins.int = ...,
+        clock: _clock_pb2.ClockReading | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["clock", b"clock"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["controller_epoch", b"controller_epoch", "may_stop", b"may_stop", "sequence", b"sequence", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clock", b"clock", "controller_epoch", b"controller_epoch", "may_stop", b"may_stop", "sequence", b"sequence", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -455,6 +468,7 @@ class ExecuteRequest(_message.Message):
     ALTER_SECURITY_FIELD_NUMBER: _builtins.int
     OPEN_OWNED_SESSION_FIELD_NUMBER: _builtins.int
     CONFIRM_RETENTION_FIELD_NUMBER: _builtins.int
+    ACCEPT_CLOCK_FIELD_NUMBER: _builtins.int
     ALTER_CATALOG_FIELD_NUMBER: _builtins.int
     BIND_ARCHIVE_FIELD_NUMBER: _builtins.int
     COMMIT_ARCHIVE_POINTERS_FIELD_NUMBER: _builtins.int
@@ -553,6 +567,10 @@ class ExecuteRequest(_message.Message):
         """See `millstream.v1.MetadataService`. The response has only a version."""
 
     @_builtins.property
+    def accept_clock(self) -> _metadata_service_pb2.AcceptClockRequest:
+        """See `millstream.v1.MetadataService`."""
+
+    @_builtins.property
     def alter_catalog(self) -> Global___AlterCatalog:
         """Changes alert rules, destinations, parsers and saved searches. The response has only a version."""
 
@@ -613,6 +631,7 @@ class ExecuteRequest(_message.Message):
         alter_security: Global___AlterSecurity | None = ...,
         open_owned_session: Global___OpenOwnedSession | None = ...,
         confirm_retention: _metadata_service_pb2.ConfirmRetentionRequest | None = ...,
+        accept_clock: _metadata_service_pb2.AcceptClockRequest | None = ...,
         alter_catalog: Global___AlterCatalog | None = ...,
         bind_archive: _metadata_command_pb2.BindArchive | None = ...,
         commit_archive_pointers: _metadata_command_pb2.CommitArchivePointers | None = ...,
@@ -623,11 +642,11 @@ class ExecuteRequest(_message.Message):
         import_backup: Global___ImportBackup | None = ...,
         ensure_share_groups_topic: Global___EnsureShareGroupsTopic | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "change_backups", b"change_backups", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_restored_topic", b"create_restored_topic", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_erasures_topic", b"ensure_erasures_topic", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_share_groups_topic", b"ensure_share_groups_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "import_backup", b"import_backup", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "change_backups", b"change_backups", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_restored_topic", b"create_restored_topic", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_erasures_topic", b"ensure_erasures_topic", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_share_groups_topic", b"ensure_share_groups_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "import_backup", b"import_backup", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "change_backups", b"change_backups", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_restored_topic", b"create_restored_topic", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_erasures_topic", b"ensure_erasures_topic", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_share_groups_topic", b"ensure_share_groups_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "import_backup", b"import_backup", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "change_backups", b"change_backups", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_restored_topic", b"create_restored_topic", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_erasures_topic", b"ensure_erasures_topic", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_share_groups_topic", b"ensure_share_groups_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "import_backup", b"import_backup", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "ensure_transactions_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "create_assigned_topic", "create_assigned_partitions", "alter_security", "open_owned_session", "confirm_retention", "alter_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics", "change_backups", "ensure_erasures_topic", "create_restored_topic", "import_backup", "ensure_share_groups_topic"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "ensure_transactions_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "create_assigned_topic", "create_assigned_partitions", "alter_security", "open_owned_session", "confirm_retention", "accept_clock", "alter_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics", "change_backups", "ensure_erasures_topic", "create_restored_topic", "import_backup", "ensure_share_groups_topic"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -652,6 +671,7 @@ class ExecuteResponse(_message.Message):
     DECOMMISSION_BROKER_FIELD_NUMBER: _builtins.int
     DRAIN_BROKER_FIELD_NUMBER: _builtins.int
     UNREGISTER_NODE_FIELD_NUMBER: _builtins.int
+    ACCEPT_CLOCK_FIELD_NUMBER: _builtins.int
     STALE_CATALOG_FIELD_NUMBER: _builtins.int
     ARCHIVE_COMMITS_FIELD_NUMBER: _builtins.int
     IMPORT_STATUS_FIELD_NUMBER: _builtins.int
@@ -710,6 +730,10 @@ class ExecuteResponse(_message.Message):
         """See `millstream.v1.MetadataService`."""
 
     @_builtins.property
+    def accept_clock(self) -> _metadata_service_pb2.AcceptClockResponse:
+        """See `millstream.v1.MetadataService`."""
+
+    @_builtins.property
     def archive_commits(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArchiveCommitResult]:
         """The results of a `CommitArchivePointers`, in the order of its commits."""
 
@@ -729,15 +753,16 @@ class ExecuteResponse(_message.Message):
         decommission_broker: _metadata_service_pb2.DecommissionBrokerResponse | None = ...,
         drain_broker: _metadata_service_pb2.DrainBrokerResponse | None = ...,
         unregister_node: _metadata_service_pb2.UnregisterNodeResponse | None = ...,
+        accept_clock: _metadata_service_pb2.AcceptClockResponse | None = ...,
         stale_catalog: _builtins.bool = ...,
         archive_commits: _abc.Iterable[Global___ArchiveCommitResult] | None = ...,
         import_status: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "altered_partitions", b"altered_partitions", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "kind", b"kind", "open_request_session", b"open_request_session", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "altered_partitions", b"altered_partitions", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "kind", b"kind", "open_request_session", b"open_request_session", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "altered_partitions", b"altered_partitions", "archive_commits", b"archive_commits", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "import_status", b"import_status", "kind", b"kind", "open_request_session", b"open_request_session", "stale_catalog", b"stale_catalog", "unregister_node", b"unregister_node", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "altered_partitions", b"altered_partitions", "archive_commits", b"archive_commits", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "import_status", b"import_status", "kind", b"kind", "open_request_session", b"open_request_session", "stale_catalog", b"stale_catalog", "unregister_node", b"unregister_node", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "altered_partitions", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "altered_partitions", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "accept_clock"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 

@@ -19,6 +19,7 @@ from millstream.v1 import policy_service_pb2 as _policy_service_pb2
 from millstream.v1 import saved_search_service_pb2 as _saved_search_service_pb2
 from millstream.v1 import security_service_pb2 as _security_service_pb2
 from millstream_protocol.v1 import backup_metadata_pb2 as _backup_metadata_pb2
+from millstream_protocol.v1 import clock_pb2 as _clock_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -143,6 +144,7 @@ class MetadataCommand(_message.Message):
     SET_NODE_LISTENERS_FIELD_NUMBER: _builtins.int
     REPORT_RETENTION_FIELD_NUMBER: _builtins.int
     CONFIRM_RETENTION_FIELD_NUMBER: _builtins.int
+    SET_CLOCK_FIELD_NUMBER: _builtins.int
     CHANGE_CATALOG_FIELD_NUMBER: _builtins.int
     BIND_ARCHIVE_FIELD_NUMBER: _builtins.int
     COMMIT_ARCHIVE_POINTERS_FIELD_NUMBER: _builtins.int
@@ -259,6 +261,10 @@ class MetadataCommand(_message.Message):
         """See `ConfirmRetention`."""
 
     @_builtins.property
+    def set_clock(self) -> _clock_pb2.ClockRecord:
+        """See `ClockRecord`."""
+
+    @_builtins.property
     def change_catalog(self) -> Global___ChangeCatalog:
         """See `ChangeCatalog`."""
 
@@ -316,6 +322,7 @@ class MetadataCommand(_message.Message):
         set_node_listeners: Global___SetNodeListeners | None = ...,
         report_retention: Global___RetentionReport | None = ...,
         confirm_retention: Global___ConfirmRetention | None = ...,
+        set_clock: _clock_pb2.ClockRecord | None = ...,
         change_catalog: Global___ChangeCatalog | None = ...,
         bind_archive: Global___BindArchive | None = ...,
         commit_archive_pointers: Global___CommitArchivePointers | None = ...,
@@ -324,11 +331,11 @@ class MetadataCommand(_message.Message):
         attach_sources: _backup_metadata_pb2.AttachSources | None = ...,
         set_node_log_topics: Global___SetNodeLogTopics | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "attach_sources", b"attach_sources", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_backups", b"change_backups", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "set_node_log_topics", b"set_node_log_topics", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "attach_sources", b"attach_sources", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_backups", b"change_backups", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_clock", b"set_clock", "set_node_listeners", b"set_node_listeners", "set_node_log_topics", b"set_node_log_topics", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "attach_sources", b"attach_sources", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_backups", b"change_backups", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "set_node_log_topics", b"set_node_log_topics", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "attach_sources", b"attach_sources", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_backups", b"change_backups", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_clock", b"set_clock", "set_node_listeners", b"set_node_listeners", "set_node_log_topics", b"set_node_log_topics", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle", "raise_metadata_version", "change_security", "set_node_listeners", "report_retention", "confirm_retention", "change_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics", "change_backups", "attach_sources", "set_node_log_topics"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle", "raise_metadata_version", "change_security", "set_node_listeners", "report_retention", "confirm_retention", "set_clock", "change_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics", "change_backups", "attach_sources", "set_node_log_topics"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -1458,6 +1465,7 @@ class ImageSnapshot(_message.Message):
     CATALOG_FIELD_NUMBER: _builtins.int
     ARCHIVE_FIELD_NUMBER: _builtins.int
     BACKUPS_FIELD_NUMBER: _builtins.int
+    CLOCK_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """Number of commands applied."""
     cluster_id: _builtins.str
@@ -1516,6 +1524,10 @@ class ImageSnapshot(_message.Message):
     def backups(self) -> _backup_metadata_pb2.BackupsRecord:
         """Unset without backups, restores and erasures."""
 
+    @_builtins.property
+    def clock(self) -> _clock_pb2.ClockRecord:
+        """Unset until the controller has stored the time."""
+
     def __init__(
         self,
         *,
@@ -1538,10 +1550,11 @@ class ImageSnapshot(_message.Message):
         catalog: Global___ChangeCatalog | None = ...,
         archive: Global___ArchiveRecord | None = ...,
         backups: _backup_metadata_pb2.BackupsRecord | None = ...,
+        clock: _clock_pb2.ClockRecord | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "backups", b"backups", "catalog", b"catalog", "security", b"security"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "backups", b"backups", "catalog", b"catalog", "clock", b"clock", "security", b"security"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "backups", b"backups", "catalog", b"catalog", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controller_id", b"controller_id", "metadata_version", b"metadata_version", "next_node_epoch", b"next_node_epoch", "next_producer_id", b"next_producer_id", "next_session_id", b"next_session_id", "nodes", b"nodes", "reassignment_bytes_per_s", b"reassignment_bytes_per_s", "remembered_retention", b"remembered_retention", "retention_reports", b"retention_reports", "security", b"security", "sessions", b"sessions", "shards", b"shards", "topics", b"topics", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "backups", b"backups", "catalog", b"catalog", "clock", b"clock", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controller_id", b"controller_id", "metadata_version", b"metadata_version", "next_node_epoch", b"next_node_epoch", "next_producer_id", b"next_producer_id", "next_session_id", b"next_session_id", "nodes", b"nodes", "reassignment_bytes_per_s", b"reassignment_bytes_per_s", "remembered_retention", b"remembered_retention", "retention_reports", b"retention_reports", "security", b"security", "sessions", b"sessions", "shards", b"shards", "topics", b"topics", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -17,6 +17,7 @@ from functools import cache, partial
 
 from msgspec.structs import replace
 
+from millstream_metadata.clock.timeline import went_back
 from millstream_server.alerts.decisions.announcer import CHANGED, Announcer
 from millstream_server.alerts.decisions.condition import (
     RuleCondition,
@@ -27,6 +28,7 @@ from millstream_server.alerts.decisions.condition import (
 from millstream_server.alerts.decisions.delays import AlertDelays
 from millstream_server.alerts.decisions.new_pattern import NewPatternCondition
 from millstream_server.alerts.decisions.outages import REPLAY_MS, note_outage, oldest_timely_ms
+from millstream_server.alerts.decisions.rewinding import rewind
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.silence import SilenceCondition
 from millstream_server.alerts.decisions.state import Alert, RuleState, TransitionEvent
@@ -184,6 +186,10 @@ class RuleMachine:
         """Account for an interruption, before a live tick. ``up_since_ms`` is the time since which
         this broker has been working without one."""
         state = self.state
+        if went_back(state.evaluated_ms, now_ms):
+            rewind(state, self.announcer, now_ms)
+            self._begin(state)
+            self.has_changed = True
         behind_ms = now_ms - state.evaluated_ms
         is_late = behind_ms > 2 * self._interval_ms + FAILOVER_MS
         if state.rule.kind != "silence" and self.has_decided:

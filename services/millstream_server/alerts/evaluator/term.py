@@ -55,18 +55,18 @@ class EvaluatorTerm:
         self,
         context: AlertContext,
         leader_epoch: int,
-        up_since_ms: int,
+        started_ms: int,
         erased: ErasedGroups | None = None,
     ) -> None:
-        """``up_since_ms`` is the time at which the broker started. The term begins by storing
-        the whole state again without the ``erased`` groups, if there are any."""
+        """``started_ms`` is the monotonic time at which the broker started. The term begins by
+        storing the whole state again without the ``erased`` groups, if there are any."""
         self._erased = erased
         #: Set once that has happened, to the offset below which all records are obsolete.
         self.obsolete_end: int | None = None
         self._context = context
         self._clock = context.clock
         self._epoch = leader_epoch
-        self._up_since_ms = up_since_ms
+        self._up_since_ms = self._clock.wall_ms() - (self._clock.monotonic_ms() - started_ms)
         self._ledger = AlertLedger(context.config.interval_ms)
         self._queries = StandingQueries(context.search)
         self._runners: dict[str, RuleRunner] = {}
@@ -124,7 +124,7 @@ class EvaluatorTerm:
             if topic.wrong_clock_ms:
                 response.wrong_clock_ms[topic.name] = topic.wrong_clock_ms
         dropped = self._ledger.dropped_events
-        if dropped and self._clock.wall_ms() - self._ledger.dropped_ms < DROP_REPORT_MS:
+        if dropped and self._clock.timeline().age_ms(self._ledger.dropped_ms) < DROP_REPORT_MS:
             response.history_error = f"{counted(dropped, 'event')} exceeded its backlog"
         states = (runner.machine.state for runner in self._runners.values())
         list_count = sum(bool(state.alerts) + bool(state.pending) for state in states)
@@ -177,11 +177,14 @@ class EvaluatorTerm:
                 await log.append([note], self._epoch)
             self._erased = None
             self.obsolete_end = offsets.stop
-        self._queries.restore_arrivals(self._ledger.arrivals)
+        now_ms = self._clock.wall_ms()
+        self._queries.restore_arrivals(
+            {topic_id: state.up_to(now_ms) for topic_id, state in self._ledger.arrivals.items()}
+        )
         self.publisher.release(sorted(self._ledger.events), ())
         self._is_loaded = True
         if self._ledger.machines:
-            self._silence_from_ms = self._clock.wall_ms() + _RESEND_MS
+            self._silence_from_ms = now_ms + _RESEND_MS
         _log.info("evaluating alert rules", leader_epoch=self._epoch)
 
     def _tick(self, tasks: asyncio.TaskGroup) -> int:

@@ -243,7 +243,7 @@ class _CopyAttempt:
                 recopies = True
         if recopies:
             await update.recopy(start_offset)
-            self._recopied_ms = plan.now_ms
+            self._recopied_ms = plan.now.wall_ms
         if not state.is_compacted:
             self._recopied_ms = None
 

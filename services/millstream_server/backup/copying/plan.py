@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from msgspec import Struct
 
 from millstream_metadata.archive import ArchivePointer
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.backup.format.manifest import BackupManifest, LogTrim, OpenTransaction
 from millstream_server.backup.format.point import PartitionBackup
@@ -33,7 +34,7 @@ class CopyPlan(Struct, frozen=True, kw_only=True):
 
     # Of the point that will refer to the result.
     sequence: int
-    now_ms: int
+    now: Timeline
     # How long deleted records stay in the backup.
     retention_ms: int
     # All erasures of the cluster.
@@ -58,7 +59,7 @@ class CopyPlan(Struct, frozen=True, kw_only=True):
 
     def has_expired(self, deleted_ms: int | None) -> bool:
         """Return True if records that were deleted at this time must leave the backup."""
-        return deleted_ms is not None and deleted_ms + self.retention_ms <= self.now_ms
+        return deleted_ms is not None and self.now.age_ms(deleted_ms) >= self.retention_ms
 
     def is_current(
         self, folder: PartitionFolder, backup: PartitionBackup, state: CapturedLogState | None
@@ -87,16 +88,18 @@ class CopyPlan(Struct, frozen=True, kw_only=True):
         if backup.recopied_ms is None:
             return True
         excess_bytes = backup.live_bytes - state.size_bytes
-        is_old = self.now_ms - backup.recopied_ms >= max(self.retention_ms, _RECOPY_INTERVAL_MS_MIN)
+        is_old = self.now.age_ms(backup.recopied_ms) >= max(
+            self.retention_ms, _RECOPY_INTERVAL_MS_MIN
+        )
         tolerated_bytes = 0 if is_old else max(state.size_bytes, self.limits.chunk_bytes)
         return excess_bytes > tolerated_bytes
 
     def with_trim(self, trims: Sequence[LogTrim], offset: int) -> list[LogTrim]:
         """Add a new log start offset. Frequent trims are joined, which delays their expiry."""
         step_ms = self.retention_ms // _TRIMS_PER_RETENTION
-        is_frequent = len(trims) > 1 and self.now_ms - trims[-2].time_ms < step_ms
+        is_frequent = len(trims) > 1 and self.now.age_ms(trims[-2].time_ms) < step_ms
         kept = trims[:-1] if is_frequent else trims
-        return [*kept, LogTrim(offset, self.now_ms)]
+        return [*kept, LogTrim(offset, self.now.wall_ms)]
 
 
 def agreeing_end(manifest: BackupManifest, state: CapturedLogState) -> int:

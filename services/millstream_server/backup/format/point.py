@@ -11,6 +11,7 @@ import google_crc32c
 from msgspec import Meta, Raw, Struct
 from msgspec.structs import replace
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.archive.manifests.format import (
     CorruptManifestError,
     ObjectRef,
@@ -104,14 +105,14 @@ def backups_by_key(point: BackupPoint | None) -> dict[LogKey, PartitionBackup]:
 
 
 def with_deleted_topics(
-    previous: BackupPoint | None, topics: Sequence[TopicBackup], now_ms: int, retention_ms: int
+    previous: BackupPoint | None, topics: Sequence[TopicBackup], now: Timeline, retention_ms: int
 ) -> tuple[TopicBackup, ...]:
     """Return ``topics``, and the other topics of the previous point that have not expired."""
     listed = {topic.topic_id for topic in topics}
     kept = list(topics)
     for topic in previous.topics if previous else ():
-        deleted_ms = now_ms if topic.deleted_ms is None else topic.deleted_ms
-        if topic.topic_id not in listed and now_ms < deleted_ms + retention_ms:
+        deleted_ms = now.wall_ms if topic.deleted_ms is None else topic.deleted_ms
+        if topic.topic_id not in listed and now.age_ms(deleted_ms) < retention_ms:
             kept.append(replace(topic, deleted_ms=deleted_ms))
     return tuple(kept)
 

@@ -17,6 +17,7 @@ from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_protocol.v1 import controller_service_pb2 as controller_pb
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog, ChangeSecurity
 from millstream_server.backup.restoring.topics import (
+    BackupAge,
     PointRestore,
     creation_of,
     exported_image,
@@ -37,8 +38,8 @@ class ClusterImport:
     def __init__(self, restore: PointRestore) -> None:
         """Raises ServiceError if this release cannot read the point's metadata."""
         self._restore = restore
-        self._age_ms = restore.time_ms - restore.point.cut_ms
         self.original = exported_image(restore.point.metadata)
+        self._age = BackupAge.of(restore, self.original, restore.point.cut_ms)
         self._backups = {
             bytes.fromhex(backup.topic_id): backup
             for backup in restore.point.topics
@@ -104,12 +105,13 @@ class ClusterImport:
 
     def _changes(self, topic: TopicState) -> dict[str, str]:
         # The default retention is extended for the whole cluster instead.
-        return retention_changes(topic, {"retention.ms": "-1"}, self._age_ms)
+        return retention_changes(topic, {"retention.ms": "-1"}, self._age)
 
     def _retention(self) -> dict[str, int]:
         limits = dict(self.original.retention.remembered)
         for name in limits.keys() & _UNITS_MS.keys():
-            limits[name] = extended_retention(limits[name], self._age_ms // _UNITS_MS[name])
+            age_ms = self._age.apparent_ms(limits[name] * _UNITS_MS[name])
+            limits[name] = extended_retention(limits[name], age_ms // _UNITS_MS[name])
         return limits
 
     def _origin(self, image: Image) -> pb.RestoreOrigin:

@@ -10,6 +10,7 @@ from millstream_server.backup.format.manifest import BackupGap
 from millstream_server.backup.format.point import BackupPoint, TopicBackup
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.restoring.topics import (
+    BackupAge,
     PointRestore,
     creation_of,
     exported_image,
@@ -71,8 +72,8 @@ def plan_creation(
         for name, value in defaults.items()
         if name not in topic.configs and value != own_defaults.get(name)
     }
-    age_ms = restore.time_ms - (backup.deleted_ms or restore.point.cut_ms)
-    changes |= retention_changes(topic, defaults, age_ms)
+    age = BackupAge.of(restore, original, backup.deleted_ms or restore.point.cut_ms)
+    changes |= retention_changes(topic, defaults, age)
     if any(item.start_offset < item.log_start_offset for item in backup.partitions):
         changes = _UNLIMITED  # Retention may be what deleted these records.
     creation = creation_of(restore, topic, backup, changes, includes_trimmed=True)

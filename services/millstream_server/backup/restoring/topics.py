@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from msgspec.structs import asdict, replace
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.image_codec import CorruptImageError, decode_image
 from millstream_metadata.metadata_version import NewerMetadataError
@@ -42,6 +43,23 @@ def exported_image(data: bytes) -> Image:
         raise ServiceError(Reason.UNSUPPORTED, f"cannot read the backup: {error}") from None
 
 
+class BackupAge(NamedTuple):
+    """The time since a backup's records were last live, and the original's clock at that moment."""
+
+    age_ms: int
+    original: Timeline
+
+    @classmethod
+    def of(cls, restore: PointRestore, original: Image, live_ms: int) -> "BackupAge":
+        """``original`` is the point's metadata, and ``live_ms`` a reading of its clock."""
+        timeline = Timeline(restore.point.cut_ms, original.clock.jumps).at(live_ms)
+        return cls(restore.time_ms - timeline.wall_ms, timeline)
+
+    def apparent_ms(self, retention_ms: int) -> int:
+        """Include the jumps that the original has ignored, because another cluster counts them."""
+        return self.age_ms + self.original.skipped_within(retention_ms)
+
+
 def extended_retention(limit: int, age: int) -> int:
     """Return a retention that lets the records of an old backup live as long after the restore as
     they would have lived after the cut. Both arguments have the same unit."""
@@ -51,13 +69,13 @@ def extended_retention(limit: int, age: int) -> int:
 
 
 def retention_changes(
-    topic: TopicState, defaults: Mapping[str, str], age_ms: int
+    topic: TopicState, defaults: Mapping[str, str], age: BackupAge
 ) -> dict[str, str]:
     """Return the settings that keep retention from deleting a topic's restored records."""
     limit_ms, _ = topic_config.settings(topic.configs, defaults).retention_limits
     if topic.internal or limit_ms is None:
         return {}
-    extended_ms = extended_retention(limit_ms, age_ms)
+    extended_ms = extended_retention(limit_ms, age.apparent_ms(limit_ms))
     return {} if extended_ms == limit_ms else {"retention.ms": str(extended_ms)}
 
 

@@ -66,7 +66,7 @@ class PointAssembly:
         self._backups = {**backups_by_key(previous), **copied}
         self._existing_ids = {topic.topic_id for topic in cut.topics}
         existing = [self._existing(topic) for topic in cut.topics]
-        self._topics = with_deleted_topics(previous, existing, cut.cut_ms, retention_ms)
+        self._topics = with_deleted_topics(previous, existing, cut.timeline, retention_ms)
         self.carried: list[CarriedPartition] = []
         for topic in self._topics:
             is_deleted = topic.deleted_ms is not None

@@ -2,6 +2,7 @@
 
 from msgspec import Struct
 
+from millstream_metadata.clock.timeline import ClockJump, Timeline
 from millstream_server.storage.model.log_key import LogKey
 
 #: Leaders release a cut that has not been renewed for this long.
@@ -22,9 +23,10 @@ class CutPartition(Struct, frozen=True, kw_only=True, omit_defaults=True):
     # No transaction with this partition was committed after this time. Zero: none ever was.
     last_commit_ms: int = 0
 
-    def may_have_commits_since(self, cut_ms: int) -> bool:
+    def may_have_commits_since(self, cut_ms: int, now: Timeline) -> bool:
         """Return True if the partition's state at an earlier cut may lack part of a transaction."""
-        return self.last_commit_ms > max(0, cut_ms - _CLOCK_MARGIN_MS)
+        since_ms = now.corrected(cut_ms) - _CLOCK_MARGIN_MS
+        return self.last_commit_ms > 0 and now.corrected(self.last_commit_ms) > since_ms
 
 
 class CutTopic(Struct, frozen=True):
@@ -53,6 +55,13 @@ class Cut(Struct, frozen=True, kw_only=True):
     erasure_ids: tuple[bytes, ...] | None = None
     # The ids of all deleted topics. None: the broker does not know all of them.
     former_topic_ids: tuple[bytes, ...] | None = None
+    # The jumps of the cluster's clock before ``cut_ms``.
+    clock_jumps: tuple[ClockJump, ...] = ()
+
+    @property
+    def timeline(self) -> Timeline:
+        """The time of the cut, by which deleted records expire from a backup."""
+        return Timeline(self.cut_ms, self.clock_jumps)
 
     @property
     def last_erasure_id(self) -> bytes:

@@ -100,7 +100,7 @@ class RoundProgress:
             is_worth_retry = partition.leader_id is not None or self._has_progress(key)
             if is_worth_retry and not is_last and not is_lost_records_problem(problem):
                 raise ServiceError(Reason.UNAVAILABLE, problem)
-            if partition.may_have_commits_since(self._previous_ms):
+            if partition.may_have_commits_since(self._previous_ms, cut.timeline):
                 raise ServiceError(
                     Reason.UNAVAILABLE,
                     f"a backup without partition {key.partition} of {topic} could split a "

@@ -247,7 +247,7 @@ class SeparateBackup:
             self._erasures = await self._client.erasures(cut.erasure)
         plan = CopyPlan(
             sequence=self._ticket.sequence,
-            now_ms=cut.cut_ms,
+            now=cut.timeline,
             retention_ms=self._destination.retention_ms,
             erasures=self._erasures,
         )

@@ -57,8 +57,8 @@ class Eviction:
             replica.deliver([])
 
     def _may_be_due(self, replica: Replica) -> bool:
-        now_ms = self._context.clock.wall_ms()
-        return self._can_evict(replica) and replica.log.retention.may_exceed_locally(now_ms)
+        now = self._context.clock.timeline()
+        return self._can_evict(replica) and replica.log.retention.may_exceed_locally(now)
 
     def _can_evict(self, replica: Replica) -> bool:
         segments = replica.log.segments.all
@@ -66,10 +66,10 @@ class Eviction:
         return len(segments) > 1 and segments[1].base_offset <= end
 
     async def _retain(self, replica: Replica) -> None:
-        now_ms = self._context.clock.wall_ms()
+        now = self._context.clock.timeline()
         lasting = lasting_bytes(self._context, replica)
         end = evictable_end(self._context, replica)
-        job = partial(replica.log.retention.local_retention_end, now_ms, end, lasting)
+        job = partial(replica.log.retention.local_retention_end, now, end, lasting)
         await self._evict(replica, await try_on_writer(self._replicas, replica.log, job) or 0)
 
     def _bytes_above_limit(self) -> int:
@@ -84,14 +84,14 @@ class Eviction:
 
     async def _free(self, replicas: list[Replica], excess_bytes: int) -> None:
         context = self._context
-        now_ms = self._context.clock.wall_ms()
+        now = self._context.clock.timeline()
         by_key = {replica.log.key: replica for replica in filter(self._can_evict, replicas)}
         if not by_key:
             return
 
         async def describe(replica: Replica) -> list[LogPart]:
             end = evictable_end(context, replica)
-            job = partial(replica.log.retention.evictable_parts, end, now_ms)
+            job = partial(replica.log.retention.evictable_parts, end, now)
             return await try_on_writer(self._replicas, replica.log, job) or []
 
         parts = await asyncio.gather(*map(describe, by_key.values()))

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import structlog
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.writer_jobs import run_on_writer
@@ -70,20 +71,21 @@ class CompactionScheduler:
             and key not in restoring
         ]
         # Compaction needs free disk space before it can release any.
-        while candidates and not self._context.disk.refuses:
-            now_ms = self._context.clock.wall_ms()
+        # It also stores the time, which only a session verifies.
+        while candidates and not self._context.disk.refuses and self._context.cluster.in_session():
+            now = self._context.clock.timeline()
             logs = [
                 _CompactionCandidate.of(replica)
                 for replica in candidates
                 if not replica.log.failure
             ]
-            found = await run_job(self._thread, partial(_dirtiest, logs, now_ms))
+            found = await run_job(self._thread, partial(_dirtiest, logs, now))
             if found is None:
                 return
             replica, plan = found
             candidates.remove(replica)
             try:
-                await self._compact(replica, plan, now_ms)
+                await self._compact(replica, plan, now)
             except (LogGoneError, LogChangedError):
                 continue  # retry in the next pass
             except StorageError as error:
@@ -95,11 +97,11 @@ class CompactionScheduler:
                 )
                 replica.note_failure(error)
 
-    async def _compact(self, replica: Replica, plan: CompactionPlan, now_ms: int) -> None:
+    async def _compact(self, replica: Replica, plan: CompactionPlan, now: Timeline) -> None:
         context = self._context
         log = replica.log
         write = partial(run_on_writer, context.writer)
-        compaction = log.compaction(plan, now_ms, context.config.compaction_keys_max)
+        compaction = log.compaction(plan, now, context.config.compaction_keys_max)
         while not compaction.is_done:
             began_s = context.loop_time()
             read_before = compaction.read_bytes
@@ -125,14 +127,14 @@ class CompactionScheduler:
 
 
 def _dirtiest(
-    candidates: list[_CompactionCandidate], now_ms: int
+    candidates: list[_CompactionCandidate], now: Timeline
 ) -> tuple[Replica, CompactionPlan] | None:
     """Return the replica with the highest dirty ratio and its compaction plan, or None. This may
     read segment timestamps from the disk."""
     best: tuple[Replica, CompactionPlan] | None = None
     for replica, high_watermark, all_in_sync in candidates:
         try:
-            plan = replica.log.plan_compaction(now_ms, high_watermark, all_in_sync=all_in_sync)
+            plan = replica.log.plan_compaction(now, high_watermark, all_in_sync=all_in_sync)
         except StorageError:
             continue  # the next read or write of this log reports the error
         if plan is not None and (best is None or plan.dirty_ratio > best[1].dirty_ratio):

@@ -20,10 +20,10 @@ async def has_overdue_records(replicas: Replicas, logs: Iterable[Log], started_m
     """Return True if one of these logs uses the default retention, and has overdue records.
     ``started_ms`` is the wall-clock time at which the broker started."""
     context = replicas.context
-    now_ms = context.clock.wall_ms()
+    now = context.clock.timeline()
     default_ms = context.cluster.retention.report.settings[LOG_RETENTION_MS]
     grace_ms = _DOWNTIME_MS_MAX + context.config.retention_interval_ms
-    overdue_ms = default_ms + grace_ms + max(0, now_ms - started_ms)
+    overdue_ms = default_ms + grace_ms + max(0, now.age_ms(started_ms))
     for log in logs:
         topic = context.cluster.image.topics.get(log.key[0])
         state = context.cluster.image.partition(*log.key)
@@ -32,7 +32,7 @@ async def has_overdue_records(replicas: Replicas, logs: Iterable[Log], started_m
         if "retention.ms" in topic.configs or not settings(topic.configs, {}).cleanup_delete:
             continue
         if log.failure is None:
-            expired = await measure_expired(replicas, log, overdue_ms, None, now_ms)
+            expired = await measure_expired(replicas, log, overdue_ms, None, now)
             if expired is not None and expired.record_count:
                 return True
     return False

@@ -5,6 +5,7 @@ from functools import partial
 
 import structlog
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.broker.disk_space.eviction import Eviction
 from millstream_server.broker.lifecycle.reconciler import Reconciler
 from millstream_server.broker.maintenance.overdue_records import has_overdue_records
@@ -136,22 +137,22 @@ class Upkeep:
 
         # A follower that has sealed less than its leader is larger, and would delete too much.
         by_size = replica.state.leading or not (replica.settings.sealing or log.sealer.has_sealed)
-        now_ms = context.clock.wall_ms()
+        now = context.clock.timeline()
         end_offset = replica.state.high_watermark
         if replica.settings.tiering and not replica.state.leading:
             end_offset = log.start_offset  # Only the leader decides what the archive keeps.
         job = partial(
             log.retain,
-            now_ms,
+            now,
             end_offset,
             by_size=by_size,
             lasting_bytes=lasting_bytes(context, replica),
         )
         context.writer.run(log, job, done)
         if expires_producers:
-            self._expire_producers(replica, now_ms)
+            self._expire_producers(replica, now)
 
-    def _expire_producers(self, replica: Replica, now_ms: int) -> None:
+    def _expire_producers(self, replica: Replica, now: Timeline) -> None:
         log = replica.log
         if len(log.producers) <= IDLE_PRODUCERS_KEPT:
             return
@@ -162,7 +163,7 @@ class Upkeep:
             elif expired:
                 log.forget_producers(expired)
 
-        job = partial(log.expire_producers, now_ms, replica.last_stable_offset)
+        job = partial(log.expire_producers, now, replica.last_stable_offset)
         self._context.writer.run(log, job, done)
 
     async def answered(self) -> None:

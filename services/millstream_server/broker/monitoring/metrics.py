@@ -314,10 +314,10 @@ class BrokerMetrics(Collector):
         """Yield series only for the led partitions that have an open transaction. Below the level
         of partitions, a series has the highest value of its partitions."""
         labels = _PARTITION[: ("cluster", "topic", "partition").index(self._level)]
-        now_ms = replicas.context.clock.wall_ms()
+        now = replicas.context.clock.timeline()
         highest: dict[tuple[str, ...], tuple[int, int]] = {}
         for replica in tuple(replicas.by_key.values()):
-            if (own_age_ms := replica.transaction_age_ms(now_ms)) is not None:
+            if (own_age_ms := replica.transaction_age_ms(now)) is not None:
                 state = replica.state
                 key = (state.topic, str(state.number))[: len(labels)]
                 age_ms, lag = highest.get(key, (0, 0))

@@ -13,6 +13,7 @@ import structlog
 from millstream.record import BatchHeader, parse_header
 from millstream.record.batch import ATTRIBUTE_KAFKA
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_metadata.clock.timeline import Timeline
 from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.context import BrokerContext
@@ -424,16 +425,15 @@ class Replica:
         log = self.log
         return log.stable_offset(high_watermark) if log.unstable.starts else high_watermark
 
-    def transaction_age_ms(self, now_ms: int) -> int | None:
+    def transaction_age_ms(self, now: Timeline) -> int | None:
         """Return the age of the oldest transaction that holds back the last stable offset, or None
-        if there is none or this replica is not the leader. ``now_ms`` is wall-clock time. Any
-        thread may call this."""
+        if there is none or this replica is not the leader. Any thread may call this."""
         state = self.state
         unstable = self.log.unstable
         if not (unstable.starts and state.leading):
             return None
         oldest = unstable.oldest(state.high_watermark)
-        return None if oldest is None else max(0, now_ms - oldest.start_timestamp_ms)
+        return None if oldest is None else max(0, now.age_ms(oldest.start_timestamp_ms))
 
     def check_readable(self) -> None:
         """Raise ServiceError unless this replica is the leader and its log is online."""

@@ -203,6 +203,12 @@ class MetadataServicer:
         write = pb.ExecuteRequest(confirm_retention=request)
         return public.ConfirmRetentionResponse(version=(await self._write(write, caller)).version)
 
+    async def accept_clock(
+        self, request: public.AcceptClockRequest, caller: Caller
+    ) -> public.AcceptClockResponse:
+        """Accept the unexplained jumps of the cluster's clock."""
+        return (await self._write(pb.ExecuteRequest(accept_clock=request), caller)).accept_clock
+
     async def allocate_producer_id(
         self, request: public.AllocateProducerIdRequest, caller: Caller
     ) -> public.AllocateProducerIdResponse:
@@ -376,6 +382,10 @@ def _altered(request: public.AlterConfigsRequest, names: Names) -> dict[str, Any
     }
 
 
+def _accepted(request: public.AcceptClockRequest, names: Names) -> dict[str, Any]:
+    return {"keep_ages": request.keep_ages}
+
+
 def _confirmed(request: public.ConfirmRetentionRequest, names: Names) -> dict[str, Any]:
     return {"configs": listed(f"{name}={value}" for name, value in request.settings.items())}
 
@@ -488,6 +498,13 @@ METADATA_SERVICE = ServiceRows(
         Operation.ALTER_CONFIGS,
         always(CLUSTER),
         audit=Audit(details=_confirmed),
+    ),
+    MethodRow(
+        "AcceptClock",
+        MetadataServicer.accept_clock,
+        Operation.ALTER_CONFIGS,
+        always(CLUSTER),
+        audit=Audit(details=_accepted),
     ),
     MethodRow(
         "AllocateProducerId",

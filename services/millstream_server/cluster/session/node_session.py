@@ -19,6 +19,7 @@ from millstream_metadata.image_codec import listener_records
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
+from millstream_server.cluster.clock.cluster_clock import ClusterClock
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.node_retention import NodeRetention
@@ -31,7 +32,6 @@ from millstream_server.cluster.session.session_lease import SessionLease
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.rpc.errors import error_of, raise_status
 from millstream_server.runtime.system.backoff import Backoff
-from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
 # These errors end the session itself, not only the connection.
@@ -51,7 +51,7 @@ class NodeSessionClient:
         channels: MetadataChannels,
         client: ControllerClient,
         config: ClusterConfig,
-        clock: Clock,
+        clock: ClusterClock,
         random: random.Random,
         switch_followed_node: Callable[[str], None],
         retention: NodeRetention,
@@ -96,10 +96,14 @@ class NodeSessionClient:
         self._send_now.set()
 
     def _image_changed(self, delta: Delta) -> None:
-        """Report the retention as soon as the cluster can store it."""
-        is_raised = delta.image.metadata_version > delta.previous.metadata_version
-        if is_raised and self._retention.due_report() is not None:
+        """Report the retention and the clocks as soon as the cluster can store them."""
+        self._inform_clock()
+        if delta.image.metadata_version > delta.previous.metadata_version:
             self._send_now.set()
+
+    def _inform_clock(self) -> None:
+        if self.in_session():
+            self._clock.informed_until_ms = self._lease.until_ms
 
     async def run(self) -> None:
         """Keep the session until cancelled."""
@@ -223,6 +227,7 @@ class NodeSessionClient:
                 disk_refuses=self._disk_refuses(),
                 archive_usable=self._archive_usable(),
                 retention=self._retention.due_report(),
+                clock=self._clock.report(),
             )
             try:
                 async with asyncio.timeout(registered.heartbeat_interval_ms / 1000):
@@ -261,6 +266,9 @@ class NodeSessionClient:
             raise ServiceError(Reason.NOT_CONTROLLER, "the response is from a former controller")
         self._lease.grant(ack.version, until_ms)
         self.may_stop = ack.may_stop
+        if ack.HasField("clock"):
+            self._clock.synchronize(ack.clock)
+        self._inform_clock()
         if self._lag.is_too_long(ack.version, image.version, self._clock.monotonic_ms()):
             _log.info(
                 "the followed metadata node is behind, switching to another",

@@ -34,6 +34,11 @@ class SessionLease:
             self._until_ms = max(self._until_ms or until_ms, until_ms)
         return self._until_ms is not None and now_ms < self._until_ms
 
+    @property
+    def until_ms(self) -> int:
+        """The expiry that ``is_held`` has last found, or 0."""
+        return self._until_ms or 0
+
     def lose(self) -> bool:
         """End the session and drop all extensions; returns True if there were any."""
         had_any = self._until_ms is not None or bool(self._grants)

@@ -13,6 +13,7 @@ from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_raft.membership.members import Membership
+from millstream_server.cluster.clock.cluster_clock import ClusterClock
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import NodeRegistration, Subscriber, Unsubscribe
 from millstream_server.cluster.node_retention import NodeRetention
@@ -26,7 +27,6 @@ from millstream_server.cluster.session.request_sessions import RequestSessions
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, dial_plaintext
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
 _POLL_S = 0.02
@@ -41,7 +41,7 @@ class ClusterView:
         identity: NodeIdentity,
         bootstrap: Sequence[tuple[int, str]],
         *,
-        clock: Clock,
+        clock: ClusterClock,
         random: random.Random,
         config: ClusterConfig | None = None,
         registration: NodeRegistration | None = None,
@@ -62,6 +62,7 @@ class ClusterView:
         self._followed = FollowedImage(config.version_waiters_max)
         self.retention = NodeRetention(identity.node_id, config.retention)
         self._followed.subscribe(self.retention.image_changed)
+        self._followed.subscribe(clock.image_changed)
         self._follower = ImageFollower(self._followed, self._channels, identity, config, random)
         self._client = ControllerClient(
             self._channels, config, clock, random, self._follower.learn_voters_from

@@ -320,7 +320,8 @@ class ShardRuntime(Generic[Machine]):
     # Results and timers
 
     def _now(self) -> Moment:
-        return Moment(self._clock.monotonic_ms(), self._clock.wall_ms())
+        timeline = self._clock.timeline()
+        return Moment(self._clock.monotonic_ms(), timeline.wall_ms, timeline.jumps)
 
     def _finish(
         self, result: ShardResult[Any, Any], done: Done, error: ServiceError | None

@@ -9,6 +9,8 @@ from typing import Any, Generic, Protocol, TypeVar
 
 from msgspec import Struct
 
+from millstream_metadata.clock.timeline import ClockJump, Timeline
+
 T = TypeVar("T")
 Record = TypeVar("Record")
 _AppliedRecord = TypeVar("_AppliedRecord", contravariant=True)
@@ -23,6 +25,12 @@ class Moment(Struct, frozen=True):
 
     monotonic_ms: int
     wall_ms: int
+    clock_jumps: tuple[ClockJump, ...] = ()
+
+    @property
+    def timeline(self) -> Timeline:
+        """The wall-clock time with its jumps, which gives the age of a stored timestamp."""
+        return Timeline(self.wall_ms, self.clock_jumps)
 
 
 class ShardResult(Struct, Generic[T, Record], frozen=True):

@@ -24,7 +24,7 @@ def select(
                 not producer_ids
                 or (transaction.marker or transaction.producer).producer_id in producer_ids
             )
-            and max(0, now.wall_ms - transaction.started_ms) >= request.min_duration_ms
+            and max(0, now.timeline.age_ms(transaction.started_ms)) >= request.min_duration_ms
         ]
     )
 

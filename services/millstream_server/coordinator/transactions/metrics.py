@@ -33,12 +33,14 @@ class TransactionMetrics(Collector):
         """The current values."""
         cores = [shard.core for shard in self._shards.serving()]
         active = [transaction for core in cores for transaction in core.active.values()]
-        now_ms = self._clock.wall_ms()
+        now = self._clock.timeline()
         open_ms = [
-            now_ms - transaction.started_ms for transaction in active if not transaction.is_ending
+            now.age_ms(transaction.started_ms)
+            for transaction in active
+            if not transaction.is_ending
         ]
         ending_ms = [
-            now_ms - transaction.updated_ms for transaction in active if transaction.is_ending
+            now.age_ms(transaction.updated_ms) for transaction in active if transaction.is_ending
         ]
         yield GaugeMetricFamily(
             "millstream_transactional_ids",

@@ -125,10 +125,10 @@ class QueueReads:
         offset = request.offset
         end_offset = reader.end_offset(replica, isolation)
         erased = await self.erased(request.topic_id, request.partition)
-        wall_ms = self._context.clock.wall_ms()
+        reached_ms = self._context.clock.timeline().reached_ms
 
         def examine(source: BatchSource) -> pb.ScanQueueResponse:
-            return Scan(request, erased, wall_ms).run(source, end_offset)
+            return Scan(request, erased, reached_ms).run(source, end_offset)
 
         response = None
         if reader.readable_bytes(replica, isolation, offset) <= QUICK_BYTES:

@@ -72,13 +72,13 @@ class Scan:
     """Examines the offsets from the start of a request on, within one leader epoch."""
 
     def __init__(
-        self, request: pb.ScanQueueRequest, erased: Sequence[ErasedOffsets], wall_ms: int
+        self, request: pb.ScanQueueRequest, erased: Sequence[ErasedOffsets], reached_ms: int
     ) -> None:
         self._response = pb.ScanQueueResponse(next_offset=request.offset)
         self._records = _RecordList(self._response.records, request.partition, request.max_bytes)
         self._group_id = request.group_id.encode()
         self._erased = erased
-        self._wall_ms = wall_ms
+        self._reached_ms = reached_ms
         # Skipped records count too, so that the work of a scan is limited.
         self._records_left = max(1, min(request.max_records, _RECORDS_MAX))
 
@@ -134,7 +134,7 @@ class Scan:
         if not (text and text.isdigit() and len(text) <= _TIME_DIGITS_MAX):
             return False
         due_ms = int(text)
-        if due_ms <= self._wall_ms:
+        if due_ms <= self._reached_ms:
             return False
         self._response.delayed_offsets.append(offset)
         self._response.due_ms.append(due_ms)

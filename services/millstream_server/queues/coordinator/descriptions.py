@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 
 from millstream.v1 import queue_service_pb2 as pb
+from millstream_metadata.clock.timeline import Timeline
 from millstream_metadata.image import Image, TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.queue_log_service_pb2 import LocatePositionResponse
@@ -115,7 +116,7 @@ class QueueDescriptions:
                     described.problem = feed.problem
                     if oldest is not None:
                         feed.note_log_start(oldest.start_offset)
-                _fill(described, group.partitions.get(key), oldest, self._clock.wall_ms())
+                _fill(described, group.partitions.get(key), oldest, self._clock.timeline())
         for name, (before, logs) in facts.dead_letter_logs.items():
             group.backlogs.note_logs(name, before, logs)
         for topic in self._dead_letters(group):
@@ -144,7 +145,7 @@ def _fill(
     described: pb.QueuePartition,
     state: SharePartition | None,
     oldest: LocatePositionResponse | None,
-    wall_ms: int,
+    now: Timeline,
 ) -> None:
     if state is not None:
         position = state.position
@@ -159,14 +160,14 @@ def _fill(
         described.discarded = position.discarded
         described.expired = position.expired
         if position.expired:
-            described.expired_age_ms = max(0, wall_ms - position.expired_timestamp_ms)
+            described.expired_age_ms = max(0, now.age_ms(position.expired_timestamp_ms))
     elif oldest is not None:
         described.start_offset = described.next_offset = oldest.offset
     if oldest is not None:
         described.end_offset = max(oldest.end_offset, described.next_offset)
         described.depth += described.end_offset - described.next_offset
         if described.depth and oldest.HasField("append_timestamp_ms"):
-            described.oldest_age_ms = max(0, wall_ms - oldest.append_timestamp_ms)
+            described.oldest_age_ms = max(0, now.age_ms(oldest.append_timestamp_ms))
 
 
 def _members(group: ShareGroup) -> Iterator[pb.QueueMember]:

@@ -71,7 +71,8 @@ def _apply(
     elif outcome.type == pb.ACKNOWLEDGE_TYPE_RELEASE and outcome.worker_lost:
         state.release_lost(offsets, settings, outcome.error or "the worker disappeared")
     elif outcome.type == pb.ACKNOWLEDGE_TYPE_RELEASE:
-        due_ms = now.wall_ms + outcome.delay_ms if outcome.delay_ms else None
+        # A due time by a clock that is wrongly ahead would not be reached after its correction.
+        due_ms = now.timeline.reached_ms + outcome.delay_ms if outcome.delay_ms else None
         state.release(offsets, settings, outcome.error or "the worker released the record", due_ms)
     elif outcome.type == pb.ACKNOWLEDGE_TYPE_REJECT:
         state.reject(offsets, outcome.error or "the worker rejected the record")

@@ -12,6 +12,7 @@ Finished offsets are not stored, so a record that is stuck for days holds back n
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.v1 import queue_record_pb2 as pb
 from millstream_server.queues.state.delays import DelayedRecords
 from millstream_server.queues.state.settings import QueueSettings
@@ -157,14 +158,16 @@ class SharePartition:
                 self.delayed.add(due_ms, offset, 0)
             self._on_change()
 
-    def take_due(self, settings: QueueSettings, wall_ms: int) -> None:
+    def take_due(self, settings: QueueSettings, now: Timeline) -> None:
         """Make records ready whose delays have passed, unless many are ready already."""
         if len(self.ready) >= settings.locks_max + _DUE_PORTION:  # They are mostly suspects.
             return
         waiting = len(self.ready.keys() - self.suspects)
-        if waiting < _DUE_PORTION // 2 and (
-            due := self.delayed.take_due(wall_ms, _DUE_PORTION - waiting)
-        ):
+        if waiting >= _DUE_PORTION // 2:
+            return
+        for times_ms in now.reached_since_jumps():
+            self.delayed.bring_forward(times_ms, now.reached_ms)
+        if due := self.delayed.take_due(now.reached_ms, _DUE_PORTION - waiting):
             self.ready.update(due)
             self._on_change()
 

@@ -8,6 +8,8 @@ not bypass them.
 from collections.abc import Callable, Sequence
 from typing import Protocol, TypeVar
 
+from millstream_metadata.clock.timeline import Timeline
+
 T = TypeVar("T")
 
 
@@ -21,6 +23,21 @@ class Clock(Protocol):
 
     def wall_ms(self) -> int:
         """Milliseconds since 1970 UTC; may jump."""
+
+    def timeline(self) -> Timeline:
+        """Wall time with the jumps that this clock knows. Every rule that deletes or expires
+        something by its age must use this."""
+
+
+class MachineClock(Clock, Protocol):
+    """The clocks of one machine, from which the cluster derives its time."""
+
+    @property
+    def boot_id(self) -> str:
+        """Identifies the origin of ``elapsed_ms``."""
+
+    def elapsed_ms(self) -> int:
+        """Monotonic time, plus any time that a test has skipped."""
 
 
 class File(Protocol):

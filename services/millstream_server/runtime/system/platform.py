@@ -41,6 +41,15 @@ def _c_function(name: str, *argument_types: Any) -> Callable[..., int] | None:
 #: not on Linux. ``time.monotonic`` stops on both.
 SESSION_CLOCK: int = time.CLOCK_MONOTONIC if _IS_MACOS else time.CLOCK_BOOTTIME
 
+
+def read_boot_id() -> str:
+    """Return a text that differs whenever ``SESSION_CLOCK`` may have started again."""
+    with suppress(OSError):
+        if not _IS_MACOS and (text := Path("/proc/sys/kernel/random/boot_id").read_text().strip()):
+            return text
+    return os.urandom(16).hex()
+
+
 # ---- files
 
 #: The most buffers that one ``pwritev`` accepts (IOV_MAX). Both systems have the same limit.

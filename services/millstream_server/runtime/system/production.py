@@ -12,12 +12,14 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.runtime.system.interfaces import DirectoryLock, File, T, run_in_turn
 from millstream_server.runtime.system.platform import (
     SESSION_CLOCK,
     WRITE_BUFFERS_MAX,
     drop_cached_pages,
     preallocate,
+    read_boot_id,
     schedule_as_batch,
     sync_all,
     sync_data,
@@ -38,6 +40,9 @@ class SystemClock:
     long-expired session valid, and serve requests although another leader has been elected.
     """
 
+    def __init__(self) -> None:
+        self.boot_id = read_boot_id()
+
     def monotonic_ms(self) -> int:
         """Return the time of a clock that also runs while the machine is suspended."""
         return time.clock_gettime_ns(SESSION_CLOCK) // 1_000_000
@@ -45,6 +50,14 @@ class SystemClock:
     def wall_ms(self) -> int:
         """Return the milliseconds since 1970."""
         return time.time_ns() // 1_000_000
+
+    def elapsed_ms(self) -> int:
+        """Return the monotonic time."""
+        return time.clock_gettime_ns(SESSION_CLOCK) // 1_000_000
+
+    def timeline(self) -> Timeline:
+        """Return the wall time. A machine knows no jumps."""
+        return Timeline(self.wall_ms())
 
 
 class SystemFile:

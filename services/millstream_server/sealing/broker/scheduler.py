@@ -123,7 +123,7 @@ class SealingScheduler:
         size_bytes = 0
         age_ms = 0
         failure = ""
-        wall_ms = clock.wall_ms()
+        now = clock.timeline()
         # The backlog of a replica that catches up says nothing about the speed of sealing.
         in_sync: dict[LogKey, int] = {}
         for count, watched in enumerate(self._due_for_inspection(), start=1):
@@ -132,7 +132,7 @@ class SealingScheduler:
             if unsealed_bytes and is_in_isr(self._context, watched.replica):
                 in_sync[watched.replica.log.key] = unsealed_bytes
             if appended_ms is not None:
-                age_ms = max(age_ms, wall_ms - appended_ms)
+                age_ms = max(age_ms, now.age_ms(appended_ms))
             reason = watched.failures.persistent_reason
             if not failure or reason.startswith(_NOT_TRIMMED):
                 failure = reason

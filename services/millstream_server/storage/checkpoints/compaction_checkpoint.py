@@ -12,6 +12,7 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.runtime.system.checkpoint import (
     CorruptCheckpointError,
     read_checkpoint,
@@ -34,21 +35,23 @@ class CompactionCheckpoint(Struct, frozen=True):
     # True if tombstones or removable markers remain below ``end_offset``.
     has_tombstones: bool = False
 
-    def tombstones_end(self, now_ms: int, retention_ms: int) -> int:
+    def tombstones_end(self, now: Timeline, retention_ms: int) -> int:
         """Return the offset below which tombstones may be removed."""
-        due = (offset for offset, time_ms in self.rounds if time_ms <= now_ms - retention_ms)
+        due = (offset for offset, time_ms in self.rounds if now.age_ms(time_ms) >= retention_ms)
         return max(due, default=0)
 
     def after(
-        self, end_offset: int, now_ms: int, retention_ms: int, *, has_tombstones: bool
+        self, end_offset: int, now: Timeline, retention_ms: int, *, has_tombstones: bool
     ) -> "CompactionCheckpoint":
         """Return the checkpoint that results from another compaction."""
-        old = self.tombstones_end(now_ms, retention_ms)
-        rounds = [entry for entry in self.rounds if entry[0] >= old and entry[1] <= now_ms]
+        old = self.tombstones_end(now, retention_ms)
+        rounds = [entry for entry in self.rounds if entry[0] >= old and entry[1] <= now.wall_ms]
         # Keep every second round. Some tombstones are then retained slightly longer.
         if len(rounds) >= _ROUNDS_MAX:
             rounds = rounds[::2]
-        return CompactionCheckpoint(end_offset, (*rounds, (end_offset, now_ms)), has_tombstones)
+        return CompactionCheckpoint(
+            end_offset, (*rounds, (end_offset, now.wall_ms)), has_tombstones
+        )
 
 
 NOT_COMPACTED = CompactionCheckpoint()

@@ -20,6 +20,7 @@ from msgspec import Struct
 
 from millstream.record import BatchHeader, parse_header
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL, HEADER_BYTES
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.runtime.system.interfaces import File
 from millstream_server.storage.batches.compacted_batches import BatchCompactor, latest_batches
@@ -74,14 +75,14 @@ def plan_compaction(
     checkpoint: CompactionCheckpoint,
     config: LogConfig,
     *,
-    now_ms: int,
+    now: Timeline,
     all_in_sync: bool,
     generation: int,
     is_overdue: bool = False,
 ) -> CompactionPlan | None:
     """Plan a compaction of these segments, or return None if none is due.
 
-    ``now_ms`` is wall-clock time. Tombstones are kept unless ``all_in_sync`` is set, because a
+    Tombstones are kept unless ``all_in_sync`` is set, because a
     replica that lacks a tombstone may still have the records that it deletes. ``is_overdue`` means
     that an uncompacted record is older than max.compaction.lag.ms.
     """
@@ -90,17 +91,19 @@ def plan_compaction(
         segment.size for segment in segments if segment.tail.next_offset > checkpoint.end_offset
     )
     retention_ms = config.tombstone_retention_ms
-    tombstones_end = checkpoint.tombstones_end(now_ms, retention_ms) if all_in_sync else 0
+    tombstones_end = checkpoint.tombstones_end(now, retention_ms) if all_in_sync else 0
     ratio = bytes_dirty / bytes_all if bytes_all else 0.0
     # Wait until the tombstones of the latest round have expired. Compacting whenever any tombstone
     # expires would rewrite the whole log repeatedly.
     aged = (
         checkpoint.has_tombstones
         and tombstones_end
-        and checkpoint.rounds[-1][1] <= now_ms - retention_ms
+        and now.age_ms(checkpoint.rounds[-1][1]) >= retention_ms
     )
     # If a round ran while the clock was ahead, compact again to replace its timestamp.
-    misdated = checkpoint.has_tombstones and checkpoint.rounds and checkpoint.rounds[-1][1] > now_ms
+    misdated = (
+        checkpoint.has_tombstones and checkpoint.rounds and checkpoint.rounds[-1][1] > now.wall_ms
+    )
     is_dirty = bytes_dirty and (is_overdue or ratio >= config.dirty_ratio_min)
     if not segments or not (aged or misdated or is_dirty):
         return None
@@ -117,7 +120,7 @@ class Compaction:
         files: OpenFiles,
         folder: str,
         *,
-        now_ms: int,
+        now: Timeline,
         keys_max: int,
         local_start_offset: Callable[[], int],
         aborted: Callable[[], AbortedIndex],
@@ -135,7 +138,7 @@ class Compaction:
         self._config = config
         self._files = files
         self._folder = folder
-        self._now_ms = now_ms
+        self._now = now
         self._newest = NewestKeys(keys_max)
         # The offsets of the newest records, ascending.
         self._newest_offsets: Sequence[int] = ()
@@ -168,7 +171,7 @@ class Compaction:
         """The checkpoint to save when the compaction has finished."""
         return self._plan.checkpoint.after(
             self._end_offset,
-            self._now_ms,
+            self._now,
             self._config.tombstone_retention_ms,
             has_tombstones=self._has_tombstones,
         )
@@ -246,7 +249,7 @@ class Compaction:
     def _last_batches(self) -> Set[int]:
         """Return the base offsets of the latest batches and the last marker of each producer that
         has not expired. A new replica needs them to detect duplicates."""
-        self._producers.forget_below(self._end_offset, self._config.producer_expiry_ms)
+        self._producers.forget_below(self._end_offset, self._config.producer_expiry_ms, self._now)
         return latest_batches(state for _, state in self._producers)
 
     # -- second pass -----------------------------------------------------------------------------

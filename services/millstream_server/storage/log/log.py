@@ -16,6 +16,7 @@ from millstream.record.batch import (
     frame_prefix,
     replica_head,
 )
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.checkpoints.folder_checkpoints import (
     KAFKA_FORMAT,
     TRANSACTIONS_FORMAT,
@@ -294,8 +295,9 @@ class Log(LogFiles):
         trimmed_at = self._trimmed_at
         if trimmed_at < start_offset or trimmed_at < compacted_end or trimmed_at < self.evicted_end:
             self._trimmed_at = gone_below = max(start_offset, compacted_end, self.evicted_end)
+            now = self.directory.timeline()
             silence_ms = self.config.producer_expiry_ms
-            for producer_id in self.producers.forget_below(gone_below, silence_ms):
+            for producer_id in self.producers.forget_below(gone_below, silence_ms, now):
                 self._used_ms.pop(producer_id, None)
 
     def forget_producers(self, expired: Mapping[int, ProducerState]) -> None:
@@ -407,7 +409,7 @@ class Log(LogFiles):
 
     def retain(
         self,
-        now_ms: int,
+        now: Timeline,
         end_offset: int,
         *,
         by_size: bool = True,
@@ -416,26 +418,24 @@ class Log(LogFiles):
         """Apply time-based and size-based retention, and return the number of bytes removed.
 
         No record at or above ``end_offset`` is deleted. The active segment is rolled if it contains
-        records that are due for deletion. ``now_ms`` is wall-clock time. More records may be due if
+        records that are due for deletion. More records may be due if
         the result is not 0, or while ``is_trimming`` is true. Raises DiskFullError and the log's
         ``failure``. ``LogRetention.counted_bytes`` explains ``lasting_bytes``.
         """
-        return self.retention.retain(
-            now_ms, end_offset, by_size=by_size, lasting_bytes=lasting_bytes
-        )
+        return self.retention.retain(now, end_offset, by_size=by_size, lasting_bytes=lasting_bytes)
 
-    def expire_producers(self, now_ms: int, stable_offset: int) -> dict[int, ProducerState]:
+    def expire_producers(self, now: Timeline, stable_offset: int) -> dict[int, ProducerState]:
         """Leave the expired producers out of later snapshots, and return them. Pass the result to
-        ``forget_producers`` on the event loop. ``now_ms`` is as for ``retain``."""
+        ``forget_producers`` on the event loop."""
         _, written = self.written_state()
-        expired = written.expired(now_ms, self.config.producer_expiry_ms, stable_offset)
+        expired = written.expired(now, self.config.producer_expiry_ms, stable_offset)
         with self.lock:
             self.written_producers.forget(expired)
         return expired
 
-    def expired(self, config: LogConfig, now_ms: int) -> ExpiredPart:
+    def expired(self, config: LogConfig, now: Timeline) -> ExpiredPart:
         """Estimate what ``retain`` would delete with another configuration. Raises StorageError."""
-        return self.retention.expired(config, now_ms)
+        return self.retention.expired(config, now)
 
     @property
     def is_trimming(self) -> bool:
@@ -450,22 +450,22 @@ class Log(LogFiles):
 
     # -- compaction -------------------------------------------------------------------------------
     def plan_compaction(
-        self, now_ms: int, high_watermark: int, *, all_in_sync: bool
+        self, now: Timeline, high_watermark: int, *, all_in_sync: bool
     ) -> CompactionPlan | None:
         """Plan a compaction of the segments that end at or below the last stable offset, or return
         None if none is due.
 
-        ``now_ms`` is wall-clock time. Tombstones and markers are kept unless ``all_in_sync`` is
+        Tombstones and markers are kept unless ``all_in_sync`` is
         set, because a replica that lacks one may still have the records that it applies to. Do not
         call this on the event loop. Raises StorageError.
         """
         end_offset = self.stable_offset(high_watermark)
-        return self._cleaner.plan(now_ms, end_offset, all_in_sync=all_in_sync)
+        return self._cleaner.plan(now, end_offset, all_in_sync=all_in_sync)
 
-    def compaction(self, plan: CompactionPlan, now_ms: int, keys_max: int) -> Compaction:
+    def compaction(self, plan: CompactionPlan, now: Timeline, keys_max: int) -> Compaction:
         """Create the compaction for a plan. ``keys_max`` limits its memory: if the log has more
         keys, only the part of the log that these keys cover is compacted."""
-        return self._cleaner.begin(plan, now_ms, keys_max)
+        return self._cleaner.begin(plan, now, keys_max)
 
     def compact_some(self, compaction: Compaction) -> Replacement | None:
         """Run the next step of a compaction. Do not call this on the event loop.

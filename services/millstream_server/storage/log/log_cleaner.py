@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from threading import Lock
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.checkpoints.compaction_checkpoint import (
     NOT_COMPACTED,
     CompactionCheckpoint,
@@ -47,7 +48,7 @@ class LogCleaner:
         # How far the log is compacted.
         self.checkpoint = checkpoint
 
-    def plan(self, now_ms: int, end_offset: int, *, all_in_sync: bool) -> CompactionPlan | None:
+    def plan(self, now: Timeline, end_offset: int, *, all_in_sync: bool) -> CompactionPlan | None:
         """Plan a compaction of the rolled segments that are old enough and end at or below both
         ``end_offset`` and the recovery point. Returns None if no compaction is due."""
         files = self._files
@@ -61,14 +62,14 @@ class LogCleaner:
             try:
                 if config.compaction_lag_ms:
                     appended_ms = last_append_ms(
-                        self._times.last_ms(rolled, number, config, now_ms),
+                        self._times.last_ms(rolled, number, config, now),
                         segment.max_timestamp_ms,
                         config,
-                        now_ms,
+                        now.wall_ms,
                     )
-                    if appended_ms > now_ms - config.compaction_lag_ms:
+                    if appended_ms > now.wall_ms - config.compaction_lag_ms:
                         break
-                is_overdue = is_overdue or self._is_overdue(segment, now_ms)
+                is_overdue = is_overdue or self._is_overdue(segment, now)
             except (CorruptSegmentError, OSError) as error:
                 try:
                     raise_read_failure(files, segment, segment.base_offset, generation, error)
@@ -79,13 +80,13 @@ class LogCleaner:
             segments,
             self.checkpoint,
             config,
-            now_ms=now_ms,
+            now=now,
             all_in_sync=all_in_sync,
             generation=generation,
             is_overdue=is_overdue,
         )
 
-    def _is_overdue(self, segment: Segment, now_ms: int) -> bool:
+    def _is_overdue(self, segment: Segment, now: Timeline) -> bool:
         """Return True if a record of a rolled segment has been uncompacted for
         max.compaction.lag.ms. Raises CorruptSegmentError and OSError."""
         config = self._files.config
@@ -96,9 +97,9 @@ class LogCleaner:
             or segment.tail.next_offset <= self.checkpoint.end_offset
         ):
             return False
-        return self._times.first_ms(segment, config, now_ms) <= now_ms - lag_ms
+        return self._times.first_ms(segment, config, now) <= now.wall_ms - lag_ms
 
-    def begin(self, plan: CompactionPlan, now_ms: int, keys_max: int) -> Compaction:
+    def begin(self, plan: CompactionPlan, now: Timeline, keys_max: int) -> Compaction:
         """Create the compaction for a plan, without touching the disk."""
         files = self._files
         return Compaction(
@@ -106,7 +107,7 @@ class LogCleaner:
             files.config,
             files.directory.files,
             files.path,
-            now_ms=now_ms,
+            now=now,
             keys_max=keys_max,
             local_start_offset=lambda: files.local_start_offset,
             aborted=lambda: files.aborted,
@@ -200,7 +201,7 @@ class LogCleaner:
         self.checkpoint = checkpoint
         with files.lock:
             files.written_producers.forget_below(
-                checkpoint.end_offset, files.config.producer_expiry_ms
+                checkpoint.end_offset, files.config.producer_expiry_ms, files.directory.timeline()
             )
 
     def invalidate_from(self, offset: int) -> None:

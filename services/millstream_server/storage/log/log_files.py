@@ -10,6 +10,7 @@ from threading import Lock
 
 from msgspec import Struct
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.checkpoints.compaction_checkpoint import (
     NOT_COMPACTED,
     CompactionCheckpoint,
@@ -63,6 +64,8 @@ class DirectoryParts(Struct, frozen=True):
     require_format: Callable[[int], None]
     # Generates the ids of sealed segments.
     random: Random
+    # Returns the time, with the jumps of the cluster's clock.
+    timeline: Callable[[], Timeline]
 
 
 class LogState(Struct, frozen=True):

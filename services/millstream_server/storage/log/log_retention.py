@@ -15,6 +15,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.log.append_times import AppendTimes
 from millstream_server.storage.log.chunks import ChunkFinder
 from millstream_server.storage.log.log_cleaner import LogCleaner
@@ -62,7 +63,7 @@ class LogRetention:
         return self._files.segments.all[0].base_offset < self._files.start_offset
 
     def retain(
-        self, now_ms: int, end_offset: int, *, by_size: bool, lasting_bytes: int | None
+        self, now: Timeline, end_offset: int, *, by_size: bool, lasting_bytes: int | None
     ) -> int:
         """Delete the records that are due, and run a step of trimming the oldest segment. Returns
         the number of bytes removed."""
@@ -72,15 +73,15 @@ class LogRetention:
         if files.has_evicted:  # A local segment's age says nothing certain about older records.
             config = replace(config, retention_ms=None)
         try:
-            self._roll_if_due(now_ms)
+            self._roll_if_due(now)
             before = files.segments.size_bytes
             rolled = files.segments.all[:-1]
             numbers = range(len(rolled))[:_RETAINED_AT_ONCE]
-            facts = (self._facts(rolled, number, now_ms) for number in numbers)
-            start = self._due_start(rolled, facts, config, end_offset, now_ms, lasting_bytes)
+            facts = (self._facts(rolled, number, now) for number in numbers)
+            start = self._due_start(rolled, facts, config, end_offset, now, lasting_bytes)
             if start > files.start_offset or (rolled and rolled[0].tail.next_offset <= start):
                 self._advance_start(start)
-            self._read(files.segments.all[0], partial(self.trimmer.step, now_ms))
+            self._read(files.segments.all[0], partial(self.trimmer.step, now.wall_ms))
         except DiskFullError:
             if self.has_deleted_offsets:
                 files.directory.retention_due.add(files.key)
@@ -89,13 +90,13 @@ class LogRetention:
             files.directory.retention_due.add(files.key)
         return max(0, before - files.segments.size_bytes)
 
-    def expired(self, config: LogConfig, now_ms: int) -> ExpiredPart:
+    def expired(self, config: LogConfig, now: Timeline) -> ExpiredPart:
         """Estimate what retention would delete with this configuration."""
         files = self._files
         files.check()
         segments = files.segments.all
-        facts, end_offset = self._all_facts(segments, now_ms), segments[-1].tail.next_offset
-        start = self._due_start(segments, facts, config, end_offset, now_ms)
+        facts, end_offset = self._all_facts(segments, now), segments[-1].tail.next_offset
+        start = self._due_start(segments, facts, config, end_offset, now)
         size_bytes = self._bytes_below(start) - self._bytes_below(files.start_offset)
         return ExpiredPart(start - files.start_offset, size_bytes)
 
@@ -111,7 +112,7 @@ class LogRetention:
         return files.start_offset
 
     # -- eviction --------------------------------------------------------------------------------
-    def may_exceed_locally(self, now_ms: int) -> bool:
+    def may_exceed_locally(self, now: Timeline) -> bool:
         """Return False if no segment exceeds the local retention. Any thread may call this."""
         config, segments = self._files.config, self._files.segments
         oldest, limit_ms, limit_bytes = (
@@ -119,18 +120,20 @@ class LogRetention:
             config.local_retention_ms,
             config.local_retention_bytes,
         )
-        if limit_ms is not None and not 0 <= now_ms - oldest.append_timestamp_ms <= limit_ms:
+        if limit_ms is not None and not 0 <= now.age_ms(oldest.append_timestamp_ms) <= limit_ms:
             return True
         return limit_bytes is not None and segments.size_bytes - oldest.disk_bytes >= limit_bytes
 
-    def local_retention_end(self, now_ms: int, archived_end: int, lasting_bytes: int | None) -> int:
+    def local_retention_end(
+        self, now: Timeline, archived_end: int, lasting_bytes: int | None
+    ) -> int:
         """Return the end of the segments below ``archived_end`` that exceed the local retention.
         More segments may be due after their eviction. Raises StorageError."""
         files, config = self._files, self._files.config
         files.check()
         rolled, log_bytes = files.segments.all[:-1], self.counted_bytes(lasting_bytes)
         numbers = range(len(rolled))[:_RETAINED_AT_ONCE]
-        facts = (self._facts(rolled, number, now_ms) for number in numbers)
+        facts = (self._facts(rolled, number, now) for number in numbers)
         return start_after_retention(
             self._as_counted(rolled, facts, log_bytes),
             log_bytes,
@@ -141,7 +144,7 @@ class LogRetention:
             ),
             start_offset=0,
             end_offset=archived_end,
-            now_ms=now_ms,
+            now_ms=now.wall_ms,
         )
 
     def segments_below(self, offset: int) -> list[Segment]:
@@ -149,11 +152,11 @@ class LogRetention:
         rolled = self._files.segments.all[:-1]
         return list(takewhile(lambda segment: segment.tail.next_offset <= offset, rolled))
 
-    def evictable_parts(self, archived_end: int, now_ms: int) -> list[LogPart]:
+    def evictable_parts(self, archived_end: int, now: Timeline) -> list[LogPart]:
         """Describe the oldest segments below ``archived_end``. Raises StorageError."""
         self._files.check()
         segments = self.segments_below(archived_end)[:_RETAINED_AT_ONCE]
-        found = (self._facts(segments, number, now_ms) for number in range(len(segments)))
+        found = (self._facts(segments, number, now) for number in range(len(segments)))
         return [
             LogPart(facts.end_offset, facts.size_bytes, facts.append_timestamp_ms)
             for facts in found
@@ -224,7 +227,9 @@ class LogRetention:
         files.check()
         return max(0, self.counted_bytes(lasting_bytes) - self._bytes_below(files.start_offset))
 
-    def oldest_parts(self, size_bytes: int, part_bytes: int, end_offset: int) -> list[LogPart]:
+    def oldest_parts(
+        self, size_bytes: int, part_bytes: int, end_offset: int, now: Timeline
+    ) -> list[LogPart]:
         """Divide at least the oldest ``size_bytes`` of the log into parts of about ``part_bytes``,
         which end at or below ``end_offset``. Raises StorageError."""
         files = self._files
@@ -234,7 +239,7 @@ class LogRetention:
             start = max(files.start_offset, segment.base_offset)
             found = _parts_of(segment, start, min(end_offset, segment.tail.next_offset), part_bytes)
             while size_bytes > 0 and (part := self._read(segment, partial(next, found, None))):
-                parts.append(part)
+                parts.append(part._replace(append_ms=now.corrected(part.append_ms)))
                 size_bytes -= part.size_bytes
         return parts
 
@@ -252,7 +257,7 @@ class LogRetention:
         facts: Iterator[SegmentFacts],
         config: LogConfig,
         end_offset: int,
-        now_ms: int,
+        now: Timeline,
         lasting_bytes: int | None = None,
     ) -> int:
         """Return the log start offset after retention. It lies within a segment only if whole
@@ -267,7 +272,7 @@ class LogRetention:
             config,
             start_offset=files.start_offset,
             end_offset=end_offset,
-            now_ms=now_ms,
+            now_ms=now.wall_ms,
         )
         deleted = list(takewhile(lambda segment: segment.tail.next_offset <= start, segments))
         if limit is None or len(deleted) == len(segments):
@@ -290,12 +295,12 @@ class LogRetention:
             yield found if segment.name.is_sealed else counted
 
     # -- whole segments --------------------------------------------------------------------------
-    def _roll_if_due(self, now_ms: int) -> None:
+    def _roll_if_due(self, now: Timeline) -> None:
         files = self._files
         active = files.segments.active
         needs_trim = active is files.segments.all[0] and self._read(active, self.trimmer.is_due)
         with files.lock:
-            if not ((needs_trim and active is files.segments.active) or self._is_roll_due(now_ms)):
+            if not ((needs_trim and active is files.segments.active) or self._is_roll_due(now)):
                 return
             try:
                 files.segments.roll()
@@ -303,7 +308,7 @@ class LogRetention:
                 raise files.error_for("rolling a segment", error) from error
         self._writer.flush()
 
-    def _is_roll_due(self, now_ms: int) -> bool:
+    def _is_roll_due(self, now: Timeline) -> bool:
         """Return True if the active segment is too old or too large, or if all its records are
         deleted. Appends roll segments too, but an idle log or a full disk gets no appends."""
         active, config = self._files.segments.active, self._files.config
@@ -316,24 +321,28 @@ class LogRetention:
         ):
             return True
         appended_ms = last_append_ms(
-            active.append_timestamp_ms, active.max_timestamp_ms, config, now_ms
+            now.corrected(active.append_timestamp_ms), active.max_timestamp_ms, config, now.wall_ms
         )
-        expired = config.retention_ms is not None and appended_ms < now_ms - config.retention_ms
-        return expired or now_ms - self._times.first_ms(active, config, now_ms) >= config.segment_ms
+        expired = (
+            config.retention_ms is not None and appended_ms < now.wall_ms - config.retention_ms
+        )
+        return (
+            expired or now.wall_ms - self._times.first_ms(active, config, now) >= config.segment_ms
+        )
 
-    def _all_facts(self, segments: Sequence[Segment], now_ms: int) -> Iterator[SegmentFacts]:
+    def _all_facts(self, segments: Sequence[Segment], now: Timeline) -> Iterator[SegmentFacts]:
         """Include the active segment, because retention rolls it when it is due."""
         *rolled, active = segments
         for number in range(len(rolled)):
-            yield self._facts(rolled, number, now_ms)
+            yield self._facts(rolled, number, now)
         if active.size:
-            times = active.max_timestamp_ms, active.append_timestamp_ms
+            times = active.max_timestamp_ms, now.corrected(active.append_timestamp_ms)
             yield SegmentFacts(active.tail.next_offset, active.size, *times)
 
-    def _facts(self, rolled: Sequence[Segment], number: int, now_ms: int) -> SegmentFacts:
+    def _facts(self, rolled: Sequence[Segment], number: int, now: Timeline) -> SegmentFacts:
         segment = rolled[number]
         appended_ms = self._read(
-            segment, partial(self._times.last_ms, rolled, number, self._files.config, now_ms)
+            segment, partial(self._times.last_ms, rolled, number, self._files.config, now)
         )
         return SegmentFacts(
             segment.tail.next_offset, segment.disk_bytes, segment.max_timestamp_ms, appended_ms
@@ -372,7 +381,9 @@ class LogRetention:
                 trash = files.segments.remove_below(offset)
             except OSError as error:
                 raise files.fail_directory("renaming a deleted segment", error) from error
-            files.written_producers.forget_below(offset, files.config.producer_expiry_ms)
+            files.written_producers.forget_below(
+                offset, files.config.producer_expiry_ms, files.directory.timeline()
+            )
             # Compaction still reads the deleted records at the start of the first segment.
             first_offset = files.segments.all[0].base_offset
             if files.aborted.has_marker_below(first_offset):

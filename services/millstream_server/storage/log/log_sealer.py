@@ -12,6 +12,7 @@ from typing import NamedTuple, NoReturn
 
 from msgspec import Struct
 
+from millstream_metadata.clock.timeline import Timeline, went_back
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.sealing.format.jobs import (
@@ -249,15 +250,18 @@ class LogSealer:
             is_outdated = segment.load_rows().parser_version < policy.parser_version
             needs_refresh = segment.needs_refresh or is_outdated
             needs_trim = segment.is_truncated or segment.has_records_below(trim_offset)
+        now = Timeline(now_ms)  # Sealing deletes nothing, so it may happen early.
+        previous_ms = rolled[number - 1].append_timestamp_ms if number else 0
         return SettledSegment(
             segment.base_offset,
             segment.name.is_sealed,
             segment.record_bytes,
             segment.disk_bytes,
-            self._times.first_ms(segment, config, now_ms),
-            self._times.last_ms(rolled, number, config, now_ms),
+            self._times.first_ms(segment, config, now),
+            self._times.last_ms(rolled, number, config, now),
             needs_trim,
             needs_refresh,
+            went_back(previous_ms, segment.load_first_append_ms()),
         )
 
     def _next_plan_ms(

@@ -14,13 +14,14 @@ from msgspec import Struct
 
 from millstream.record import CorruptBatchError, parse_header, verify_batch
 from millstream.record.batch import CODEC_MASK, read_frame
+from millstream_metadata.clock.timeline import went_back
 from millstream_server.storage.model.appends import IncomingBatch
 from millstream_server.storage.model.config import PLACEHOLDER_CODEC
 from millstream_server.storage.model.errors import MalformedAppendError
 
 
 class EpochRun(Struct):
-    """Consecutive batches of one leader epoch."""
+    """Consecutive batches of one leader epoch, between which the clock has not jumped back."""
 
     epoch: int
     batches: list[IncomingBatch]
@@ -51,7 +52,14 @@ def take_frames(data: bytes, end_offset: int, latest_epoch: int | None) -> list[
                 )
             if header.attributes & CODEC_MASK == PLACEHOLDER_CODEC:
                 raise MalformedAppendError("the leader sent a placeholder instead of its records")
-            if not runs or header.leader_epoch != epoch:
+            # A run becomes one append, which never spans two segments.
+            if (
+                not runs
+                or header.leader_epoch != epoch
+                or went_back(
+                    runs[-1].batches[-1].header.append_timestamp_ms, header.append_timestamp_ms
+                )
+            ):
                 epoch = header.leader_epoch
                 runs.append(EpochRun(epoch, []))
             runs[-1].batches.append(IncomingBatch(batch, header))

@@ -37,6 +37,7 @@ from msgspec.structs import replace
 
 from millstream.record import BatchHeader
 from millstream.record.batch import ATTRIBUTE_CONTROL, ATTRIBUTE_KAFKA, ATTRIBUTE_TRANSACTIONAL
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.model.markers import Marker, read_marker
 
 SEQUENCE_MODULUS = 1 << 31
@@ -48,6 +49,7 @@ IDLE_PRODUCERS_KEPT = 64
 # Forgetting a transactional producer fails its next transaction, so it is kept this many times as
 # long while the log has its records. That is a week, as for an idle transactional id by default.
 TRANSACTIONAL_EXPIRY_FACTOR = 7
+_WITHOUT_JUMPS = Timeline(0)
 
 
 class SequenceDecision(Enum):
@@ -126,10 +128,10 @@ class ProducerState(Struct, frozen=True, gc=False):
         """The number of the producer's last transaction that has a marker, or 0."""
         return 0 if self.marker is None else self.marker.number
 
-    def has_expired(self, now_ms: int, expiry_ms: int) -> bool:
+    def has_expired(self, now: Timeline, expiry_ms: int) -> bool:
         """Return True if the producer has no open transaction, and has appended nothing for more
-        than ``expiry_ms``. ``now_ms`` must be comparable with append times."""
-        return self.open is None and now_ms - self.last_append_ms > expiry_ms
+        than ``expiry_ms``."""
+        return self.open is None and now.age_ms(self.last_append_ms) > expiry_ms
 
     def has_outlived(self, marker: Marker) -> bool:
         """Return True if a marker is a duplicate or is late, and must not be appended."""
@@ -374,7 +376,9 @@ class ProducerTable:
                 changed = True
         return changed
 
-    def forget_below(self, start_offset: int, silence_ms: int) -> list[int]:
+    def forget_below(
+        self, start_offset: int, silence_ms: int, now: Timeline = _WITHOUT_JUMPS
+    ) -> list[int]:
         """Remove inactive producers whose records were all deleted, and return their ids.
 
         A producer is inactive if its last append is more than ``silence_ms`` older than the latest
@@ -383,17 +387,21 @@ class ProducerTable:
         leader treats an inactive producer as unknown anyway. A producer with an open transaction is
         never removed.
         """
-        newest_ms = max((state.last_append_ms for state in self._states.values()), default=0)
+        # The age of the latest append does not count as silence.
+        ages_ms = (now.age_ms(state.last_append_ms) for state in self._states.values())
+        expiry_ms = silence_ms + min(ages_ms, default=0)
         gone = [
             producer_id
             for producer_id, state in self._states.items()
-            if state.last_offset < start_offset and state.has_expired(newest_ms, silence_ms)
+            if state.last_offset < start_offset and state.has_expired(now, expiry_ms)
         ]
         for producer_id in gone:
             del self._states[producer_id]
         return gone
 
-    def expired(self, now_ms: int, expiry_ms: int, stable_offset: int) -> dict[int, ProducerState]:
+    def expired(
+        self, now: Timeline, expiry_ms: int, stable_offset: int
+    ) -> dict[int, ProducerState]:
         """Return the producers that a log may forget although it still has their records.
 
         The latest producers with and without markers are kept separately, so that
@@ -412,7 +420,7 @@ class ProducerTable:
             producer_id: state
             for producers, limit_ms in kinds
             for producer_id, state in producers[:-IDLE_PRODUCERS_KEPT]
-            if state.has_expired(now_ms, limit_ms)
+            if state.has_expired(now, limit_ms)
         }
 
     def forget(self, expired: Mapping[int, ProducerState]) -> None:

@@ -13,6 +13,7 @@ from threading import Lock
 
 from msgspec import Struct
 
+from millstream_metadata.clock.timeline import went_back
 from millstream_server.runtime.system.interfaces import File
 from millstream_server.storage.model.appends import StagedAppend
 from millstream_server.storage.model.config import LogConfig
@@ -140,15 +141,19 @@ class Segment:
         """
         position = end = self.tail.position
         first_ms, batches, frames, count = self.first_append_ms, [], [], 0
+        newest_ms = self.append_timestamp_ms
         for append in appends:
+            start_ms = append.batches[0].append_timestamp_ms
             if end and (
                 end + append.size_bytes > config.segment_bytes
+                or (start_ms < newest_ms and went_back(newest_ms, start_ms))
                 or (
                     first_ms is not None
                     and append.append_timestamp_ms - first_ms >= config.segment_ms
                 )
             ):
                 break
+            newest_ms = append.append_timestamp_ms
             end += append.size_bytes
             for batch in append.batches:
                 batches.append(batch)

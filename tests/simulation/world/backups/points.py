@@ -63,7 +63,7 @@ class Points:
             world.decisions.found.append(("backup-broken", f"{commit.point.name}: {error}"))
             return
         begun_s = (backup.cut_ms - WALL_MS) / 1000
-        if any(machine.wall_offset_ms for machine in world.brokers):
+        if after.clock.jumps or any(machine.wall_offset_ms for machine in world.brokers):
             begun_s = max((point.committed_s for point in self.committed.values()), default=0)
         self.committed[commit.point.name] = Point(backup, begun_s, world.loop.now)
         self._count(backup)

@@ -5,6 +5,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.archive.garbage import is_abandoned
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.backup import points
@@ -64,7 +65,7 @@ async def test_corrupt_point_is_rejected_without_affecting_other_backups(world):
 async def test_deleted_topic_stays_in_the_points_for_the_retention_period(world):
     point = world.point
     for now_ms, expected in ((10, [10]), (109, [10]), (110, [])):
-        point = replace(point, topics=with_deleted_topics(point, [], now_ms, 100))
+        point = replace(point, topics=with_deleted_topics(point, [], Timeline(now_ms), 100))
         assert [topic.deleted_ms for topic in point.topics] == expected
 
 

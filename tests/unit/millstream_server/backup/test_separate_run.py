@@ -7,6 +7,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.backup.copying.copier import LogCopier
 from millstream_server.backup.copying.plan import CopyPlan
@@ -214,7 +215,7 @@ async def test_verification_finds_the_mixture_that_version_0_4_could_write(origi
     assert (await verify(loader, ROOT, point, inline)).mixtures == []
     [(folder, backup)] = point.partitions(ROOT)
     original.log.capture()
-    plan = CopyPlan(sequence=point.sequence + 1, now_ms=0, retention_ms=1)
+    plan = CopyPlan(sequence=point.sequence + 1, now=Timeline(0), retention_ms=1)
     mixed = await LogCopier(loader, inline, Random(0), None).copy(
         folder, backup, original.log, plan
     )

@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.state.committed_offsets import (
     LogBounds,
@@ -134,6 +135,6 @@ def test_exceeded_limits_are_named() -> None:
 
 def test_expiry_counts_from_the_later_of_commit_and_end_of_use() -> None:
     committed = CommittedOffset(1, commit_timestamp_ms=100)
-    assert is_expired(committed, 0, 50, 150)
-    assert not is_expired(committed, 0, 50, 149)
-    assert not is_expired(committed, 120, 50, 150)
+    assert is_expired(committed, 0, 50, Timeline(150))
+    assert not is_expired(committed, 0, 50, Timeline(149))
+    assert not is_expired(committed, 120, 50, Timeline(150))

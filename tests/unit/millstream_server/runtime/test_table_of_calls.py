@@ -159,6 +159,7 @@ SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
     ("PreviewRetention", {}, "DESCRIBE_CONFIGS", [CLUSTER]),
     ("PreviewRetention", {"topic": "a"}, "DESCRIBE_CONFIGS", [A]),
     ("ConfirmRetention", {}, "ALTER_CONFIGS", [CLUSTER]),
+    ("AcceptClock", {}, "ALTER_CONFIGS", [CLUSTER]),
     ("ApplyAlerts", {"rules": [{"topics": ["a", "b*"]}]}, "READ", [A, ANY_TOPIC]),
     (
         "ApplyAlerts",

@@ -6,6 +6,7 @@ from errno import ENOSPC
 import pytest
 from msgspec.structs import replace
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.model.errors import StorageError
 from tests.fakes.compacting import compact, keyed_batch, rows_of
 from tests.fakes.memory_files import Fault
@@ -23,9 +24,9 @@ def test_a_cut_at_the_end_of_a_closed_segment_during_a_compaction() -> None:
     appender.append(keyed_batch([(b"b", b"x" * 900)]))  # rolls a segment at offset 5
     log.flush()
     assert log.segments.active.base_offset == 5
-    plan = log.plan_compaction(10_000, 5, all_in_sync=True)
+    plan = log.plan_compaction(Timeline(10_000), 5, all_in_sync=True)
     assert plan is not None
-    compaction = log.compaction(plan, 10_000, 1000)
+    compaction = log.compaction(plan, Timeline(10_000), 1000)
     while (done := log.compact_some(compaction)) is None:
         pass
     assert log.truncate_to(5) == 5
@@ -44,9 +45,9 @@ def test_an_append_after_that_cut_does_not_take_the_directory_offline() -> None:
         appender.append(keyed_batch([(b"a", b"%d" % number)]))
     appender.append(keyed_batch([(b"b", b"x" * 900)]))
     log.flush()
-    plan = log.plan_compaction(10_000, 5, all_in_sync=True)
+    plan = log.plan_compaction(Timeline(10_000), 5, all_in_sync=True)
     assert plan is not None
-    compaction = log.compaction(plan, 10_000, 1000)
+    compaction = log.compaction(plan, Timeline(10_000), 1000)
     while (done := log.compact_some(compaction)) is None:
         pass
     log.truncate_to(5)
@@ -64,9 +65,9 @@ def test_a_deleted_key_stays_deleted_after_a_cut_during_a_compaction() -> None:
         appender.append(keyed_batch([(b"%d" % number, b"value")]))
     appender.append(keyed_batch([(b"x", b"x" * 900)]))
     log.flush()
-    plan = log.plan_compaction(10_000, 5, all_in_sync=True)
+    plan = log.plan_compaction(Timeline(10_000), 5, all_in_sync=True)
     assert plan is not None
-    compaction = log.compaction(plan, 10_000, 1000)
+    compaction = log.compaction(plan, Timeline(10_000), 1000)
     while not compaction.is_done:
         if (done := log.compact_some(compaction)) is not None:
             log.replace_segments(done)
@@ -102,7 +103,7 @@ def test_retention_during_planning_does_not_take_the_log_offline() -> None:
 
     segment.load_times = load_times  # type: ignore[method-assign]
     with suppress(StorageError):
-        log.plan_compaction(10_000, log.written_end_offset, all_in_sync=True)
+        log.plan_compaction(Timeline(10_000), log.written_end_offset, all_in_sync=True)
     assert log.failure is None
 
 
@@ -191,9 +192,9 @@ def test_a_refused_replacement_leaves_no_temporary_file() -> None:
 def test_retention_during_a_compaction_does_not_end_it() -> None:
     appender = log_with(*([(b"%d" % (n % 3), b"%d" % n)] for n in range(12)))
     log = appender.log
-    plan = log.plan_compaction(10_000, log.written_end_offset, all_in_sync=True)
+    plan = log.plan_compaction(Timeline(10_000), log.written_end_offset, all_in_sync=True)
     assert plan is not None
-    compaction = log.compaction(plan, 10_000, 1000)
+    compaction = log.compaction(plan, Timeline(10_000), 1000)
     log.delete_before(log.segments.all[1].base_offset)
     while not compaction.is_done:
         done = log.compact_some(compaction)
@@ -212,6 +213,6 @@ def test_old_records_go_by_age_although_compaction_joins_segments() -> None:
         key = b"%d" % min(number, 5)  # all but the last key are written once
         appender.append(keyed_batch([(key, b"v")], timestamp_ms=now_ms), now_ms=now_ms)
         log.flush()
-        log.retain(now_ms, log.written_end_offset)
+        log.retain(Timeline(now_ms), log.written_end_offset)
         compact(appender, now_ms=now_ms)
     assert {row[1] for row in rows_of(log)} == {b"5"}

@@ -2,6 +2,7 @@
 
 import pytest
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.log.deleted_records import stores_deleted_records
 from tests.fakes.sealed_logs import reopened, sealed_log
 from tests.fakes.sealing import seal
@@ -15,7 +16,7 @@ def test_plain_records_are_stored_until_the_trash_is_empty(offset):
     assert not stores_deleted_records(log)
     log.delete_before(offset)
     assert stores_deleted_records(log)
-    while log.retain(2000, log.end_offset) or log.is_trimming:
+    while log.retain(Timeline(2000), log.end_offset) or log.is_trimming:
         pass
     assert stores_deleted_records(log)
     retain(appender)

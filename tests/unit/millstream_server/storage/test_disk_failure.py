@@ -4,6 +4,7 @@ import errno
 
 import pytest
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.model.config import FlushMode, LogConfig
 from millstream_server.storage.model.errors import (
     DirectoryOfflineError,
@@ -112,12 +113,14 @@ def test_retention_without_descriptors_keeps_the_directory_online() -> None:
     again.files.faults.append(Fault("open", "*", errno.EMFILE))
     errors: list[StorageError | None] = []
     log = again.log
-    again.writer.run(log, lambda: log.retain(2_000, 4), lambda _, error: errors.append(error))
+    again.writer.run(
+        log, lambda: log.retain(Timeline(2_000), 4), lambda _, error: errors.append(error)
+    )
     again.executor.run()
     assert [type(error) for error in errors] == [DiskRefusedError]
     assert again.directory.offline_reason is None
     again.files.faults.clear()
-    assert log.retain(2_000, 4) > 0
+    assert log.retain(Timeline(2_000), 4) > 0
 
 
 def test_retention_frees_space_on_a_disk_too_full_to_rename_files() -> None:
@@ -126,7 +129,7 @@ def test_retention_frees_space_on_a_disk_too_full_to_rename_files() -> None:
     for _ in range(4):
         appender.append(make_batch((BIG,)))
     appender.files.faults.append(Fault("rename", "*/*.log", errno.ENOSPC))
-    assert appender.log.retain(2_000, 4) > 0
+    assert appender.log.retain(Timeline(2_000), 4) > 0
     assert appender.directory.offline_reason is None
     assert [base for base, _ in appender.read_all()] == [2, 3]
     while appender.directory.trash.free_some():

@@ -5,6 +5,7 @@ from functools import partial
 
 import pytest
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.checkpoints import folder_checkpoints
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.epochs import EpochEnd
@@ -101,8 +102,10 @@ def test_an_older_release_rejects_the_directory_after_the_first_eviction(monkeyp
 def test_local_retention_evicts_only_archived_segments(limits, archived_end, local_start):
     log = log_of().log
     log.configure(LogConfig(**limits))
-    assert log.retention.may_exceed_locally(5000) == bool(limits)
-    log.retention.evict_before(log.retention.local_retention_end(5000, archived_end, None))
+    assert log.retention.may_exceed_locally(Timeline(5000)) == bool(limits)
+    log.retention.evict_before(
+        log.retention.local_retention_end(Timeline(5000), archived_end, None)
+    )
     assert offsets(log) == (0, local_start, 40)
 
 
@@ -110,7 +113,7 @@ def test_the_age_of_a_local_segment_does_not_delete_evicted_records():
     log = log_of().log
     log.retention.evict_before(10)
     log.configure(LogConfig(retention_ms=1))
-    log.retain(10**6, 40)
+    log.retain(Timeline(10**6), 40)
     assert offsets(log) == (0, 10, 40)
 
 

@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.runtime.system.interfaces import File
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.errors import OffsetOutOfRangeError
@@ -115,7 +116,7 @@ def test_reads_are_correct_whatever_the_indexes_contain(how: str, clean: bool, s
         number = random.randrange(80)
         assert again.log.find_offset(1000 + number, 80) == (number, 1000 + number)
     again.append(make_batch())
-    assert again.log.retain(10**15, 81) > 0
+    assert again.log.retain(Timeline(10**15), 81) > 0
     third = Appender(files, CONFIG)
     assert third.log.failure is None
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.producers import (
     IDLE_PRODUCERS_KEPT,
@@ -35,7 +36,7 @@ def states(offsets: range, *, committed: bool = False) -> dict[int, ProducerStat
 @pytest.mark.parametrize(("extra", "expired"), [(-1, []), (0, []), (1, [0]), (2, [0, 1])])
 def test_the_latest_producers_are_kept_at_any_age(extra, expired):
     table = ProducerTable(states(range(IDLE_PRODUCERS_KEPT + extra)))
-    assert list(table.expired(MUCH_LATER_MS, EXPIRY_MS, END_OFFSET)) == expired
+    assert list(table.expired(Timeline(MUCH_LATER_MS), EXPIRY_MS, END_OFFSET)) == expired
 
 
 @pytest.mark.parametrize(
@@ -43,19 +44,19 @@ def test_the_latest_producers_are_kept_at_any_age(extra, expired):
 )
 def test_a_producer_expires_only_after_its_whole_expiry_time(committed, limit_ms):
     table = ProducerTable(states(range(IDLE_PRODUCERS_KEPT + 1), committed=committed))
-    assert not table.expired(limit_ms, EXPIRY_MS, END_OFFSET)
-    assert list(table.expired(limit_ms + 1, EXPIRY_MS, END_OFFSET)) == [0]
+    assert not table.expired(Timeline(limit_ms), EXPIRY_MS, END_OFFSET)
+    assert list(table.expired(Timeline(limit_ms + 1), EXPIRY_MS, END_OFFSET)) == [0]
 
 
 def test_producers_at_or_above_the_last_stable_offset_displace_no_others():
     table = ProducerTable(states(range(500)))
-    assert list(table.expired(MUCH_LATER_MS, EXPIRY_MS, IDLE_PRODUCERS_KEPT + 1)) == [0]
+    assert list(table.expired(Timeline(MUCH_LATER_MS), EXPIRY_MS, IDLE_PRODUCERS_KEPT + 1)) == [0]
 
 
 def test_open_transactions_and_the_last_marker_survive_expiry():
     table = ProducerTable(states(range(1, 200), committed=True) | states(range(200, 400)))
     table.put(0, ProducerState(0, (), TransactionStart(0, 0)))
-    table.forget(table.expired(MUCH_LATER_MS, EXPIRY_MS, END_OFFSET))
+    table.forget(table.expired(Timeline(MUCH_LATER_MS), EXPIRY_MS, END_OFFSET))
     assert len(table) == 2 * IDLE_PRODUCERS_KEPT + 1
     assert table.get(0) is not None
     assert table.has_marker_from(199)
@@ -67,7 +68,7 @@ def test_expired_producers_leave_the_snapshot_unless_they_append_meanwhile():
     log = appender.log
     for producer_id in range(1, 200):
         appender.append(make_batch(producer_id=producer_id), now_ms=0)
-    expired = log.expire_producers(MUCH_LATER_MS, log.end_offset)
+    expired = log.expire_producers(Timeline(MUCH_LATER_MS), log.end_offset)
     late = make_batch(producer_id=1, base_sequence=1)
     appender.append(late, now_ms=MUCH_LATER_MS)
     log.forget_producers(expired)

@@ -5,6 +5,7 @@ import errno
 import pytest
 from msgspec.structs import replace
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.model.config import FlushMode, LogConfig
 from millstream_server.storage.model.errors import DiskFullError, OffsetOutOfRangeError
 from millstream_server.storage.model.producers import SequenceDecision
@@ -88,7 +89,7 @@ def test_old_segments_of_a_log_are_removed(reopen: bool) -> None:
     if reopen:
         appender = Appender(appender.files.copy(), SMALL)
     before, expected = appender.log.size_bytes, appender.read_all()
-    removed = appender.log.retain(90 * 60_000, 40)
+    removed = appender.log.retain(Timeline(90 * 60_000), 40)
     log = appender.log
     assert 0 < log.start_offset <= 30
     assert removed == before - log.size_bytes > 0
@@ -104,7 +105,7 @@ def test_old_segments_of_a_log_are_removed(reopen: bool) -> None:
 
 def test_a_quiet_log_is_emptied_too() -> None:
     appender = filled()
-    appender.log.retain(10**9, 40)
+    appender.log.retain(Timeline(10**9), 40)
     assert appender.log.start_offset == 40
     assert appender.log.size_bytes == 0
     appender.append(make_batch(producer_id=2, base_sequence=0))
@@ -222,7 +223,7 @@ def test_a_long_backlog_is_removed_in_several_turns() -> None:
     for _ in range(150):
         appender.append(make_batch((b"x" * 900,)))
     starts = []
-    while appender.log.retain(1_000, 150):
+    while appender.log.retain(Timeline(1_000), 150):
         starts.append(appender.log.start_offset)
     assert len(starts) > 1
     assert starts[-1] == 149
@@ -255,6 +256,6 @@ def test_retention_goes_on_after_the_disk_was_too_full_for_a_snapshot() -> None:
     before = appender.log.size_bytes
     appender.files.faults.append(Fault("write", "*.producers*", errno.ENOSPC, times=2))
     with pytest.raises(DiskFullError):
-        appender.log.retain(90 * 60_000, 40)
-    appender.log.retain(90 * 60_000, 40)
+        appender.log.retain(Timeline(90 * 60_000), 40)
+    appender.log.retain(Timeline(90 * 60_000), 40)
     assert appender.log.size_bytes < before

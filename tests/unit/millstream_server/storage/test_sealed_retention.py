@@ -5,6 +5,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.model.retention import size_once_sealed
 from tests.fakes.sealing import seal
 from tests.fakes.storage import Appender, make_batch
@@ -51,11 +52,11 @@ def test_retention_deletes_what_its_preview_has_announced(
     log, before = appender.log, appender.log.size_bytes
     limit = kept_records and int(kept_records * before / 60)
     config = replace(log.config, retention_ms=retention_ms, retention_bytes=limit)
-    preview = log.expired(config, 10_000)
+    preview = log.expired(config, Timeline(10_000))
     log.configure(config)
     for _ in range(2):
         retain(appender, now_ms=10_000)
-        assert log.expired(config, 10_000) == (0, 0)
+        assert log.expired(config, Timeline(10_000)) == (0, 0)
         seal(log)
     assert log.start_offset == preview.record_count == start
     assert before - log.size_bytes == pytest.approx(preview.size_bytes, rel=0.1)
@@ -63,7 +64,7 @@ def test_retention_deletes_what_its_preview_has_announced(
 
 def test_a_follower_can_leave_the_size_limit_to_its_leader(appender):
     appender.log.configure(replace(appender.config, retention_bytes=MB))
-    appender.log.retain(10_000, 60, by_size=False)
+    appender.log.retain(Timeline(10_000), 60, by_size=False)
     assert appender.log.start_offset == 0
 
 
@@ -76,7 +77,7 @@ def test_a_backlog_loses_only_the_segments_that_would_not_fit_once_sealed(limit,
         appender.append(make_batch([bytes(100_000)]))
         appender.log.sealer.roll()
     appender.log.configure(replace(appender.config, retention_bytes=limit))
-    appender.log.retain(10_000, 10, lasting_bytes=lasting)
+    appender.log.retain(Timeline(10_000), 10, lasting_bytes=lasting)
     assert appender.log.start_offset == start
 
 
@@ -90,6 +91,6 @@ def test_the_oldest_parts_cover_the_retained_records_up_to_the_high_watermark(ap
     log, record_bytes = appender.log, appender.log.size_bytes / 60
     log.delete_before(5)
     assert log.retention.retained_bytes() == pytest.approx(55 * record_bytes, rel=0.01)
-    parts = log.retention.oldest_parts(100 * MB, int(9.5 * record_bytes), 42)
+    parts = log.retention.oldest_parts(100 * MB, int(9.5 * record_bytes), 42, Timeline(0))
     assert [part.end_offset for part in parts] == [15, 25, 30, 40, 42]
     assert sum(part.size_bytes for part in parts) == pytest.approx(37 * record_bytes, rel=0.01)

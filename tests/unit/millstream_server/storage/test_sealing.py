@@ -7,6 +7,7 @@ from errno import EACCES, ENOSPC
 import pytest
 from msgspec.structs import replace
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.sealing.worker.run import run_job
 from millstream_server.storage.checkpoints.folder_checkpoints import FolderCheckpoints
 from millstream_server.storage.model.config import LogConfig
@@ -217,7 +218,7 @@ def recreate(appender: Appender, *, damaged: bool) -> None:
 
 CHANGES: dict[str, Callable[[Appender], object]] = {
     "delete some": lambda appender: appender.log.delete_before(15),
-    "expire all": lambda appender: appender.log.retain(10**12, 40),
+    "expire all": lambda appender: appender.log.retain(Timeline(10**12), 40),
     "truncate": truncate_and_refill,
     "restart": lambda appender: appender.log.restart(99),
     "recreate": lambda appender: recreate(appender, damaged=False),

@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
+from millstream_metadata.clock.timeline import Timeline
 from tests.fakes.compacting import rows_of
 from tests.fakes.memory_files import MemoryFiles
 from tests.fakes.storage import Appender, make_batch
@@ -135,7 +136,7 @@ def test_frequent_small_trims_are_combined():
 
 def test_a_trim_is_abandoned_when_its_segment_is_deleted():
     appender = filled(5_000_000)
-    appender.log.retain(2000, COUNT)
+    appender.log.retain(Timeline(2000), COUNT)
     assert appender.log.is_trimming
     appender.log.delete_before(COUNT)
     retain(appender)

@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.config import LogConfig
 from tests.fakes.memory_files import MemoryFiles
@@ -85,7 +86,10 @@ def test_a_roll_makes_the_new_file_durable_with_its_first_append() -> None:
             lambda log: log.delete_before(2),
             "save log-points, rename log/0.log, rename log/1.log, save log-epochs",
         ),
-        (lambda log: log.retain(10**6, 4), "save log-points, rename log/0.log, save log-epochs"),
+        (
+            lambda log: log.retain(Timeline(10**6), 4),
+            "save log-points, rename log/0.log, save log-epochs",
+        ),
         (
             lambda log: log.restart(9),
             "save log-points, remove log/4.producers, remove log/2.producers, save log-points,"

@@ -8,6 +8,7 @@ from random import Random
 import pytest
 
 from millstream.record import iterate_frames, parse_header, verify_batch
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.runtime.system.production import (
     SystemClock,
     SystemFiles,
@@ -82,7 +83,7 @@ async def test_reads_are_correct_during_appends_rolls_and_retention(
         staged = log.stage([make_batch((b"%d" % number * 20,))], 1, number)
         writer.submit(log, staged, done)
         if number % 50 == 0:
-            writer.run(log, lambda: log.retain(0, log.written_end_offset), done)
+            writer.run(log, lambda: log.retain(Timeline(0), log.written_end_offset), done)
             writer.run(log, log.flush, done)
         await asyncio.sleep(0)
     idle = loop.create_future()

@@ -2,6 +2,7 @@
 
 import pytest
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.retention import last_append_ms
 from tests.fakes.storage import Appender, make_batch
@@ -19,9 +20,9 @@ def test_the_active_segment_is_rolled_and_deleted_only_after_the_full_retention_
     appender = Appender(config=LogConfig(preallocate_bytes=0, retention_ms=5000))
     appender.append(make_batch(timestamp_ms=1000), now_ms=1000)
     log = appender.log
-    log.retain(6000, 1)
+    log.retain(Timeline(6000), 1)
     assert (log.start_offset, len(log.segments.all)) == (0, 1)
-    log.retain(6001, 1)
+    log.retain(Timeline(6001), 1)
     assert log.start_offset == 1
 
 

@@ -10,6 +10,7 @@ from typing import NamedTuple
 import pytest
 from msgspec.structs import replace
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.checkpoints.producer_snapshot import SNAPSHOT_SUFFIX
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.appends import IncomingBatch
@@ -152,7 +153,7 @@ class World:
         self.log.delete_before(self.random.randint(start, (start + self.high_watermark + 1) // 2))
 
     def retain(self) -> None:
-        self.log.retain(1_000, self.high_watermark)
+        self.log.retain(Timeline(1_000), self.high_watermark)
 
     def compact(self) -> None:
         self.now_ms += 10

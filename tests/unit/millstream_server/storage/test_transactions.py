@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.runtime.system.checkpoint import read_checkpoint
 from millstream_server.storage.batches.kafka_batches import read_header
 from millstream_server.storage.checkpoints.producer_snapshot import decode_snapshot, encode_snapshot
@@ -149,7 +150,7 @@ def test_retention_trims_the_index() -> None:
     appender = Appender(config=replace(CONFIG, retention_bytes=2_000))
     for number in range(100):
         appender.append(transactional(RECORD, 7, number), marker(7, number + 1, committed=False))
-    appender.log.retain(1_000, appender.log.end_offset)
+    appender.log.retain(Timeline(1_000), appender.log.end_offset)
     assert [one.marker_offset for one in appender.log.aborted] == marker_offsets(appender)
     assert 0 < len(appender.log.aborted) < 20
 

@@ -2,9 +2,13 @@
 
 import pytest
 
+from millstream_metadata.clock.timeline import ClockJump, Timeline
 from millstream_server.storage.model.config import LogConfig
+from millstream_server.storage.model.follower import take_frames
+from millstream_server.storage.model.producers import ProducerTable
 from tests.fakes.compacting import compact, keyed_batch, rows_of
-from tests.fakes.storage import Appender
+from tests.fakes.sealing import seal
+from tests.fakes.storage import Appender, begin_epoch, make_batch
 
 NOW_MS = 1_000_000
 AHEAD = pytest.mark.parametrize("ahead_ms", [600_000, 365 * 86_400_000])
@@ -20,7 +24,7 @@ def append(appender, now_ms, value=bytes(600)):
 
 
 def start_at(appender, now_ms):
-    appender.log.retain(now_ms, appender.log.end_offset)
+    appender.log.retain(Timeline(now_ms), appender.log.end_offset)
     return appender.log.start_offset
 
 
@@ -85,3 +89,56 @@ def test_the_largest_compaction_lag_overrides_the_dirty_ratio():
     assert compact(appender, now_ms=NOW_MS + 2000)
     assert not compact(appender, now_ms=NOW_MS + 9000)
     assert [offset for offset, _, _ in rows_of(appender.log)] == [1, 2]
+
+
+DAY_MS = 86_400_000
+# The clock was two days ahead, until it was corrected to NOW_MS.
+CORRECTION = (ClockJump(NOW_MS + 2 * DAY_MS, NOW_MS, -2 * DAY_MS),)
+JUMP = (ClockJump(NOW_MS, NOW_MS + 365 * DAY_MS, 365 * DAY_MS),)
+
+
+@pytest.mark.parametrize("is_sealed", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_records_after_a_jump_back_do_not_expire_with_the_records_before_it(is_sealed):
+    appender = Appender(config=LogConfig(preallocate_bytes=0, retention_ms=DAY_MS))
+    append(appender, NOW_MS + 2 * DAY_MS)
+    append(appender, NOW_MS + DAY_MS // 2)
+    if is_sealed:
+        seal(appender.log)
+    appender.log.retain(Timeline(NOW_MS + DAY_MS + 1, CORRECTION), 2)
+    assert appender.log.start_offset == 1
+
+
+def test_a_follower_appends_the_two_sides_of_a_jump_back_separately():
+    appender = Appender()
+    log = appender.log
+    begin_epoch(appender.directory, log, 1)
+    times_ms = (NOW_MS, NOW_MS - 60_000, NOW_MS - 120_001, NOW_MS)
+    frames = [log.stage([make_batch([b"x"])], 1, time_ms).batches[0].frame for time_ms in times_ms]
+    assert [run.end_offset for run in take_frames(b"".join(frames), 0, 1)] == [2, 4]
+
+
+def test_a_size_limit_applies_although_no_age_is_known():
+    appender = appender_with(retention_ms=1, retention_bytes=1000)
+    for _ in range(4):
+        append(appender, NOW_MS)
+    appender.log.retain(Timeline.unverified(NOW_MS + DAY_MS), 4)
+    assert appender.log.start_offset == 2
+
+
+def test_a_jump_expires_no_tombstone():
+    appender = appender_with(compacted=True, retention_ms=None, tombstone_retention_ms=DAY_MS)
+    append(appender, NOW_MS, None)
+    append(appender, NOW_MS, bytes(1000))
+    assert compact(appender, now_ms=NOW_MS)
+    for days, is_due in ((365, False), (366, True)):
+        now = Timeline(NOW_MS + days * DAY_MS, JUMP)
+        assert bool(appender.log.plan_compaction(now, 2, all_in_sync=True)) == is_due
+
+
+@pytest.mark.parametrize(("jumps", "forgotten"), [(JUMP, []), ((), [1])])
+def test_a_jump_expires_no_producer(jumps, forgotten):
+    table = ProducerTable()
+    now = Timeline(NOW_MS + 365 * DAY_MS, jumps)
+    for producer_id, time_ms in ((1, NOW_MS), (2, now.wall_ms)):
+        table.advance(make_batch([b"x"], producer_id=producer_id).header, producer_id, time_ms)
+    assert table.forget_below(10, DAY_MS, now) == forgotten

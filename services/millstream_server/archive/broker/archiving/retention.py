@@ -54,7 +54,7 @@ class ArchiveRetention:
         local_bytes = self._replica.log.retention.bytes_from(
             pointer.end_offset, lasting_bytes(context.broker, self._replica)
         )
-        limits = config, pointer.size_bytes + local_bytes, context.clock.wall_ms()
+        limits = config, pointer.size_bytes + local_bytes, context.clock.timeline()
         oldest = self._oldest
         if (
             oldest

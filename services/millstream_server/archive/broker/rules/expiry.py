@@ -1,5 +1,6 @@
 """Decides which archived segments retention deletes."""
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.archive.manifests.format import ManifestSpan
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.retention import last_append_ms
@@ -7,12 +8,11 @@ from millstream_server.storage.model.retention import last_append_ms
 
 class SegmentExpiry:
     """Receives a partition's archived segments, the oldest first, and deletes by the same rules as
-    on the disk. ``total_bytes`` counts each record of the log once. ``now_ms`` is wall-clock time.
-    """
+    on the disk. ``total_bytes`` counts each record of the log once."""
 
-    def __init__(self, config: LogConfig, total_bytes: int, now_ms: int) -> None:
+    def __init__(self, config: LogConfig, total_bytes: int, now: Timeline) -> None:
         self._config = config
-        self._now_ms = now_ms
+        self._now = now
         limit = config.retention_bytes
         self._excess_bytes = 0 if limit is None else total_bytes - limit
         self._seen_bytes = 0
@@ -22,12 +22,13 @@ class SegmentExpiry:
     def add(self, span: ManifestSpan) -> bool:
         """Return False if this segment is retained, and therefore all later ones too."""
         config = self._config
-        now_ms = self._now_ms
+        now_ms = self._now.wall_ms
+        appended_ms = self._now.corrected(span.append_timestamp_ms)
         self._seen_bytes += span.size_bytes
-        newest_ms = last_append_ms(span.append_timestamp_ms, span.max_timestamp_ms, config, now_ms)
+        newest_ms = last_append_ms(appended_ms, span.max_timestamp_ms, config, now_ms)
         # A segment from a leader whose clock was ahead expires with a later one (invariant 36,
         # clocks).
-        is_dated = span.append_timestamp_ms <= now_ms
+        is_dated = appended_ms <= now_ms
         is_old = config.retention_ms is not None and newest_ms < now_ms - config.retention_ms
         if (is_dated and is_old) or self._seen_bytes <= self._excess_bytes:
             self.start_offset = span.end_offset

@@ -253,7 +253,8 @@ class BackupDriver:
             RestorableTopic(
                 name=topic.name,
                 size_bytes=sum(backup.size_bytes for backup in topic.partitions),
-                expiry_ms=topic.deleted_ms + self._context.config.backup_retention_ms,
+                expiry_ms=self._clock.timeline().corrected(topic.deleted_ms)
+                + self._context.config.backup_retention_ms,
             )
             for topic in (published.point.topics if published.point else ())
             if topic.deleted_ms is not None

@@ -66,7 +66,7 @@ class PartitionCopier:
         context.pins.forget_drafts()
         plan = CopyPlan(
             sequence=request.sequence,
-            now_ms=request.cut_ms,
+            now=context.broker.clock.timeline().at(request.cut_ms),
             retention_ms=request.retention_ms,
             erasures=await context.broker.erasures.read() if image.backups.erasures else (),
         )

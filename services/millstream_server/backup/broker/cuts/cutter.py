@@ -60,7 +60,7 @@ class ClusterCutter:
     async def take(self, *, is_final: bool) -> Cut:
         """Capture the logs of all available leaders. Raises ServiceError."""
         cut_id = self._random.randbytes(16)
-        cut_ms = self._context.clock.wall_ms()
+        now = self._context.clock.timeline()
         image = await self._cluster.read_barrier()
         check_backups_allowed(image.metadata_version)
         if image.backups.is_importing:
@@ -80,7 +80,7 @@ class ClusterCutter:
         image = replace(image, next_producer_id=self._cluster.image.next_producer_id)
         return await run_job(
             self._context.reads,
-            lambda: describe_cut(cut_id, cut_ms, image, captured, is_final=is_final),
+            lambda: describe_cut(cut_id, now, image, captured, is_final=is_final),
         )
 
     async def renew(self, cut_id: bytes, *, release: bool) -> None:

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from millstream.v1 import monitoring_service_pb2 as pb
 from millstream_metadata.backups import unreported_brokers
+from millstream_metadata.clock.timeline import Timeline
 from millstream_metadata.image import Image
 from millstream_protocol.v1.usage_service_pb2 import BackupReport
 from millstream_server.backup.blockages import is_lost_point_problem, needs_operator
@@ -30,7 +31,7 @@ class BackupFacts(NamedTuple):
     """What one broker knows about the backups. Times are by the wall clock."""
 
     image: Image
-    now_ms: int
+    now: Timeline
     archive_url: str = ""
     interval_ms: int = 0
     #: None unless the continuous backup is on.
@@ -42,21 +43,21 @@ class BackupFacts(NamedTuple):
     @property
     def at_risk_ms(self) -> int | None:
         """The age of the newest complete backup of either kind, or None if there is none."""
-        return max(0, self.now_ms - self.newest_ms) if self.newest_ms else None
+        return max(0, self.now.age_ms(self.newest_ms)) if self.newest_ms else None
 
     @property
     def newest_ms(self) -> int:
         """The time of the newest complete backup of either kind, or 0."""
         separate = (known.cut_ms for known in self.image.backups.destinations.values())
         is_lost = any(is_lost_point_problem(report.error) for report in self.reports)
-        return max((0 if is_lost else self._complete_ms, *separate))
+        return max((0 if is_lost else self._complete_ms, *separate), key=self.now.corrected)
 
     @property
     def is_overdue(self) -> bool:
         """True if the continuous backup has missed more than one round."""
         if self.expected_since_ms is None:
             return False
-        age_ms = self.now_ms - (self._complete_ms or self.expected_since_ms)
+        age_ms = self.now.age_ms(self._complete_ms or self.expected_since_ms)
         return age_ms > max(_OVERDUE_MS_MIN, _OVERDUE_INTERVALS * self.interval_ms)
 
     @property
@@ -183,7 +184,7 @@ def _check_erasures(facts: BackupFacts) -> Iterator[Finding]:
     if not pending:
         return
     oldest = pending[0]
-    age_ms = max(0, facts.now_ms - oldest.created_ms)
+    age_ms = max(0, facts.now.age_ms(oldest.created_ms))
     node_ids = tuple(unreported_brokers(oldest, facts.image.nodes))
     unfinished = nodes_are(node_ids, "broker") if node_ids else "the continuous backup is"
     text = (

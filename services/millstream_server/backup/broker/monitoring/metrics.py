@@ -14,7 +14,7 @@ def backup_facts(context: BrokerContext, progress: BackupProgress) -> BackupFact
     """Return the facts that this broker has without asking the others."""
     return BackupFacts(
         context.cluster.image,
-        context.clock.wall_ms(),
+        context.clock.timeline(),
         context.archiving.url,
         context.config.archive.backup_interval_ms,
         progress.expected_since_ms,
@@ -38,7 +38,7 @@ class BackupMetrics(Collector):
         state = facts.image.backups
         age_ms = facts.at_risk_ms
         if age_ms is None and facts.expected_since_ms is not None:
-            age_ms = max(0, facts.now_ms - facts.expected_since_ms)
+            age_ms = max(0, facts.now.age_ms(facts.expected_since_ms))
         yield GaugeMetricFamily(
             "millstream_backup_age_seconds",
             "Age of the newest complete backup, or else the time for which the first continuous "

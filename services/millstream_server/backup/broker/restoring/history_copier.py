@@ -8,6 +8,7 @@ from contextlib import closing, suppress
 from functools import partial
 from typing import NamedTuple
 
+from millstream_metadata.clock.timeline import went_back
 from millstream_protocol.v1.backup_metadata_pb2 import RestoreSource
 from millstream_server.archive.broker.reading.errors import LostObjectError
 from millstream_server.archive.broker.reading.listing import EntryListing
@@ -108,6 +109,7 @@ class HistoryCopier:
                 isinstance(older.entry, ArchivedSegment)
                 or size_bytes > min(_SEGMENT_BYTES, config.segment_bytes)
                 or age_ms >= config.segment_ms
+                or went_back(older.entry.append_timestamp_ms, parts[-1].entry.append_timestamp_ms)
             ):
                 break
             parts.append(older)

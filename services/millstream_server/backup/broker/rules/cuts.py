@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from millstream_metadata.backup_state import REMEMBERED_TOPICS_MAX
+from millstream_metadata.clock.timeline import Timeline
 from millstream_metadata.export import export_metadata, export_topic
 from millstream_metadata.image import (
     OFFSETS_TOPIC,
@@ -46,7 +47,7 @@ def last_clean_erasure(image: Image) -> int:
 
 def describe_cut(
     cut_id: bytes,
-    cut_ms: int,
+    now: Timeline,
     image: Image,
     captured: Mapping[LogKey, CutPartition],
     *,
@@ -57,7 +58,8 @@ def describe_cut(
     return Cut(
         cut_id=cut_id,
         is_final=is_final,
-        cut_ms=cut_ms,
+        cut_ms=now.wall_ms,
+        clock_jumps=now.jumps,
         cluster_id=image.cluster_id,
         image_version=image.version,
         erasure=image.backups.last_erasure,

@@ -249,6 +249,7 @@ class OffsetRequests:
         without members and offsets. A partition with a pending offset is in use.
         ``retention_minutes`` is the cluster's value, which overrides this node's."""
         retention_ms = (retention_minutes or self._config.offsets_retention_minutes) * 60_000
+        timeline = now.timeline
         changes = GroupResultBuilder(self._state)
         for group in list(self._state.groups.values()):
             subscribed = self.subscribed(group)
@@ -258,7 +259,7 @@ class OffsetRequests:
                 for partition, committed in group.committed_offsets.items()
                 if partition[0] not in subscribed
                 and not group.pending_offsets.of_partition(partition)
-                and is_expired(committed, empty_since_ms, retention_ms, now.wall_ms)
+                and is_expired(committed, empty_since_ms, retention_ms, timeline)
             ]
             for topic_id, number in expired:
                 changes.emit(CommittedOffsetRecord(group.group_id, topic_id, number, None))
@@ -266,7 +267,7 @@ class OffsetRequests:
                 group.metadata is not None
                 and not group.member_count
                 and not group.has_offsets
-                and empty_since_ms + self._config.empty_group_retention_ms <= now.wall_ms
+                and timeline.age_ms(empty_since_ms) >= self._config.empty_group_retention_ms
                 and not self._rebalancer.expects_member(group.group_id, now)
             ):
                 changes.emit(GroupMetadataRecord(group.group_id, None))

@@ -109,7 +109,7 @@ class Rebalancer:
         return (
             history is not None
             and history[-1].reason is AssignmentReason.POLL_INTERVAL_EXCEEDED
-            and now.wall_ms - history[-1].wall_ms < self._config.first_commit_grace_ms
+            and now.timeline.age_ms(history[-1].wall_ms) < self._config.first_commit_grace_ms
         )
 
     def request(

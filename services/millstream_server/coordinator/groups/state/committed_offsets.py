@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from msgspec import Struct
 from msgspec.structs import replace
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.state.records import (
     CommittedOffset,
@@ -248,12 +249,14 @@ def merge(ranges: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
 
 
 def is_expired(
-    committed: CommittedOffset, unused_since_ms: int, retention_ms: int, wall_ms: int
+    committed: CommittedOffset, unused_since_ms: int, retention_ms: int, now: Timeline
 ) -> bool:
     """Return True if a committed offset that no member uses should be deleted. The times are
     wall-clock milliseconds, because they must stay valid after a coordinator failover (invariant
     36, clocks)."""
-    return max(committed.commit_timestamp_ms, unused_since_ms) + retention_ms <= wall_ms
+    return (
+        min(now.age_ms(committed.commit_timestamp_ms), now.age_ms(unused_since_ms)) >= retention_ms
+    )
 
 
 def _clip(commit: OffsetCommit, known: CommittedOffset, bounds: LogBounds | None) -> int:

@@ -14,6 +14,7 @@ from typing import Literal, NamedTuple
 from msgspec import Struct
 from msgspec.structs import replace
 
+from millstream_metadata.clock.timeline import went_back
 from millstream_protocol.v1.standing_scan_pb2 import UntimelyRun
 from millstream_server.search.standing.arrivals.clocks import WrongClock, WrongClocks
 from millstream_server.search.standing.arrivals.ranges import LATE_MS, ArrivalRange
@@ -47,6 +48,13 @@ class TopicArrivalState(Struct, frozen=True, omit_defaults=True):
     clocks: tuple[WrongClock, ...] = ()
     #: The recent backlogs that the rules have judged.
     judged: tuple[ArrivalRange, ...] = ()
+
+    def up_to(self, now_ms: int) -> "TopicArrivalState":
+        """Omit the observations that the cluster has made while its own clock was ahead."""
+        return TopicArrivalState(
+            tuple(clock for clock in self.clocks if not went_back(clock.seen_ms, now_ms)),
+            tuple(lines for lines in self.judged if not went_back(lines.last_arrival_ms, now_ms)),
+        )
 
 
 class ArrivalReport(NamedTuple):

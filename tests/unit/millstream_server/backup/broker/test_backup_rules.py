@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from millstream_metadata.archive import ArchiveState, DeletedTopic
 from millstream_metadata.backup_state import REMEMBERED_TOPICS_MAX, BackupState
+from millstream_metadata.clock.timeline import Timeline
 from millstream_metadata.image import OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, Image
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_server.archive.manifests.format import ObjectRef
@@ -181,6 +182,6 @@ def test_a_cut_lists_deleted_topics_only_while_the_cluster_remembers_all():
         state = BackupState(
             former_topics=(former,) * count, erasures=erasures({"erasure_id": b"e"})
         )
-        cut = cuts.describe_cut(b"", 0, Image(backups=state), {}, is_final=False)
+        cut = cuts.describe_cut(b"", Timeline(0), Image(backups=state), {}, is_final=False)
         assert cut.former_topic_ids == expected
         assert cut.erasure_ids == (b"e",)

@@ -15,6 +15,7 @@ from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.interfaces import FailStop
+from millstream_server.cluster.clock.cluster_clock import ClusterClock
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.session.followed_image import FollowedImage
@@ -132,7 +133,7 @@ async def test_a_session_survives_the_isolation_of_the_node_that_was_followed() 
         view = ClusterView(
             identity(1, alone.port, {"broker"}, b"i" * 16),
             ((METADATA_NODE_ID, cluster.address), (METADATA_NODE_ID + 1, alone.address)),
-            clock=SystemClock(),
+            clock=ClusterClock(SystemClock()),
             random=random.Random(1),
             config=ClusterConfig(
                 session_timeout_ms=6_000, reconnect_ms_min=5, image_age_ms_max=LIMIT_MS

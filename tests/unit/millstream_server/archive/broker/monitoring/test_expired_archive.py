@@ -2,6 +2,7 @@
 
 import pytest
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.archive.broker.monitoring.expired_records import find_expired_end
 from millstream_server.archive.broker.rules.expiry import SegmentExpiry
 from millstream_server.archive.manifests.loader import ManifestLoader
@@ -16,7 +17,7 @@ async def test_a_preview_matches_retention_and_reads_at_most_one_page(setting):
     head = (await ManifestWriter(store).append(20)).head
     assert len(head.pages) > 3
     for limit in range(0, 220, 5):
-        limits = LogConfig(**{setting: limit}), 200, 200
+        limits = LogConfig(**{setting: limit}), 200, Timeline(200)
         deleted = SegmentExpiry(*limits)
         async for segment in ManifestLoader(store).segments(FOLDER, head):
             deleted.add(segment)

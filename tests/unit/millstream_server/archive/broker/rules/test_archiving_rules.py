@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.archive.broker.rules.conflicts import LogHistory, foreign_heads, resolve
 from millstream_server.archive.broker.rules.expiry import SegmentExpiry
 from millstream_server.archive.broker.rules.uploads import ArrivalTimes, upload_start
@@ -70,7 +71,7 @@ def test_resuming_leaves_no_gap_between_the_tiers(local_start, diverges_at, reso
     [((100, 950, 100), 10), ((10**12, 100, 950), 20), ((100, 10**12, 950), 10)],
 )
 def test_a_segment_from_the_future_expires_with_a_later_one(times_ms, start_offset):
-    expiry = SegmentExpiry(LogConfig(retention_ms=100), total_bytes=300, now_ms=1000)
+    expiry = SegmentExpiry(LogConfig(retention_ms=100), total_bytes=300, now=Timeline(1000))
     assert not all(map(expiry.add, entries(*times_ms)))
     assert expiry.start_offset == start_offset
 

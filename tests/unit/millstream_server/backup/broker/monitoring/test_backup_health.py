@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from millstream_metadata.backup_state import BackupState
+from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.shortening import shortened
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_protocol.v1.usage_service_pb2 import BackupReport
@@ -33,7 +34,7 @@ def ago(minutes):
 
 def facts(*reports, since_ms=NOW_MS, **state):
     image = replace(IMAGE, backups=BackupState(**state))
-    return BackupFacts(image, NOW_MS, "file:///a", 2 * MINUTE_MS, since_ms, reports)
+    return BackupFacts(image, Timeline(NOW_MS), "file:///a", 2 * MINUTE_MS, since_ms, reports)
 
 
 def findings(known, may_name=bool):
@@ -109,7 +110,7 @@ def test_only_the_error_of_a_current_replica_blocks_a_restore():
 def test_the_destinations_without_a_url_are_named():
     destinations = {"pager": SimpleNamespace(url=""), "chat": SimpleNamespace(url="entered")}
     image = replace(IMAGE, catalog=replace(IMAGE.catalog, destinations=destinations))
-    text = findings(BackupFacts(image, NOW_MS))["DESTINATION_URL_MISSING"].text
+    text = findings(BackupFacts(image, Timeline(NOW_MS)))["DESTINATION_URL_MISSING"].text
     assert text.startswith("alerts cannot notify pager, because")
 
 

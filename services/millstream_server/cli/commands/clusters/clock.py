@@ -1,0 +1,46 @@
+"""``millstream cluster accept-clock``: accept a jump of the cluster's clock."""
+
+from typing import Annotated
+
+import typer
+
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cluster.clock.health import describe_step
+from millstream_server.runtime.text.time_formats import format_rough_duration
+
+
+def accept(
+    invocation: Invocation,
+    keep_ages: Annotated[
+        bool,
+        typer.Option(
+            "--keep-ages", help="The jump has corrected a wrong clock, so no time has passed."
+        ),
+    ] = False,
+) -> None:
+    """Confirm that the clock is right after a jump.
+
+    Retention ignores a jump of the clock that the cluster cannot verify, such as a downtime of more
+    than four days. This command counts the jump as time that has passed, and so deletes the data
+    that has expired during it. If the clock is wrong, correct it instead.
+    """
+    output = invocation.output
+    with invocation.admin() as admin:
+        jump_ms = admin.accept_clock(validate_only=True)
+        output.show({"jumpMs": jump_ms})
+        if not jump_ms:
+            output.note("the clock has no unexplained jump")
+            return
+        duration = format_rough_duration(abs(jump_ms))
+        effect = "deletes nothing"
+        if jump_ms > 0 and not keep_ages:
+            effect = (
+                f"makes all earlier data {duration} older, and deletes the records and committed "
+                "offsets that then exceed their retention; add --keep-ages if no time has passed"
+            )
+        output.note(f"the clock has jumped {describe_step(jump_ms)}; accepting that {effect}")
+        if invocation.dry_run:
+            return
+        invocation.confirm("Accept the clock?")
+        admin.accept_clock(keep_ages=keep_ages, expected_jump_ms=jump_ms)
+    output.note("the clock is accepted")

@@ -1,0 +1,53 @@
+"""Describes the jumps of the cluster's clock, and the nodes with wrong clocks. It is pure."""
+
+from collections.abc import Iterator
+
+from millstream_metadata.clock.state import ClockState
+from millstream_metadata.clock.timeline import unexplained_ms
+from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
+from millstream_server.runtime.text.time_formats import format_rough_duration, format_timestamp
+
+# How long a jump is mentioned although it needs no action.
+_MENTION_MS = 3_600_000
+
+
+def describe_step(step_ms: int) -> str:
+    """Return words such as ``2d ahead``."""
+    return f"{format_rough_duration(abs(step_ms))} {'ahead' if step_ms > 0 else 'back'}"
+
+
+def clock_findings(state: ClockState, wall_ms: int) -> Iterator[Finding]:
+    """Yield the findings about clocks. ``wall_ms`` is the cluster's current time."""
+    unexplained = [jump for jump in state.jumps if jump.is_unexplained]
+    if unexplained:
+        yield _unexplained_jump(state, unexplained[0].from_ms)
+    elif state.jumps and wall_ms - state.jumps[-1].to_ms < _MENTION_MS:
+        last = state.jumps[-1]
+        text = (
+            f"the clock was corrected from {format_timestamp(last.from_ms)} to "
+            f"{format_timestamp(last.to_ms)}; retention ignores that jump"
+        )
+        yield Finding(FindingCode.CLOCK_CORRECTED, Severity.OK, text)
+    for node_id, error_ms in sorted(state.wrong_clocks_ms.items()):
+        text = (
+            f"the clock of node {node_id} is {format_rough_duration(abs(error_ms))} "
+            f"{'ahead of' if error_ms > 0 else 'behind'} the cluster's; correct it, because the "
+            "node checks the expiry of credentials with its own clock"
+        )
+        yield Finding(
+            FindingCode.NODE_CLOCK_WRONG, Severity.WARNING, text, (node_id,), advisory=True
+        )
+
+
+def _unexplained_jump(state: ClockState, since_ms: int) -> Finding:
+    step = describe_step(unexplained_ms(state.jumps))
+    jump = f"the clock has jumped {step} since {format_timestamp(since_ms)}"
+    if state.probation_end_ms:
+        end = format_timestamp(state.probation_end_ms + state.offset_ms)
+        text = f"{jump}, probably during a pause; retention counts that time from {end} on"
+        return Finding(FindingCode.CLOCK_JUMPED, Severity.OK, text)
+    text = (
+        f"{jump}, and retention ignores that jump; correct the clock, or run "
+        "`millstream cluster accept-clock` if it is right"
+    )
+    return Finding(FindingCode.CLOCK_JUMPED, Severity.WARNING, text, advisory=True)

@@ -1,0 +1,185 @@
+"""A node with every feature that expires something, whose wall clock jumps."""
+
+import time
+from contextlib import ExitStack
+
+import pytest
+
+from millstream import (
+    Admin,
+    AlertRule,
+    InvalidRequestError,
+    NewTopic,
+    OffsetSpec,
+    Producer,
+    QueueConsumer,
+    TopicPartition,
+)
+from millstream.testing import Cluster
+from millstream_server.cli.main import main
+from millstream_server.runtime.system.production import SystemClock
+from tests.waiting import wait_until
+
+DAY_S = 86_400
+YEAR_S = 365 * DAY_S
+
+
+class Server:
+    """The clients keep the right time."""
+
+    def __init__(self, folder, monkeypatch, stack):
+        self.error_s = 0
+        monkeypatch.setattr(
+            SystemClock, "wall_ms", lambda _: int((time.time() + self.error_s) * 1000)
+        )
+        self.cluster = stack.enter_context(
+            Cluster(
+                broker_heartbeat_interval_ms=100,
+                archive_url=f"file://{folder}",
+                archive_upload_ms=100,
+                backup_interval_ms=0,
+                log_seal_ms=100,
+                log_seal_niceness=0,
+                alerts_interval_ms=1000,
+            )
+        )
+        self.address = {"bootstrap_servers": self.cluster.bootstrap_servers}
+        self.admin = stack.enter_context(Admin(**self.address))
+        self.producer = stack.enter_context(Producer(**self.address))
+        self.admin.create_topics([NewTopic("brief", 1, configs={"retention.ms": "200"})])
+
+    def findings(self):
+        findings = self.admin.describe_health().findings
+        return {finding.code: finding for finding in findings if "CLOCK" in finding.code}
+
+    def set_clock(self, error_s):
+        self.error_s = error_s
+        wait_until(lambda: ("CLOCK_JUMPED" in self.findings()) == bool(error_s))
+
+    def write(self, *topics):
+        """The timestamp is old, so only the append time protects the record."""
+        for topic in topics:
+            self.producer.send_and_wait(topic, b"line", partition=0, timestamp_ms=1)
+
+    def count(self, topic):
+        place = TopicPartition(topic, 0)
+        start, end = (
+            self.admin.list_offsets({place: spec})[place].offset
+            for spec in (OffsetSpec.earliest(), OffsetSpec.latest())
+        )
+        return end - start
+
+    def let_retention_run(self):
+        """This also shows that deletion advances with the time that really passes."""
+        self.write("brief")
+        wait_until(lambda: not self.count("brief"))
+
+    def run(self, line):
+        assert main([*line.split(), "-b", self.cluster.bootstrap_servers]) == 0
+
+
+@pytest.fixture
+def server(tmp_path, monkeypatch):
+    with ExitStack() as stack:
+        yield Server(tmp_path, monkeypatch, stack)
+
+
+@pytest.mark.parametrize("error_s", [YEAR_S, -YEAR_S])
+def test_records_offsets_and_backups_expire_by_their_real_ages(server, tmp_path, error_s):
+    admin = server.admin
+
+    def store(name):
+        server.write(name, f"logs.{name}", f"deleted-{name}")
+        admin.alter_group_offsets(name, {TopicPartition(name, 0): 1})
+        wait_until(
+            lambda: admin.describe_topic_usage([f"logs.{name}"]).topics[0].archive.size_bytes
+        )
+        server.run("backup")
+        admin.delete_topics([f"deleted-{name}"])
+        server.run("backup")
+
+    def remaining():
+        server.let_retention_run()
+        server.run("backup")
+        return (
+            sum(map(server.count, ("before", "during", "logs.before", "logs.during"))),
+            len(admin.list_groups()),
+            len(admin.describe_backups().deleted_topics),
+        )
+
+    store("before")
+    server.set_clock(error_s)
+    store("during")
+    assert remaining() == (4, 2, 2)
+    server.set_clock(0)
+    assert server.findings()["CLOCK_CORRECTED"].status == "OK"
+    assert main(["backup", "verify", str(tmp_path)]) == 0
+    server.cluster.advance(6 * DAY_S)
+    assert remaining() == (4, 2, 2)
+    server.cluster.advance(2 * DAY_S)
+    wait_until(lambda: remaining() == (0, 0, 0))
+
+
+def test_a_long_downtime_counts_only_after_the_command_that_health_names(server, capsys):
+    server.write("before")
+    server.cluster.stop(1)
+    server.error_s = 30 * DAY_S
+    server.cluster.restart(1)
+    server.write("during")
+    finding = server.findings()["CLOCK_JUMPED"]
+    assert finding.status == "WARNING"
+    assert "30d ahead" in finding.text
+    assert "`millstream cluster accept-clock`" in finding.text
+    server.run("cluster accept-clock --dry-run")
+    assert "30d older" in capsys.readouterr().err
+    with pytest.raises(InvalidRequestError, match="jumped again"):
+        server.admin.accept_clock(expected_jump_ms=1)
+    server.let_retention_run()
+    assert server.count("before") == 1
+
+    server.run("cluster accept-clock --yes")
+    wait_until(lambda: not server.count("before"))
+    assert (server.count("during"), server.findings()) == (1, {})
+
+
+def test_a_jump_neither_hastens_nor_strands_delayed_jobs(server):
+    server.producer.send("jobs", b"tomorrow", delay="1d").result()
+    with QueueConsumer("jobs", group="workers", **server.address) as queue:
+
+        def receive():
+            (job,) = wait_until(lambda: queue.receive(10, timeout=0.2))
+            return job
+
+        server.set_clock(YEAR_S)
+        # The second sender's clock has jumped too.
+        for delay_s in (0.3, YEAR_S + 0.3):
+            due_ms = int((time.time() + delay_s) * 1000)
+            headers = [("millstream-not-before", str(due_ms).encode())]
+            server.producer.send_and_wait("jobs", b"soon", headers=headers)
+            job = receive()
+            assert job.value == b"soon"
+            job.release(delay=3600) if delay_s < 1 else job.accept()
+        server.set_clock(0)
+        server.cluster.advance(3600)
+        assert receive().value == b"soon"
+        server.cluster.advance(DAY_S)
+        assert receive().value == b"tomorrow"
+
+
+def test_a_rule_fires_during_and_after_a_jump(server):
+    server.write("logs")
+    server.admin.create_alert(
+        AlertRule("errors", ["logs"], "level=error", above=0, group_by=["phase"])
+    )
+
+    def fires(phase):
+        timestamp_ms = SystemClock().wall_ms()
+        server.producer.send_and_wait(
+            "logs", f"level=error phase={phase}", timestamp_ms=timestamp_ms
+        )
+        return phase in str(server.admin.list_alerts())
+
+    for phase, error_s in (("year_later", YEAR_S), ("returned", 0)):
+        server.set_clock(error_s)
+        wait_until(lambda phase=phase: fires(phase), pause_s=0.3)
+    assert "year_later" not in str(server.admin.list_alerts())
