@@ -42,6 +42,8 @@ from tests.simulation.world.world import World, simulation
 
 _SETTLE_S = 30.0
 _DRAIN_S = 120.0
+# With a slow disk and ten locks, a queue finishes about three jobs per second (seed 77756365).
+_DRAIN_S_PER_JOB = 0.5
 # How long a cluster may take to elect its leaders without an operator.
 _UNAIDED_S = 30.0
 _STEP_S = 0.25
@@ -421,13 +423,11 @@ class _Schedule:
         self._until(self._settled, _DRAIN_S, "not-settled")
 
     def _finish_queue(self) -> None:
-        """Wait until the queue has no work, and begin to read its dead letters. The time limit
-        applies to each job, because a slow disk and few locks make a backlog last for minutes."""
+        """Wait until the queue has no work, and begin to read its dead letters."""
         jobs = self._plan.topics[0]
         ends = [self._end_of(jobs.name, number) for number in range(jobs.partitions)]
-        for count in range(1, sum(ends) + 1):
-            self._until(partial(self._queue.has_progressed, count, ends), _DRAIN_S, "queue-stuck")
-        self._until(partial(self._queue.has_finished, ends), _DRAIN_S, "queue-stuck")
+        limit_s = _DRAIN_S + _DRAIN_S_PER_JOB * sum(ends)
+        self._until(partial(self._queue.has_finished, ends), limit_s, "queue-stuck")
         self._until(self._settled, _DRAIN_S, "not-settled")
         self._readers += self._queue.read_dead_letters()
 

@@ -125,10 +125,6 @@ class Queue:
         is_at_end = [position.next_offset for position in positions] == list(ends)
         return is_at_end and not any(state.unfinished_count for state in states)
 
-    def has_progressed(self, count: int, ends: Sequence[int]) -> bool:
-        """Return True if the coordinator has finished at least ``count`` records, or all."""
-        return self.has_finished(ends) or self._counted >= count
-
     def __str__(self) -> str:
         """Describe the unfinished records, for a failure report."""
         return "\n    ".join(
