@@ -11,6 +11,7 @@ from millstream_metadata.local_names import local_names_after
 from millstream_metadata.mappings import updated
 from millstream_metadata.security_state import (
     Acl,
+    ProviderAccount,
     ProviderUser,
     QuotaEntity,
     ScramCredential,
@@ -27,7 +28,15 @@ MEMBERSHIPS_MAX = 250_000
 
 
 def changed(state: SecurityState, change: pb.ChangeSecurity) -> SecurityState:
-    """Return the state after a change. Raises ServiceError if it has too many items."""
+    """Return the state after a change. Raises ServiceError if it has too many items, or binds
+    a name that is taken."""
+    accounts = {account.name: _account_of(account) for account in change.provider_accounts}
+    # Two first logins can race on different brokers.
+    if any(map(state.is_bound_to_another, accounts.values())):
+        raise ServiceError(Reason.INVALID_REQUEST, "the user name belongs to another account")
+    removed_token_ids = list(change.removed_token_ids)
+    if change.removed_provider_accounts:
+        removed_token_ids += state.session_ids(set(change.removed_provider_accounts))
     acls = state.acls
     if change.acls or change.removed_acls:
         acls = acls.difference(map(acl_of, change.removed_acls)).union(map(acl_of, change.acls))
@@ -45,7 +54,7 @@ def changed(state: SecurityState, change: pb.ChangeSecurity) -> SecurityState:
         ),
         updated(
             state.tokens,
-            change.removed_token_ids,
+            removed_token_ids,
             {token.token.token_id: _token_of(token) for token in change.tokens},
         ),
         acls,
@@ -63,12 +72,14 @@ def changed(state: SecurityState, change: pb.ChangeSecurity) -> SecurityState:
             {user.name: _provider_user_of(user) for user in change.provider_users},
         ),
         local_names_after(state, change, acls),
+        updated(state.provider_accounts, change.removed_provider_accounts, accounts),
     )
     _check_count("SCRAM credentials", after.credentials)
     _check_count("API tokens", after.tokens)
     _check_count("ACLs", after.acls)
     _check_count("quota limits", after.quotas)
     _check_count("users of the identity provider", after.provider_users)
+    _check_count("bound names: release some with `millstream user unbind`", after.provider_accounts)
     if change.provider_users:
         _check_memberships(after)
     return after
@@ -93,6 +104,10 @@ def snapshot_of(state: SecurityState) -> pb.ChangeSecurity:
             for name in sorted(state.provider_users)
         ],
         local_names=sorted(state.local_names),
+        provider_accounts=[
+            account_message(state.provider_accounts[name])
+            for name in sorted(state.provider_accounts)
+        ],
     )
 
 
@@ -164,6 +179,21 @@ def provider_user_message(user: ProviderUser) -> public.ProviderUser:
         confirmed_at_ms=user.confirmed_at_ms,
         expires_at_ms=user.expires_at_ms,
     )
+
+
+def account_message(account: ProviderAccount) -> public.ProviderAccount:
+    """Convert an account at the identity provider to its message."""
+    return public.ProviderAccount(
+        name=account.name,
+        issuer=account.issuer,
+        subject=account.subject,
+        display_name=account.display_name,
+    )
+
+
+def _account_of(message: public.ProviderAccount) -> ProviderAccount:
+    issuer = sys.intern(message.issuer)
+    return ProviderAccount(message.name, issuer, message.subject, message.display_name)
 
 
 def _provider_user_of(message: public.ProviderUser) -> ProviderUser:

@@ -1,6 +1,6 @@
 """The security part of the image, as immutable values."""
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import NamedTuple
 
 from msgspec import Struct, field
@@ -45,6 +45,25 @@ class ProviderUser(Struct, frozen=True):
     confirmed_at_ms: int
     expires_at_ms: int
 
+    @property
+    def is_suspended(self) -> bool:
+        """True if the user's latest login had no usable groups."""
+        return self.expires_at_ms == 0
+
+
+class ProviderAccount(Struct, frozen=True):
+    """The account that has a user name. ``millstream.v1.ProviderAccount`` describes the fields."""
+
+    name: str
+    issuer: str
+    subject: str
+    display_name: str = ""
+
+    @property
+    def account_id(self) -> tuple[str, str]:
+        """The only claims that identify a person (OpenID Connect Core 1.0, section 5.7)."""
+        return self.issuer, self.subject
+
 
 class Acl(NamedTuple):
     """A rule in Kafka's ACL model. ``millstream.v1.Acl`` describes the fields."""
@@ -82,6 +101,8 @@ class SecurityState(Struct, frozen=True):
     provider_users: Mapping[str, ProviderUser] = field(default_factory=dict)
     # The names that ACLs still have of deleted users, and of the users of client certificates.
     local_names: frozenset[str] = frozenset()
+    # By name. They do not expire, because a name's ACLs, rules and dashboards do not either.
+    provider_accounts: Mapping[str, ProviderAccount] = field(default_factory=dict)
 
     def has_password(self, user: str) -> bool:
         """Return True if the user has a credential for any mechanism."""
@@ -92,3 +113,21 @@ class SecurityState(Struct, frozen=True):
         """Return the stored groups of a provider's user, or None if they are unknown or expired."""
         known = self.provider_users.get(user)
         return known.groups if known is not None and now_ms < known.expires_at_ms else None
+
+    def is_provider_user(self, user: str) -> bool:
+        """Return True if the name is bound to an account at the provider, or has stored groups."""
+        return user in self.provider_accounts or user in self.provider_users
+
+    def names_of(self, account: ProviderAccount) -> set[str]:
+        """Return all names that are bound to an account."""
+        accounts = self.provider_accounts.values()
+        return {bound.name for bound in accounts if bound.account_id == account.account_id}
+
+    def is_bound_to_another(self, account: ProviderAccount) -> bool:
+        """Return True if the account's name belongs to another account."""
+        return self.provider_accounts.get(account.name, account).account_id != account.account_id
+
+    def session_ids(self, users: Container[str]) -> list[str]:
+        """Return the sorted ids of these users' sessions."""
+        sessions = (token for token in self.tokens.values() if token.single_sign_on)
+        return sorted(session.token_id for session in sessions if session.user in users)

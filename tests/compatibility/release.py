@@ -39,6 +39,7 @@ from tests.compatibility.stored_sealed import store_sealed
 from tests.compatibility.stored_security import jwt_settings, store_security
 from tests.compatibility.stored_transactions import store_transactions
 from tests.compatibility.surface import describe
+from tests.fakes.scripted_provider import ScriptedProvider
 from tests.repository import ROOT
 from tests.waiting import wait_until
 
@@ -81,7 +82,7 @@ def store_membership(address: str) -> None:
         admin.move_voter(1, address)
 
 
-def keep(name: str, working: Path) -> None:
+def keep(name: str, working: Path, provider: ScriptedProvider) -> None:
     """Save a snapshot of this tree under a new name."""
     (working / "archive").mkdir(parents=True)
     ports = ReservedPorts()
@@ -98,7 +99,7 @@ def keep(name: str, working: Path) -> None:
         log_retention_check_interval_ms=1000,
         archive_upload_ms=100,
         **archive_settings(working),
-        **jwt_settings(working),
+        **jwt_settings(working, provider),
     )
     node.start()
     try:
@@ -115,7 +116,7 @@ def keep(name: str, working: Path) -> None:
         store_sealed(node.address, stored)
         store_pushed(node.address, stored)
         store_archive(node.address, working, stored)
-        store_security(node.address, stored)
+        store_security(node.address, stored, provider)
         store_alerts(node.address, stored)
         store_dashboards(node.address, stored)
         stored["remembers_retention"] = True
@@ -144,5 +145,5 @@ def keep(name: str, working: Path) -> None:
 
 
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as temporary:
-        keep(sys.argv[1], Path(temporary) / "node")
+    with tempfile.TemporaryDirectory() as temporary, ScriptedProvider() as scripted:
+        keep(sys.argv[1], Path(temporary) / "node", scripted)

@@ -1,4 +1,4 @@
-"""Stores a user, a token, ACLs, a quota and a user's groups, and reads them back."""
+"""Stores a user, a token, ACLs, a quota, a user's groups and accounts, and reads them back."""
 
 import base64
 
@@ -7,37 +7,48 @@ from google.protobuf.json_format import MessageToDict
 
 from millstream import Admin, AlertRule
 from millstream.v1 import security_service_pb2 as pb
-from tests.fakes.identity_provider import AUDIENCE, ISSUER, Signer, jwks_of
-from tests.security.secured import Client, acl
+from tests.fakes.identity_provider import AUDIENCE, Signer, jwks_of
+from tests.security.secured import Client, acl, error_from
+from tests.security.sign_on import finish_request
 
 _USER, _PASSWORD = "kept", "pässword"
 _SIGNER = Signer("stored")
 
 
-def jwt_settings(folder):
-    """Return the settings of a node on which ``store_security`` can log in with a JWT."""
+def jwt_settings(folder, provider):
+    """Return the settings of a node on which ``store_security`` can log in with a JWT, and at
+    a ``ScriptedProvider``."""
     folder.mkdir(parents=True, exist_ok=True)
     (folder / "jwks.json").write_bytes(jwks_of(_SIGNER.jwk))
     return {
         "authentication_mode": "optional",
         "jwt_jwks_file": str(folder / "jwks.json"),
-        "jwt_issuer": ISSUER,
+        "jwt_issuer": provider.issuer,
+        "sso_client_id": "stored",
+        "console_enable": True,
         "jwt_audience": AUDIENCE,
         "jwt_groups_claim": "groups",
     }
 
 
-def _store_user_groups(address):
+def _store_user_groups(address, provider):
     """Storing a rule with a JWT also stores the owner's groups, which outlive the rule."""
-    token = _SIGNER.sign(sub="member", groups=["/Läden/Shop Team", "b"])
+    token = _SIGNER.sign(iss=provider.issuer, sub="member", groups=["/Läden/Shop Team", "b"])
     with Admin(bootstrap_servers=address, token=token) as admin:
         admin.apply_alerts([AlertRule("of-a-member", "plain", above=1_000_000)])
         admin.delete_alert("of-a-member")
 
 
-def store_security(address, stored):
-    _store_user_groups(address)
+def _store_suspended_account(login, provider):
+    login.FinishLogin(finish_request(login, provider, "bound"))
+    without_groups = finish_request(login, provider, "bound", groups=None)
+    assert error_from(lambda: login.FinishLogin(without_groups))
+
+
+def store_security(address, stored, provider):
+    _store_user_groups(address, provider)
     with grpc.insecure_channel(address) as channel:
+        _store_suspended_account(Client(channel).login, provider)
         security = Client(channel).security
         security.AlterUser(pb.AlterUserRequest(name=_USER, password=_PASSWORD))
         token = security.CreateToken(pb.CreateTokenRequest(user=_USER, description="ü")).secret

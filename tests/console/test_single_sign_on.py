@@ -12,8 +12,9 @@ from playwright.sync_api import expect
 from millstream.v1 import security_service_pb2 as pb
 from millstream_protocol.errors import Reason
 from tests.console.pages import button, field, rows, sign_in, visit
-from tests.fakes.oidc_provider import cluster_with_single_sign_on, oidc_provider
+from tests.fakes.oidc_provider import oidc_provider
 from tests.security.secured import TIMEOUT_S, error_from
+from tests.security.sign_on import cluster_with_single_sign_on
 from tests.waiting import wait_until
 
 SINGLE_SIGN_ON = "Continue with single sign-on"
@@ -106,6 +107,29 @@ def test_a_user_logs_in_sees_only_the_groups_topics_and_signs_out(page, secured)
     assert error.reason is Reason.UNAUTHENTICATED
 
 
+def test_a_user_switches_accounts_although_the_provider_remembers_the_first(page):
+    log_in(page, "alice")
+    button(page, "Sign out").click()
+    button(page, "Use another account").click()
+    enter_account(page, "bob")
+    expect(page.get_by_role("banner")).to_contain_text("bob@example.com")
+
+
+def test_a_token_for_a_colleague_is_rejected_and_grants_nothing(page, secured):
+    log_in(page, "alice")
+    button(page, "Sign out").click()
+    sign_in(page, secured.admin_token)
+    visit(page, "access", tab="tokens")
+    button(page, "Create a token").click()
+    field(page, "User").fill("alice@example.com")
+    expect(page.get_by_role("dialog")).to_contain_text("cannot use single sign-on")
+    field(page, "Read topics").fill("payroll")
+    button(page, "Create the token").click()
+    expect(page.get_by_role("dialog")).to_contain_text("would lock the user out")
+    request = pb.ListAclsRequest(filter={"principal": "User:alice@example.com"})
+    assert not secured.admin.security.ListAcls(request).acls
+
+
 @full
 def test_the_callback_may_reach_another_broker(page, secured):
     first, second = secured.addresses
@@ -170,13 +194,12 @@ def test_a_wrong_id_token_is_rejected(page, provider, claims, message):
     expect_rejection(page, message)
 
 
-@full
 @pytest.mark.parametrize(
     ("parameter", "message"),
     [
         ("state", "not started in this tab"),
-        ("nonce", "nonce belongs to another login"),
-        ("code_challenge", "invalid_grant"),
+        pytest.param("nonce", "nonce belongs to another login", marks=full),
+        pytest.param("code_challenge", "invalid_grant", marks=full),
     ],
 )
 def test_a_response_for_another_login_is_rejected(page, provider, parameter, message):
@@ -185,7 +208,6 @@ def test_a_response_for_another_login_is_rejected(page, provider, parameter, mes
     expect_rejection(page, message)
 
 
-@full
 def test_a_code_works_only_once(page):
     with page.expect_request(re.compile(r"/\?code=")) as callback:
         open_provider(page)
@@ -214,7 +236,6 @@ def test_a_login_cannot_return_to_a_foreign_address(page, secured):
     expect_rejection(page, "not a known address of the console")
 
 
-@full
 def test_a_view_that_looks_like_a_foreign_address_stays_in_the_console(page, secured):
     open_provider(page, "/foreign.invalid/")
     enter_account(page, "alice")
@@ -261,8 +282,7 @@ def test_a_new_login_after_the_end_of_a_session_returns_to_the_same_view(page, s
     assert page.url == view
 
 
-@full
-@pytest.mark.parametrize("over_ssh", [False, True])
+@pytest.mark.parametrize("over_ssh", [False, pytest.param(True, marks=full)])
 def test_the_console_passes_a_login_on_to_the_command(page, secured, tmp_path, over_ssh):
     environment = os.environ | {
         "XDG_STATE_HOME": str(tmp_path),

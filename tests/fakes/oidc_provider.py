@@ -7,7 +7,7 @@ from pathlib import Path
 import httpx
 
 from tests.programs import node_with
-from tests.security.secured import TIMEOUT_S, acl, secured_cluster
+from tests.security.secured import TIMEOUT_S
 
 MANY_GROUPS = [f"{number:08}-1111-2222-3333-444444444444" for number in range(499)]
 
@@ -18,9 +18,7 @@ def _account(name, **claims):
 
 _DEFAULTS = {
     "accounts": {
-        **{name: _account(name, groups=["shop"]) for name in ("alice", "later", "former", "root")},
-        "local": _account("local", groups=["shop"]),
-        "mover": _account("mover", groups=["shop"]),
+        **{name: _account(name, groups=["shop"]) for name in ("alice", "bob", "local")},
         "many": _account("many", groups=[*MANY_GROUPS, "shop"]),
         "groupless": _account("groupless"),
         "unverified": _account("unverified", groups=["shop"], email_verified=False),
@@ -44,6 +42,9 @@ class OidcProvider:
         url = f"{self.issuer}/settings"
         httpx.post(url, json=settings, trust_env=False, timeout=TIMEOUT_S).raise_for_status()
 
+    def register(self, redirect_uris):
+        self.change(redirectUris=redirect_uris, **_DEFAULTS)
+
     def reset(self):
         self.change(**_DEFAULTS)
 
@@ -63,26 +64,3 @@ def oidc_provider():
         command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as node:
         yield OidcProvider(node.stdout.readline().strip())
-
-
-@contextmanager
-def cluster_with_single_sign_on(folder, provider, brokers=1, config=None):
-    """Run a secured cluster with two topics, of which the group ``shop`` may read one."""
-    (folder / "client.secret").write_text("a secret:+/\n")
-    settings = {
-        "console.enable": True,
-        "jwt.issuer": provider.issuer,
-        "jwt.principal.claim": "email",
-        "jwt.groups.claim": "groups",
-        "sso.client.id": "millstream",
-        "sso.client.secret.file": str(folder / "client.secret"),
-    }
-    with secured_cluster(folder, brokers, settings | (config or {})) as secured:
-        provider.change(redirectUris=[f"http://{one}/" for one in secured.addresses], **_DEFAULTS)
-        secured.create_topic("logs.shop")
-        secured.create_topic("payroll")
-        for_group = acl("", "READ", "topic:logs.shop")
-        for_group.principal = "Group:shop"
-        secured.add_acls(for_group)
-        secured.set_password("local@example.com", "correct horse")
-        yield secured

@@ -4,7 +4,6 @@ import re
 
 import confluent_kafka
 import pytest
-from structlog.testing import CapturingLogger
 
 from millstream.v1 import security_service_pb2 as pb
 from tests.security.kafka_clients import confluent_settings
@@ -18,17 +17,6 @@ WHO = pb.DescribeCallerRequest()
 def secured(tmp_path_factory):
     with secured_cluster(tmp_path_factory.mktemp("audit")) as running:
         yield running
-
-
-@pytest.fixture
-def lines(monkeypatch):
-    """A function that returns the lines that have these fields."""
-    log = CapturingLogger()
-    for module in ("runtime.rpc.audit", "security.audit", "security.quotas.reports"):
-        monkeypatch.setattr(f"millstream_server.{module}._log", log)
-    return lambda **fields: [
-        one.kwargs for one in log.calls if fields.items() <= one.kwargs.items()
-    ]
 
 
 def test_the_lines_about_a_token_connect_its_id_and_user_without_the_secret(secured, lines):

@@ -149,6 +149,7 @@ CASES = {
     "ReadCapturedLog": ({}, ALTER_CLUSTER),
     "AlterUser": ({}, ALTER_CLUSTER),
     "DeleteUser": ({}, ALTER_CLUSTER),
+    "UnbindUsers": ({}, ALTER_CLUSTER),
     "ListUsers": ({}, SEE_CLUSTER),
     "CreateToken": ({}, ALTER_CLUSTER),
     "RevokeToken": ({}, ALTER_CLUSTER),

@@ -6,7 +6,7 @@ import stat
 import subprocess
 import sys
 from contextlib import ExitStack
-from urllib.parse import parse_qs, urlsplit
+from urllib.parse import urlsplit
 
 import pytest
 import trustme
@@ -19,20 +19,30 @@ from millstream_protocol.errors import Reason
 from millstream_server.cli.invocation.invocation import properties_of
 from millstream_server.cli.invocation.sessions import session_file
 from tests.fakes.identity_provider import Provider, Signer
-from tests.fakes.oidc_provider import cluster_with_single_sign_on, oidc_provider
+from tests.fakes.oidc_provider import oidc_provider
+from tests.fakes.scripted_provider import ScriptedProvider
 from tests.security.secured import TIMEOUT_S, acl, error_from, secured_cluster
+from tests.security.sign_on import (
+    STATE,
+    caller_of,
+    cluster_with_single_sign_on,
+    command_output,
+    failed_login,
+    finish_request,
+    log_in,
+    may_read,
+    rejection_of,
+)
+from tests.suites import cases
 from tests.waiting import wait_until
-
-pytestmark = pytest.mark.full
 
 SIGNER = Signer("key")
 AUDIENCE = "programs"
-STATE = "s" * 16
 
 
 @pytest.fixture(scope="module")
 def provider():
-    with oidc_provider() as one:
+    with ScriptedProvider() as one:
         yield one
 
 
@@ -49,38 +59,141 @@ def secured(tmp_path_factory, provider):
             yield one
 
 
-def log_in(secured, provider, account):
-    """Return the secret of a new session."""
-    service = secured.client().login
-    begun = service.BeginLogin(pb.BeginLoginRequest(state=STATE))
-    [code] = parse_qs(urlsplit(provider.log_in(begun.authorization_url, account)).query)["code"]
-    request = pb.FinishLoginRequest(
-        code=code, redirect_uri=begun.redirect_uri, code_verifier=begun.code_verifier
-    )
-    return service.FinishLogin(request).secret
-
-
-def rejection_of(secured, token):
-    """Return the message with which a token is rejected, or the empty string."""
-    describe = secured.client(token).security.DescribeCaller
-    error = error_from(lambda: describe(security_pb.DescribeCallerRequest()))
-    return error.message if error else ""
-
-
 def jwt_of(provider, name, **claims):
-    claims = {"aud": AUDIENCE, "email_verified": True, "groups": [], **claims}
+    claims = {"aud": AUDIENCE, "sub": name, "email_verified": True, "groups": [], **claims}
     return SIGNER.sign(iss=provider.issuer, email=f"{name}@example.com", **claims)
 
 
-def test_a_local_user_who_is_created_later_ends_the_sessions_and_jwts_of_that_name(
-    secured, provider
-):
-    credentials = log_in(secured, provider, "later"), jwt_of(provider, "later")
-    assert [rejection_of(secured, one) for one in credentials] == ["", ""]
-    local_token = secured.token("later@example.com")
-    for credential in credentials:
-        assert "belongs to a local user with an API token" in rejection_of(secured, credential)
-    assert rejection_of(secured, local_token) == ""
+def test_a_local_user_who_is_created_later_closes_the_name_to_the_provider(secured, provider):
+    token = jwt_of(provider, "later")
+    assert rejection_of(secured, token) == ""
+    assert "cannot use single sign-on" in command_output(secured, "token create later@example.com")
+    assert "belongs to a local user with an API token" in rejection_of(secured, token)
+    assert "belongs to a local user with an API token" in failed_login(secured, provider, "later")
+    assert "belongs to a local user with a password" in failed_login(secured, provider, "local")
+
+
+@pytest.mark.parametrize("command", ["token create", "user create --generate"])
+def test_a_credential_that_would_lock_a_colleague_out_is_rejected(secured, provider, command):
+    session = log_in(secured, provider, "bob")
+    line = f"{command} bob@example.com --read payroll"
+    assert "'bob-script'" in command_output(secured, line, exit_code=2)
+    assert not may_read(secured, session, "payroll")
+
+
+def test_a_user_of_the_provider_can_become_local_on_purpose(secured, provider):
+    log_in(secured, provider, "convert")
+    command_output(secured, "user delete convert@example.com --yes")
+    command_output(secured, "user unbind convert@example.com --yes")
+    assert rejection_of(secured, secured.token("convert@example.com")) == ""
+
+
+@pytest.mark.parametrize(
+    ("response", "message"),
+    [
+        ({"signer": Signer("provider")}, "signature is wrong"),
+        ({"nonce": "another"}, "nonce belongs to another login"),
+        ({"aud": "another"}, "another audience"),
+        ({"iss": "https://issuer.invalid"}, "does not match jwt.issuer"),
+        ({"exp": 1}, "has expired"),
+        ({"sub": "s" * 256}, "'sub' is missing or invalid"),
+        ({"email_verified": False}, "is a verified address"),
+        (
+            {
+                "email_verified": False,
+                "userinfo": {"email": "alice@example.com", "email_verified": True},
+            },
+            "is a verified address",
+        ),
+        (
+            {
+                "email_verified": None,
+                "userinfo": {"email": "other@example.com", "email_verified": True},
+            },
+            "is a verified address",
+        ),
+        ({"groups": None, "userinfo": {"sub": "root", "groups": ["admins"]}}, "another user"),
+    ],
+)
+def test_a_wrong_response_of_the_provider_is_rejected(secured, provider, response, message):
+    assert message in failed_login(secured, provider, "alice", **response)
+
+
+def test_userinfo_adds_missing_claims_but_replaces_none(secured, provider):
+    userinfo = {"email": "other@example.com", "groups": ["added"]}
+    caller = caller_of(secured, log_in(secured, provider, "alice", groups=None, userinfo=userinfo))
+    assert (caller.principal, caller.user_groups) == ("User:alice@example.com", ["added"])
+
+
+def test_a_code_works_once_and_only_with_its_own_verifier(secured, provider):
+    service = secured.client().login
+    first, second = (finish_request(service, provider, "alice") for _ in range(2))
+    second.code_verifier = first.code_verifier
+    assert "invalid_grant" in error_from(lambda: service.FinishLogin(second)).message
+    assert service.FinishLogin(first).secret
+    assert "invalid_grant" in error_from(lambda: service.FinishLogin(first)).message
+
+
+@pytest.mark.parametrize(
+    ("method", "field", "value", "message"),
+    [
+        ("BeginLogin", "state", "short", "state: must match"),
+        ("BeginLogin", "redirect_uri", "https://foreign.invalid/", "not a known address"),
+        ("FinishLogin", "redirect_uri", "https://foreign.invalid/", "not a known address"),
+        ("FinishLogin", "code_verifier", "short", "code_verifier: must match"),
+        ("FinishLogin", "code", "a\nb", "code: must match"),
+    ],
+)
+def test_an_unsafe_field_of_a_login_is_rejected(secured, method, field, value, message):
+    request = {
+        "BeginLogin": pb.BeginLoginRequest(state=STATE),
+        "FinishLogin": pb.FinishLoginRequest(code="c", code_verifier="v" * 43),
+    }[method]
+    setattr(request, field, value)
+    assert message in error_from(lambda: getattr(secured.client().login, method)(request)).message
+
+
+def test_a_login_from_another_host_needs_tls(secured, provider, monkeypatch):
+    service = secured.client().login
+    request = finish_request(service, provider, "alice")
+    module = "millstream_server.security.authentication.authenticator"
+    monkeypatch.setattr(f"{module}.is_loopback", lambda host: False)
+    assert "need TLS" in error_from(lambda: service.FinishLogin(request)).message
+    assert "need TLS" in failed_login(secured, provider, "alice")
+
+
+def test_the_command_starts_no_login_without_tls(secured, monkeypatch):
+    module = "millstream_server.cli.commands.login.commands"
+    monkeypatch.setattr(f"{module}.is_loopback", lambda host: False)
+    assert "a session needs TLS" in command_output(secured, "login --no-browser", exit_code=2)
+
+
+def test_the_command_opens_only_a_protected_url(secured, monkeypatch):
+    begun = pb.BeginLoginResponse(authorization_url="file:///program")
+    monkeypatch.setattr("millstream_server.cli.admin.login_calls.call", lambda *_: begun)
+    assert "without an https URL" in command_output(secured, "login --no-browser", exit_code=1)
+
+
+def test_ending_a_session_revokes_no_other_kind_of_token(secured):
+    token = secured.token("program")
+    secured.client(token).login.EndSession(pb.EndSessionRequest())
+    assert rejection_of(secured, token) == ""
+
+
+def test_a_jwt_cannot_use_the_name_of_another_account(secured, provider):
+    log_in(secured, provider, "alice")
+    assert rejection_of(secured, jwt_of(provider, "alice")) == ""
+    from_okta = jwt_of(provider, "alice", sub="alice@example.com", uid="alice")
+    assert rejection_of(secured, from_okta) == ""
+    for claims in ({"sub": "other"}, {"sub": None}, {"sub": "other", "uid": "alice"}):
+        assert "another account" in rejection_of(secured, jwt_of(provider, "alice", **claims))
+
+
+def test_a_jwt_with_another_spelling_does_not_escape_a_denial(secured, provider):
+    token = jwt_of(provider, "EVE", groups=["shop"])
+    assert may_read(secured, token, "logs.shop")
+    secured.add_acls(acl("eve@example.com", "READ", "topic:logs.shop", deny=True))
+    assert not may_read(secured, token, "logs.shop")
 
 
 def test_fewer_groups_apply_at_once_to_an_open_session_and_a_deletion_ends_it(secured, provider):
@@ -125,11 +238,7 @@ def test_the_providers_user_cannot_be_a_super_user(secured, provider):
 
 @pytest.mark.parametrize("name", ["millstream-admin", "millstream-node", "ANONYMOUS"])
 def test_the_providers_user_cannot_have_a_built_in_name(secured, provider, name):
-    provider.change(forgedClaims={"email": name})
-    try:
-        assert "is reserved" in error_from(lambda: log_in(secured, provider, "alice")).message
-    finally:
-        provider.reset()
+    assert "is reserved" in failed_login(secured, provider, "alice", email=name)
 
 
 def test_a_jwt_needs_a_verified_address_and_the_audience_of_programs(secured, provider):
@@ -155,11 +264,12 @@ def test_the_commands_use_a_session_until_it_ends(secured, provider, tmp_path, m
         result = subprocess.run([*command, *arguments], capture_output=True, text=True, check=False)
         return result.stdout + result.stderr
 
-    def run_login(edit=str):
+    def run_login(edit=str, account="alice", options=()):
         pipes = {"stdin": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
-        with subprocess.Popen([*command, "login", "--no-browser"], **pipes) as login:
+        with subprocess.Popen([*command, "login", "--no-browser", *options], **pipes) as login:
             url = next(line for line in login.stderr if line.startswith("http")).strip()
-            return login.communicate(edit(provider.log_in(url, "alice")), TIMEOUT_S)[1]
+            assert ("prompt=login" in url) == bool(options)
+            return login.communicate(edit(provider.log_in(url, account)), TIMEOUT_S)[1]
 
     assert "does not belong to this login" in run_login(lambda url: url.replace("command", "x"))
     assert not path.exists()
@@ -170,6 +280,9 @@ def test_the_commands_use_a_session_until_it_ends(secured, provider, tmp_path, m
     assert properties_of(own, environment)["token.file"] == str(path)
     assert "token.file" not in properties_of({"bootstrap_servers": ["other:1"]}, environment)
     assert "token.file" not in properties_of(own, environment | {"MILLSTREAM_TOKEN": "explicit"})
+    previous = path.read_text()
+    assert "as bob@example.com" in run_login(account="bob", options=["--switch-account"])
+    assert "revoked" in rejection_of(secured, previous)
     secret = path.read_text()
     assert "logged out" in run("logout")
     assert not path.exists()
@@ -179,6 +292,7 @@ def test_the_commands_use_a_session_until_it_ends(secured, provider, tmp_path, m
     assert "logged out" in run("logout")
 
 
+@pytest.mark.full
 def test_a_login_works_without_the_first_broker_and_serves_each_of_the_others(
     tmp_path, monkeypatch
 ):
@@ -203,10 +317,13 @@ def test_a_login_works_without_the_first_broker_and_serves_each_of_the_others(
         assert not list((tmp_path / "millstream" / "sessions").iterdir())
 
 
-def test_a_public_client_gets_sessions_that_expire_and_are_no_jwts(tmp_path):
+@pytest.mark.parametrize(
+    "start_provider", cases([ScriptedProvider, oidc_provider], default=[ScriptedProvider])
+)
+def test_a_public_client_gets_sessions_that_expire_and_are_no_jwts(tmp_path, start_provider):
     config = {"sso.client.id": "public", "sso.client.secret.file": "", "sso.session.ms": "1s"}
     with (
-        oidc_provider() as provider,
+        start_provider() as provider,
         cluster_with_single_sign_on(tmp_path, provider, 1, config) as secured,
     ):
         session = log_in(secured, provider, "alice")
@@ -251,16 +368,3 @@ def test_logins_trust_the_configured_ca_and_are_limited(begin_with, tmp_path):
     begin = begin_with({"jwt.jwks.ca.file": str(tmp_path / "ca.pem")})
     assert begin() is None
     assert "too many logins" in next(filter(None, (begin() for _ in range(10_000)))).message
-
-
-@pytest.mark.parametrize(
-    ("change", "message"),
-    [
-        ({"issuer": "https://issuer.invalid"}, "names its issuer 'https://issuer.invalid'"),
-        ({"authorization_endpoint": "javascript:void(0)"}, "must be an https URL"),
-        ({"jwks_uri": None}, "metadata is invalid"),
-    ],
-)
-def test_unusable_metadata_is_reported(begin_with, metadata_server, tmp_path, change, message):
-    metadata_server.body = json.dumps(metadata_server.metadata | change).encode()
-    assert message in begin_with({"jwt.jwks.ca.file": str(tmp_path / "ca.pem")})().message

@@ -18,6 +18,7 @@ from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import (
     COMMAND_VERSIONS,
     FIRST_VERSION,
+    IDENTITY_VERSION,
     LATEST_VERSION,
     LOG_TOPICS_VERSION,
     SINGLE_SIGN_ON_VERSION,
@@ -113,6 +114,9 @@ def check_proposable(
         if group_feature := _feature_of_user_groups(command):
             feature = group_feature
             needed = SINGLE_SIGN_ON_VERSION
+        if command.change_security.provider_accounts:
+            feature = "binding a user name to an account"
+            needed = IDENTITY_VERSION
         if needed <= image.metadata_version:
             continue
         blocking = [str(limit) for limit in limits if limit.version < needed]

@@ -10,6 +10,7 @@ from itertools import chain
 
 from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata.security.acls import CLUSTER_NAME, overlaps_topics
+from millstream_metadata.security.aliases import Aliases, folded
 from millstream_metadata.security.log_topics import (
     LOG_TOPICS_NAME,
     ClusterLogTopics,
@@ -19,6 +20,8 @@ from millstream_metadata.security.principals import GROUP_PREFIX, NO_GROUPS, WIL
 from millstream_metadata.security_state import USER_PREFIX, Acl
 
 _EVERYONE = USER_PREFIX + WILDCARD
+# A user's DENY rules are indexed a second time, under this prefix and the folded name.
+_ALIAS_PREFIX = "Alias:"
 _TOPIC, _CLUSTER = pb.ACL_RESOURCE_TYPE_TOPIC, pb.ACL_RESOURCE_TYPE_CLUSTER
 _LITERAL, _PREFIXED = pb.ACL_PATTERN_TYPE_LITERAL, pb.ACL_PATTERN_TYPE_PREFIXED
 # Allowing one of the listed operations also allows the key. Denying it does not deny the key.
@@ -44,7 +47,11 @@ class AclIndex:
     Where a method takes ``groups``, they are the principal's user groups, without their prefix.
     """
 
-    def __init__(self, acls: Iterable[Acl], log_topics: ClusterLogTopics) -> None:
+    def __init__(
+        self, acls: Iterable[Acl], log_topics: ClusterLogTopics, aliases: Aliases | None = None
+    ) -> None:
+        #: None without an identity provider.
+        self.aliases = aliases
         #: The topics to which the rules for ``@logs`` apply.
         self.log_topics = log_topics
         # By principal, resource type, pattern type and resource name.
@@ -57,18 +64,23 @@ class AclIndex:
         self._denying: dict[tuple[str, int], list[Acl]] = defaultdict(list)
         named_groups = set()
         for acl in sorted(acls):
-            principal, _, resource_type, name, pattern_type, operation, _ = acl
-            self._rules[principal, resource_type, pattern_type, name].append(acl)
-            if principal.startswith(GROUP_PREFIX):
-                named_groups.add(principal.removeprefix(GROUP_PREFIX))
-            if pattern_type == _PREFIXED:
-                self._prefix_lengths[principal, resource_type].add(len(name))
-            if allows(acl):
-                self._allowing[principal, resource_type, operation].append(acl)
-            else:
-                self._denying[principal, resource_type].append(acl)
+            self._add(acl.principal, acl)
+            if acl.principal.startswith(GROUP_PREFIX):
+                named_groups.add(acl.principal.removeprefix(GROUP_PREFIX))
+            elif aliases is not None and not allows(acl):
+                self._add(_ALIAS_PREFIX + folded(acl.principal.removeprefix(USER_PREFIX)), acl)
         #: The user groups that any rule names.
         self.groups = frozenset(named_groups)
+
+    def _add(self, owner: str, acl: Acl) -> None:
+        _, _, resource_type, name, pattern_type, operation, _ = acl
+        self._rules[owner, resource_type, pattern_type, name].append(acl)
+        if pattern_type == _PREFIXED:
+            self._prefix_lengths[owner, resource_type].add(len(name))
+        if allows(acl):
+            self._allowing[owner, resource_type, operation].append(acl)
+        else:
+            self._denying[owner, resource_type].append(acl)
 
     def deciding_rule(
         self,
@@ -96,10 +108,13 @@ class AclIndex:
 
     def _owners(self, principal: str, groups: frozenset[str]) -> tuple[str, ...]:
         """Return the principals whose rules apply."""
-        if not groups:
-            return principal, _EVERYONE
-        named = (GROUP_PREFIX + group for group in sorted(groups & self.groups))
-        return principal, *named, _EVERYONE
+        owners = [principal]
+        if self.aliases is not None and principal.startswith(USER_PREFIX):
+            names = self.aliases.folded_names(principal.removeprefix(USER_PREFIX))
+            owners += (_ALIAS_PREFIX + name for name in names)
+        if groups:
+            owners += (GROUP_PREFIX + group for group in sorted(groups & self.groups))
+        return *owners, _EVERYONE
 
     def _own_rule(
         self, owners: tuple[str, ...], host: str, operation: int, resource_type: int, name: str

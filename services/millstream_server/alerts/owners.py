@@ -22,7 +22,7 @@ def owner_of(caller: Caller, security: SecurityState) -> AlertOwner:
     """Return the owner of a rule that the caller stores. It is the user and not the credential, so
     that a rule survives the rotation of a token and the expiry of a JWT."""
     method = caller.login.method if caller.login else ""
-    has_groups = bool(caller.groups) or caller.principal in security.provider_users
+    has_groups = bool(caller.groups) or security.is_provider_user(caller.principal)
     return AlertOwner(
         user=caller.principal,
         address=caller.address,
@@ -45,10 +45,16 @@ def owner_caller(owner: AlertOwner, authorizer: Authorizer, now_ms: int) -> Call
     groups = security.current_groups(owner.user, now_ms) if uses_groups else NO_GROUPS
     # Without the groups, the rule would escape the ACLs that deny one of them.
     if groups is None:
-        # Expired groups remain only until another user's login, so their absence is ambiguous.
-        if owner.user in security.provider_users:
+        stored = security.provider_users.get(owner.user)
+        if stored is not None and stored.is_suspended:
+            problem = (
+                "were missing from the owner's latest login, so the rule is suspended; it resumes "
+                f"after a login with groups, or {_ADOPT}"
+            )
+        elif stored is not None:
             problem = f"have expired; {_RENEW}, or {_ADOPT}"
         else:
+            # Expired groups remain only until another user's login, so their absence is ambiguous.
             problem = f"were deleted with the user, or after they expired; {_ADOPT}, or {_RENEW}"
         raise ServiceError(
             Reason.PERMISSION_DENIED,
@@ -81,7 +87,7 @@ def expiry_warning(owner: AlertOwner, security: SecurityState, now_ms: int) -> s
 def _uses_stored_groups(owner: AlertOwner, security: SecurityState) -> bool:
     """The rule may be older than its owner's first login with groups."""
     return owner.is_provider_user or (
-        not owner.has_stored_credentials and owner.user in security.provider_users
+        not owner.has_stored_credentials and security.is_provider_user(owner.user)
     )
 
 

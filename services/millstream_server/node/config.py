@@ -27,6 +27,7 @@ from millstream_server.runtime.network.addresses import (
     split_address,
 )
 from millstream_server.runtime.network.tls_principals import DEFAULT_RULES, check_rules
+from millstream_server.runtime.network.trusted_proxies import check_networks
 from millstream_server.runtime.rpc.listener_policy import AuthenticationMode
 from millstream_server.runtime.text.log_topics import check_patterns
 from millstream_server.runtime.web.cors import checked_origin
@@ -124,6 +125,13 @@ class NodeConfig(BaseModel):
         False,
         "Accept passwords and tokens without TLS from clients on other hosts. Anyone who can read "
         "the traffic can then steal them.",
+    )
+    trusted_proxies: tuple[str, ...] = _key(
+        "trusted.proxies",
+        (),
+        "IP addresses and networks, such as 10.0.1.0/24, of HTTP and gRPC proxies that append "
+        "their client's address to X-Forwarded-For. The audit log, the limits on failed logins and "
+        "ACLs then use that address. Empty: the header is ignored.",
     )
     authentication_mode: AuthenticationMode = _key(
         "authentication.mode",
@@ -850,6 +858,7 @@ class NodeConfig(BaseModel):
         "cors_allowed_origins",
         "console_origins",
         "sso_scopes",
+        "trusted_proxies",
         mode="before",
     )
     @classmethod
@@ -936,6 +945,7 @@ class NodeConfig(BaseModel):
                 raise ValueError(f"{principal!r} is not User:NAME; separate principals with ;")
         return value
 
+    _check_proxies = field_validator("trusted_proxies")(check_networks)
     _check_log_topics = field_validator("log_topics")(check_patterns)
     _check_syslog_address = field_validator("syslog_listener", "syslog_tls_listener")(
         check_syslog_address

@@ -23,6 +23,7 @@ from millstream_server.runtime.network.tls_renewal import (
     RenewedTls,
     report_expiry,
 )
+from millstream_server.runtime.network.trusted_proxies import TrustedProxies
 from millstream_server.runtime.rpc.callers import Callers, NodeProofs
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
@@ -106,6 +107,7 @@ class Ports:
         """``is_ready`` decides the response to ``GET /ready``."""
         self._is_ready = is_ready
         self._config = config
+        self._proxies = TrustedProxies(config.trusted_proxies) if config.trusted_proxies else None
         self._certificates = certificates
         self._metrics = metrics
         self._budget = budget
@@ -136,7 +138,11 @@ class Ports:
                 self._metrics,
                 reflection=self._config.reflection_enable,
                 callers=Callers(
-                    cluster_id if first.has_tls else None, proofs, mapping, first.policy
+                    cluster_id if first.has_tls else None,
+                    proofs,
+                    mapping,
+                    first.policy,
+                    self._proxies,
                 ),
                 topic_names=topic_names,
                 tls=self._certificates.context_of(first),
@@ -202,7 +208,7 @@ class Ports:
         with _binding(listener.grpc):
             number = server.add_listener(
                 listener.grpc.bound.address,
-                Callers(mapping=mapping, listener=listener.policy),
+                Callers(mapping=mapping, listener=listener.policy, proxies=self._proxies),
                 self._certificates.context_of(listener),
                 self._web(listener),
             )

@@ -107,6 +107,7 @@ def security_config(
         admin_token_hash=admin_token_hash,
         decoy_key=decoy_key,
         single_sign_on=bool(config.sso_client_id),
+        issuer=config.jwt_issuer,
         syslog_user=config.syslog_user,
         groups_lifetime_ms=config.jwt_groups_lifetime_ms,
         log_topics=log_topics(config).patterns,

@@ -7,7 +7,7 @@ from typing import Any
 import structlog
 from prometheus_client import CollectorRegistry, Counter
 
-from millstream_server.runtime.rpc.audit import clipped, user_groups_field
+from millstream_server.runtime.rpc.audit import clipped, user_fields
 from millstream_server.runtime.rpc.callers import Caller
 
 _log = structlog.get_logger("audit")
@@ -94,5 +94,5 @@ class SecurityAudit:
             operation=operation,
             resource=resource,
             result="denied" if enforced else "would be denied",
-            **user_groups_field(caller),
+            **user_fields(caller),
         )

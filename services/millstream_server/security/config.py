@@ -68,6 +68,8 @@ class SecurityConfig(Struct, frozen=True):
     # True if single sign-on is set up. No JWT can then name a local user.
     single_sign_on: bool = False
     syslog_user: str = ""
+    # The value of ``jwt.issuer``; empty without an identity provider.
+    issuer: str = ""
 
     def __repr__(self) -> str:
         """Omit the fields that are derived from secrets."""

@@ -240,6 +240,7 @@ A cluster has {node.offsets_topic_num_partitions} shards (`offsets.topic.num.par
 | A JWT | {_size(verification._LENGTH_MAX)}, with a clock skew of {readable(verification.SKEW_MS, "ms")}. The SDKs accept {_size(TOKEN_BYTES_MAX)}, which is enough for about 250 groups with GUIDs as names. |
 | The names of a user's groups | {_size(claims.GROUPS_BYTES_MAX)}, of which ACLs may name {_size(NAMED_GROUPS_BYTES_MAX)} |
 | Users of the identity provider with stored groups | {records.ITEMS_MAX:,}, with {records.MEMBERSHIPS_MAX:,} memberships in total |
+| User names that are bound to accounts of the identity provider | {sessions.NAMES_PER_ACCOUNT_MAX} for an account, and {records.ITEMS_MAX:,} in total |
 | Sessions of single sign-on | {sessions.SESSIONS_PER_USER_MAX} for a user, and {sessions.SESSIONS_MAX:,} in total. A new session replaces the oldest. |
 
 ### Before a login

@@ -112,7 +112,9 @@ type BeginLoginRequest struct {
 	// The address of the console, to which the provider sends the browser back. Empty: the address that the node knows.
 	RedirectUri string `protobuf:"bytes,1,opt,name=redirect_uri,json=redirectUri,proto3" json:"redirect_uri,omitempty"`
 	// A new random text of 16 to 200 characters. The client must reject a callback whose parameter `state` differs from it.
-	State         string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	// Makes the provider ask for an account, even if the browser is already logged in there.
+	SwitchAccount bool `protobuf:"varint,3,opt,name=switch_account,json=switchAccount,proto3" json:"switch_account,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -159,6 +161,13 @@ func (x *BeginLoginRequest) GetState() string {
 		return x.State
 	}
 	return ""
+}
+
+func (x *BeginLoginRequest) GetSwitchAccount() bool {
+	if x != nil {
+		return x.SwitchAccount
+	}
+	return false
 }
 
 // The response of `BeginLogin`.
@@ -297,7 +306,9 @@ type FinishLoginResponse struct {
 	// The user's name, without the prefix `User:`.
 	User string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
 	// When the session expires, in milliseconds since the Unix epoch.
-	ExpiresAtMs   int64 `protobuf:"varint,3,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
+	ExpiresAtMs int64 `protobuf:"varint,3,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
+	// The user's readable name, as in `ProviderAccount`.
+	DisplayName   string `protobuf:"bytes,4,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -351,6 +362,13 @@ func (x *FinishLoginResponse) GetExpiresAtMs() int64 {
 		return x.ExpiresAtMs
 	}
 	return 0
+}
+
+func (x *FinishLoginResponse) GetDisplayName() string {
+	if x != nil {
+		return x.DisplayName
+	}
+	return ""
 }
 
 // The request of `EndSession`.
@@ -434,10 +452,11 @@ const file_millstream_v1_login_service_proto_rawDesc = "" +
 	"!millstream/v1/login_service.proto\x12\rmillstream.v1\"\x16\n" +
 	"\x14DescribeLoginRequest\"=\n" +
 	"\x15DescribeLoginResponse\x12$\n" +
-	"\x0esingle_sign_on\x18\x01 \x01(\bR\fsingleSignOn\"L\n" +
+	"\x0esingle_sign_on\x18\x01 \x01(\bR\fsingleSignOn\"s\n" +
 	"\x11BeginLoginRequest\x12!\n" +
 	"\fredirect_uri\x18\x01 \x01(\tR\vredirectUri\x12\x14\n" +
-	"\x05state\x18\x02 \x01(\tR\x05state\"\x8e\x01\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\x12%\n" +
+	"\x0eswitch_account\x18\x03 \x01(\bR\rswitchAccount\"\x8e\x01\n" +
 	"\x12BeginLoginResponse\x12+\n" +
 	"\x11authorization_url\x18\x01 \x01(\tR\x10authorizationUrl\x12!\n" +
 	"\fredirect_uri\x18\x02 \x01(\tR\vredirectUri\x12(\n" +
@@ -445,11 +464,12 @@ const file_millstream_v1_login_service_proto_rawDesc = "" +
 	"\x12FinishLoginRequest\x12\x17\n" +
 	"\x04code\x18\x01 \x01(\tB\x03\x80\x01\x01R\x04code\x12!\n" +
 	"\fredirect_uri\x18\x02 \x01(\tR\vredirectUri\x12(\n" +
-	"\rcode_verifier\x18\x03 \x01(\tB\x03\x80\x01\x01R\fcodeVerifier\"j\n" +
+	"\rcode_verifier\x18\x03 \x01(\tB\x03\x80\x01\x01R\fcodeVerifier\"\x8d\x01\n" +
 	"\x13FinishLoginResponse\x12\x1b\n" +
 	"\x06secret\x18\x01 \x01(\tB\x03\x80\x01\x01R\x06secret\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\"\n" +
-	"\rexpires_at_ms\x18\x03 \x01(\x03R\vexpiresAtMs\"\x13\n" +
+	"\rexpires_at_ms\x18\x03 \x01(\x03R\vexpiresAtMs\x12!\n" +
+	"\fdisplay_name\x18\x04 \x01(\tR\vdisplayName\"\x13\n" +
 	"\x11EndSessionRequest\"\x14\n" +
 	"\x12EndSessionResponse2\xeb\x02\n" +
 	"\fLoginService\x12_\n" +

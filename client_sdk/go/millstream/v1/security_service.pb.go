@@ -389,7 +389,9 @@ type DescribeCallerResponse struct {
 	// The node's `authorization.mode`.
 	AuthorizationMode string `protobuf:"bytes,6,opt,name=authorization_mode,json=authorizationMode,proto3" json:"authorization_mode,omitempty"`
 	// The groups of users to which the caller belongs, sorted and without the prefix `Group:`.
-	UserGroups    []string `protobuf:"bytes,7,rep,name=user_groups,json=userGroups,proto3" json:"user_groups,omitempty"`
+	UserGroups []string `protobuf:"bytes,7,rep,name=user_groups,json=userGroups,proto3" json:"user_groups,omitempty"`
+	// The caller's readable name, as in `ProviderAccount`.
+	DisplayName   string `protobuf:"bytes,8,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -471,6 +473,13 @@ func (x *DescribeCallerResponse) GetUserGroups() []string {
 		return x.UserGroups
 	}
 	return nil
+}
+
+func (x *DescribeCallerResponse) GetDisplayName() string {
+	if x != nil {
+		return x.DisplayName
+	}
+	return ""
 }
 
 // The request of `DescribePermissions`.
@@ -941,6 +950,89 @@ func (x *DeleteUserResponse) GetRevokedTokenIds() []string {
 	return nil
 }
 
+// The request of `UnbindUsers`.
+type UnbindUsersRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The users' names; between 1 and 1000.
+	Names         []string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnbindUsersRequest) Reset() {
+	*x = UnbindUsersRequest{}
+	mi := &file_millstream_v1_security_service_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnbindUsersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnbindUsersRequest) ProtoMessage() {}
+
+func (x *UnbindUsersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_security_service_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnbindUsersRequest.ProtoReflect.Descriptor instead.
+func (*UnbindUsersRequest) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *UnbindUsersRequest) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+// The response of `UnbindUsers`.
+type UnbindUsersResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnbindUsersResponse) Reset() {
+	*x = UnbindUsersResponse{}
+	mi := &file_millstream_v1_security_service_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnbindUsersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnbindUsersResponse) ProtoMessage() {}
+
+func (x *UnbindUsersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_security_service_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnbindUsersResponse.ProtoReflect.Descriptor instead.
+func (*UnbindUsersResponse) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{11}
+}
+
 // The request of `ListUsers`.
 type ListUsersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -950,7 +1042,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[10]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -962,7 +1054,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[10]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -975,7 +1067,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{10}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{12}
 }
 
 // The public parameters of a SCRAM credential.
@@ -991,7 +1083,7 @@ type ScramCredentialInfo struct {
 
 func (x *ScramCredentialInfo) Reset() {
 	*x = ScramCredentialInfo{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[11]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1003,7 +1095,7 @@ func (x *ScramCredentialInfo) String() string {
 func (*ScramCredentialInfo) ProtoMessage() {}
 
 func (x *ScramCredentialInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[11]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1016,7 +1108,7 @@ func (x *ScramCredentialInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScramCredentialInfo.ProtoReflect.Descriptor instead.
 func (*ScramCredentialInfo) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{11}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ScramCredentialInfo) GetMechanism() ScramMechanism {
@@ -1046,7 +1138,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[12]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1058,7 +1150,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[12]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1071,7 +1163,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{12}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *User) GetName() string {
@@ -1098,7 +1190,8 @@ type ProviderUser struct {
 	Groups []string `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
 	// When the provider confirmed the groups, in milliseconds since the Unix epoch.
 	ConfirmedAtMs int64 `protobuf:"varint,3,opt,name=confirmed_at_ms,json=confirmedAtMs,proto3" json:"confirmed_at_ms,omitempty"`
-	// When the groups expire unless the provider confirms them again, in milliseconds since the Unix epoch.
+	// When the groups expire unless the provider confirms them again, in milliseconds since the Unix epoch. Zero: the user is
+	// suspended, because the latest login had no usable groups.
 	ExpiresAtMs   int64 `protobuf:"varint,4,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1106,7 +1199,7 @@ type ProviderUser struct {
 
 func (x *ProviderUser) Reset() {
 	*x = ProviderUser{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[13]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1118,7 +1211,7 @@ func (x *ProviderUser) String() string {
 func (*ProviderUser) ProtoMessage() {}
 
 func (x *ProviderUser) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[13]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1131,7 +1224,7 @@ func (x *ProviderUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProviderUser.ProtoReflect.Descriptor instead.
 func (*ProviderUser) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{13}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ProviderUser) GetName() string {
@@ -1180,7 +1273,7 @@ type ProviderAccount struct {
 
 func (x *ProviderAccount) Reset() {
 	*x = ProviderAccount{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[14]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1192,7 +1285,7 @@ func (x *ProviderAccount) String() string {
 func (*ProviderAccount) ProtoMessage() {}
 
 func (x *ProviderAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[14]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1205,7 +1298,7 @@ func (x *ProviderAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProviderAccount.ProtoReflect.Descriptor instead.
 func (*ProviderAccount) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{14}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ProviderAccount) GetName() string {
@@ -1245,14 +1338,16 @@ type ListUsersResponse struct {
 	ProviderUsers []*ProviderUser `protobuf:"bytes,2,rep,name=provider_users,json=providerUsers,proto3" json:"provider_users,omitempty"`
 	// The sorted names that ACLs still have of users who have lost a credential, and of the users of client certificates. A user of the
 	// identity provider cannot log in with such a name.
-	LocalNames    []string `protobuf:"bytes,3,rep,name=local_names,json=localNames,proto3" json:"local_names,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LocalNames []string `protobuf:"bytes,3,rep,name=local_names,json=localNames,proto3" json:"local_names,omitempty"`
+	// The bound names, sorted.
+	ProviderAccounts []*ProviderAccount `protobuf:"bytes,4,rep,name=provider_accounts,json=providerAccounts,proto3" json:"provider_accounts,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[15]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1264,7 +1359,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[15]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1277,7 +1372,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{15}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -1297,6 +1392,13 @@ func (x *ListUsersResponse) GetProviderUsers() []*ProviderUser {
 func (x *ListUsersResponse) GetLocalNames() []string {
 	if x != nil {
 		return x.LocalNames
+	}
+	return nil
+}
+
+func (x *ListUsersResponse) GetProviderAccounts() []*ProviderAccount {
+	if x != nil {
+		return x.ProviderAccounts
 	}
 	return nil
 }
@@ -1322,7 +1424,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[16]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1334,7 +1436,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[16]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1347,7 +1449,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{16}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Token) GetTokenId() string {
@@ -1407,7 +1509,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[17]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1419,7 +1521,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[17]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1432,7 +1534,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{17}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CreateTokenRequest) GetUser() string {
@@ -1469,7 +1571,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[18]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1481,7 +1583,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[18]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1494,7 +1596,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{18}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CreateTokenResponse) GetToken() *Token {
@@ -1522,7 +1624,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[19]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1534,7 +1636,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[19]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1547,7 +1649,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{19}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RevokeTokenRequest) GetTokenId() string {
@@ -1566,7 +1668,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[20]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1578,7 +1680,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[20]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1591,7 +1693,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{20}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{22}
 }
 
 // The request of `ListTokens`.
@@ -1603,7 +1705,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[21]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1615,7 +1717,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[21]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1628,7 +1730,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{21}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{23}
 }
 
 // The response of `ListTokens`.
@@ -1642,7 +1744,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[22]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +1756,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[22]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +1769,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{22}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Token {
@@ -1702,7 +1804,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[23]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1714,7 +1816,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[23]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1727,7 +1829,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{23}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Acl) GetPrincipal() string {
@@ -1790,7 +1892,7 @@ type CreateAclsRequest struct {
 
 func (x *CreateAclsRequest) Reset() {
 	*x = CreateAclsRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[24]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1802,7 +1904,7 @@ func (x *CreateAclsRequest) String() string {
 func (*CreateAclsRequest) ProtoMessage() {}
 
 func (x *CreateAclsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[24]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1815,7 +1917,7 @@ func (x *CreateAclsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateAclsRequest.ProtoReflect.Descriptor instead.
 func (*CreateAclsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{24}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CreateAclsRequest) GetAcls() []*Acl {
@@ -1836,7 +1938,7 @@ type CreateAclsResponse struct {
 
 func (x *CreateAclsResponse) Reset() {
 	*x = CreateAclsResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[25]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1848,7 +1950,7 @@ func (x *CreateAclsResponse) String() string {
 func (*CreateAclsResponse) ProtoMessage() {}
 
 func (x *CreateAclsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[25]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1861,7 +1963,7 @@ func (x *CreateAclsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateAclsResponse.ProtoReflect.Descriptor instead.
 func (*CreateAclsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{25}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CreateAclsResponse) GetCreated() []*Acl {
@@ -1884,7 +1986,7 @@ type DeleteAclsRequest struct {
 
 func (x *DeleteAclsRequest) Reset() {
 	*x = DeleteAclsRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[26]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1896,7 +1998,7 @@ func (x *DeleteAclsRequest) String() string {
 func (*DeleteAclsRequest) ProtoMessage() {}
 
 func (x *DeleteAclsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[26]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1909,7 +2011,7 @@ func (x *DeleteAclsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAclsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteAclsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{26}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DeleteAclsRequest) GetFilters() []*Acl {
@@ -1937,7 +2039,7 @@ type DeleteAclsResponse struct {
 
 func (x *DeleteAclsResponse) Reset() {
 	*x = DeleteAclsResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[27]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1949,7 +2051,7 @@ func (x *DeleteAclsResponse) String() string {
 func (*DeleteAclsResponse) ProtoMessage() {}
 
 func (x *DeleteAclsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[27]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1962,7 +2064,7 @@ func (x *DeleteAclsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAclsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteAclsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{27}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DeleteAclsResponse) GetDeleted() []*Acl {
@@ -1983,7 +2085,7 @@ type ListAclsRequest struct {
 
 func (x *ListAclsRequest) Reset() {
 	*x = ListAclsRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[28]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1995,7 +2097,7 @@ func (x *ListAclsRequest) String() string {
 func (*ListAclsRequest) ProtoMessage() {}
 
 func (x *ListAclsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[28]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2008,7 +2110,7 @@ func (x *ListAclsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAclsRequest.ProtoReflect.Descriptor instead.
 func (*ListAclsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{28}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListAclsRequest) GetFilter() *Acl {
@@ -2029,7 +2131,7 @@ type ListAclsResponse struct {
 
 func (x *ListAclsResponse) Reset() {
 	*x = ListAclsResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[29]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2041,7 +2143,7 @@ func (x *ListAclsResponse) String() string {
 func (*ListAclsResponse) ProtoMessage() {}
 
 func (x *ListAclsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[29]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2054,7 +2156,7 @@ func (x *ListAclsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAclsResponse.ProtoReflect.Descriptor instead.
 func (*ListAclsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{29}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListAclsResponse) GetAcls() []*Acl {
@@ -2085,7 +2187,7 @@ type CheckAccessRequest struct {
 
 func (x *CheckAccessRequest) Reset() {
 	*x = CheckAccessRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[30]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2097,7 +2199,7 @@ func (x *CheckAccessRequest) String() string {
 func (*CheckAccessRequest) ProtoMessage() {}
 
 func (x *CheckAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[30]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2110,7 +2212,7 @@ func (x *CheckAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAccessRequest.ProtoReflect.Descriptor instead.
 func (*CheckAccessRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{30}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CheckAccessRequest) GetPrincipal() string {
@@ -2172,7 +2274,7 @@ type CheckAccessResponse struct {
 
 func (x *CheckAccessResponse) Reset() {
 	*x = CheckAccessResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[31]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2184,7 +2286,7 @@ func (x *CheckAccessResponse) String() string {
 func (*CheckAccessResponse) ProtoMessage() {}
 
 func (x *CheckAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[31]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2197,7 +2299,7 @@ func (x *CheckAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAccessResponse.ProtoReflect.Descriptor instead.
 func (*CheckAccessResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{31}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CheckAccessResponse) GetAllowed() bool {
@@ -2241,7 +2343,7 @@ type QuotaEntity struct {
 
 func (x *QuotaEntity) Reset() {
 	*x = QuotaEntity{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[32]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2253,7 +2355,7 @@ func (x *QuotaEntity) String() string {
 func (*QuotaEntity) ProtoMessage() {}
 
 func (x *QuotaEntity) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[32]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2266,7 +2368,7 @@ func (x *QuotaEntity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaEntity.ProtoReflect.Descriptor instead.
 func (*QuotaEntity) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{32}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *QuotaEntity) GetUser() string {
@@ -2296,7 +2398,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[33]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2308,7 +2410,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[33]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2321,7 +2423,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{33}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Quota) GetEntity() *QuotaEntity {
@@ -2355,7 +2457,7 @@ type AlterQuotasRequest struct {
 
 func (x *AlterQuotasRequest) Reset() {
 	*x = AlterQuotasRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[34]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2367,7 +2469,7 @@ func (x *AlterQuotasRequest) String() string {
 func (*AlterQuotasRequest) ProtoMessage() {}
 
 func (x *AlterQuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[34]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2380,7 +2482,7 @@ func (x *AlterQuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQuotasRequest.ProtoReflect.Descriptor instead.
 func (*AlterQuotasRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{34}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AlterQuotasRequest) GetEntity() *QuotaEntity {
@@ -2420,7 +2522,7 @@ type AlterQuotasResponse struct {
 
 func (x *AlterQuotasResponse) Reset() {
 	*x = AlterQuotasResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[35]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2432,7 +2534,7 @@ func (x *AlterQuotasResponse) String() string {
 func (*AlterQuotasResponse) ProtoMessage() {}
 
 func (x *AlterQuotasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[35]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2445,7 +2547,7 @@ func (x *AlterQuotasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQuotasResponse.ProtoReflect.Descriptor instead.
 func (*AlterQuotasResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{35}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{37}
 }
 
 // The request of `ListQuotas`.
@@ -2457,7 +2559,7 @@ type ListQuotasRequest struct {
 
 func (x *ListQuotasRequest) Reset() {
 	*x = ListQuotasRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[36]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2469,7 +2571,7 @@ func (x *ListQuotasRequest) String() string {
 func (*ListQuotasRequest) ProtoMessage() {}
 
 func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[36]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2482,7 +2584,7 @@ func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasRequest.ProtoReflect.Descriptor instead.
 func (*ListQuotasRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{36}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{38}
 }
 
 // The response of `ListQuotas`.
@@ -2496,7 +2598,7 @@ type ListQuotasResponse struct {
 
 func (x *ListQuotasResponse) Reset() {
 	*x = ListQuotasResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[37]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2508,7 +2610,7 @@ func (x *ListQuotasResponse) String() string {
 func (*ListQuotasResponse) ProtoMessage() {}
 
 func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[37]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2521,7 +2623,7 @@ func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasResponse.ProtoReflect.Descriptor instead.
 func (*ListQuotasResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{37}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ListQuotasResponse) GetQuotas() []*Quota {
@@ -2536,7 +2638,7 @@ var File_millstream_v1_security_service_proto protoreflect.FileDescriptor
 const file_millstream_v1_security_service_proto_rawDesc = "" +
 	"\n" +
 	"$millstream/v1/security_service.proto\x12\rmillstream.v1\"\x17\n" +
-	"\x15DescribeCallerRequest\"\x92\x02\n" +
+	"\x15DescribeCallerRequest\"\xb5\x02\n" +
 	"\x16DescribeCallerResponse\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x1d\n" +
@@ -2546,7 +2648,8 @@ const file_millstream_v1_security_service_proto_rawDesc = "" +
 	"\x13authentication_mode\x18\x05 \x01(\tR\x12authenticationMode\x12-\n" +
 	"\x12authorization_mode\x18\x06 \x01(\tR\x11authorizationMode\x12\x1f\n" +
 	"\vuser_groups\x18\a \x03(\tR\n" +
-	"userGroups\"L\n" +
+	"userGroups\x12!\n" +
+	"\fdisplay_name\x18\b \x01(\tR\vdisplayName\"L\n" +
 	"\x1aDescribePermissionsRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x16\n" +
 	"\x06groups\x18\x02 \x03(\tR\x06groups\"J\n" +
@@ -2577,7 +2680,10 @@ const file_millstream_v1_security_service_proto_rawDesc = "" +
 	"\x11DeleteUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"@\n" +
 	"\x12DeleteUserResponse\x12*\n" +
-	"\x11revoked_token_ids\x18\x01 \x03(\tR\x0frevokedTokenIds\"\x12\n" +
+	"\x11revoked_token_ids\x18\x01 \x03(\tR\x0frevokedTokenIds\"*\n" +
+	"\x12UnbindUsersRequest\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"\x15\n" +
+	"\x13UnbindUsersResponse\"\x12\n" +
 	"\x10ListUsersRequest\"r\n" +
 	"\x13ScramCredentialInfo\x12;\n" +
 	"\tmechanism\x18\x01 \x01(\x0e2\x1d.millstream.v1.ScramMechanismR\tmechanism\x12\x1e\n" +
@@ -2596,12 +2702,13 @@ const file_millstream_v1_security_service_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06issuer\x18\x02 \x01(\tR\x06issuer\x12\x18\n" +
 	"\asubject\x18\x03 \x01(\tR\asubject\x12!\n" +
-	"\fdisplay_name\x18\x04 \x01(\tR\vdisplayName\"\xa3\x01\n" +
+	"\fdisplay_name\x18\x04 \x01(\tR\vdisplayName\"\xf0\x01\n" +
 	"\x11ListUsersResponse\x12)\n" +
 	"\x05users\x18\x01 \x03(\v2\x13.millstream.v1.UserR\x05users\x12B\n" +
 	"\x0eprovider_users\x18\x02 \x03(\v2\x1b.millstream.v1.ProviderUserR\rproviderUsers\x12\x1f\n" +
 	"\vlocal_names\x18\x03 \x03(\tR\n" +
-	"localNames\"\xc6\x01\n" +
+	"localNames\x12K\n" +
+	"\x11provider_accounts\x18\x04 \x03(\v2\x1e.millstream.v1.ProviderAccountR\x10providerAccounts\"\xc6\x01\n" +
 	"\x05Token\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12 \n" +
@@ -2715,13 +2822,15 @@ const file_millstream_v1_security_service_proto_rawDesc = "" +
 	"\rAclPermission\x12\x1e\n" +
 	"\x1aACL_PERMISSION_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13ACL_PERMISSION_DENY\x10\x02\x12\x18\n" +
-	"\x14ACL_PERMISSION_ALLOW\x10\x032\xe5\t\n" +
+	"\x14ACL_PERMISSION_ALLOW\x10\x032\xbb\n" +
+	"\n" +
 	"\x0fSecurityService\x12b\n" +
 	"\x0eDescribeCaller\x12$.millstream.v1.DescribeCallerRequest\x1a%.millstream.v1.DescribeCallerResponse\"\x03\x90\x02\x01\x12q\n" +
 	"\x13DescribePermissions\x12).millstream.v1.DescribePermissionsRequest\x1a*.millstream.v1.DescribePermissionsResponse\"\x03\x90\x02\x01\x12N\n" +
 	"\tAlterUser\x12\x1f.millstream.v1.AlterUserRequest\x1a .millstream.v1.AlterUserResponse\x12Q\n" +
 	"\n" +
-	"DeleteUser\x12 .millstream.v1.DeleteUserRequest\x1a!.millstream.v1.DeleteUserResponse\x12S\n" +
+	"DeleteUser\x12 .millstream.v1.DeleteUserRequest\x1a!.millstream.v1.DeleteUserResponse\x12T\n" +
+	"\vUnbindUsers\x12!.millstream.v1.UnbindUsersRequest\x1a\".millstream.v1.UnbindUsersResponse\x12S\n" +
 	"\tListUsers\x12\x1f.millstream.v1.ListUsersRequest\x1a .millstream.v1.ListUsersResponse\"\x03\x90\x02\x01\x12T\n" +
 	"\vCreateToken\x12!.millstream.v1.CreateTokenRequest\x1a\".millstream.v1.CreateTokenResponse\x12T\n" +
 	"\vRevokeToken\x12!.millstream.v1.RevokeTokenRequest\x1a\".millstream.v1.RevokeTokenResponse\x12V\n" +
@@ -2751,7 +2860,7 @@ func file_millstream_v1_security_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_security_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millstream_v1_security_service_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_millstream_v1_security_service_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_millstream_v1_security_service_proto_goTypes = []any{
 	(ScramMechanism)(0),                 // 0: millstream.v1.ScramMechanism
 	(AclResourceType)(0),                // 1: millstream.v1.AclResourceType
@@ -2768,36 +2877,38 @@ var file_millstream_v1_security_service_proto_goTypes = []any{
 	(*AlterUserResponse)(nil),           // 12: millstream.v1.AlterUserResponse
 	(*DeleteUserRequest)(nil),           // 13: millstream.v1.DeleteUserRequest
 	(*DeleteUserResponse)(nil),          // 14: millstream.v1.DeleteUserResponse
-	(*ListUsersRequest)(nil),            // 15: millstream.v1.ListUsersRequest
-	(*ScramCredentialInfo)(nil),         // 16: millstream.v1.ScramCredentialInfo
-	(*User)(nil),                        // 17: millstream.v1.User
-	(*ProviderUser)(nil),                // 18: millstream.v1.ProviderUser
-	(*ProviderAccount)(nil),             // 19: millstream.v1.ProviderAccount
-	(*ListUsersResponse)(nil),           // 20: millstream.v1.ListUsersResponse
-	(*Token)(nil),                       // 21: millstream.v1.Token
-	(*CreateTokenRequest)(nil),          // 22: millstream.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),         // 23: millstream.v1.CreateTokenResponse
-	(*RevokeTokenRequest)(nil),          // 24: millstream.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),         // 25: millstream.v1.RevokeTokenResponse
-	(*ListTokensRequest)(nil),           // 26: millstream.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),          // 27: millstream.v1.ListTokensResponse
-	(*Acl)(nil),                         // 28: millstream.v1.Acl
-	(*CreateAclsRequest)(nil),           // 29: millstream.v1.CreateAclsRequest
-	(*CreateAclsResponse)(nil),          // 30: millstream.v1.CreateAclsResponse
-	(*DeleteAclsRequest)(nil),           // 31: millstream.v1.DeleteAclsRequest
-	(*DeleteAclsResponse)(nil),          // 32: millstream.v1.DeleteAclsResponse
-	(*ListAclsRequest)(nil),             // 33: millstream.v1.ListAclsRequest
-	(*ListAclsResponse)(nil),            // 34: millstream.v1.ListAclsResponse
-	(*CheckAccessRequest)(nil),          // 35: millstream.v1.CheckAccessRequest
-	(*CheckAccessResponse)(nil),         // 36: millstream.v1.CheckAccessResponse
-	(*QuotaEntity)(nil),                 // 37: millstream.v1.QuotaEntity
-	(*Quota)(nil),                       // 38: millstream.v1.Quota
-	(*AlterQuotasRequest)(nil),          // 39: millstream.v1.AlterQuotasRequest
-	(*AlterQuotasResponse)(nil),         // 40: millstream.v1.AlterQuotasResponse
-	(*ListQuotasRequest)(nil),           // 41: millstream.v1.ListQuotasRequest
-	(*ListQuotasResponse)(nil),          // 42: millstream.v1.ListQuotasResponse
-	nil,                                 // 43: millstream.v1.Quota.LimitsEntry
-	nil,                                 // 44: millstream.v1.AlterQuotasRequest.SetEntry
+	(*UnbindUsersRequest)(nil),          // 15: millstream.v1.UnbindUsersRequest
+	(*UnbindUsersResponse)(nil),         // 16: millstream.v1.UnbindUsersResponse
+	(*ListUsersRequest)(nil),            // 17: millstream.v1.ListUsersRequest
+	(*ScramCredentialInfo)(nil),         // 18: millstream.v1.ScramCredentialInfo
+	(*User)(nil),                        // 19: millstream.v1.User
+	(*ProviderUser)(nil),                // 20: millstream.v1.ProviderUser
+	(*ProviderAccount)(nil),             // 21: millstream.v1.ProviderAccount
+	(*ListUsersResponse)(nil),           // 22: millstream.v1.ListUsersResponse
+	(*Token)(nil),                       // 23: millstream.v1.Token
+	(*CreateTokenRequest)(nil),          // 24: millstream.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),         // 25: millstream.v1.CreateTokenResponse
+	(*RevokeTokenRequest)(nil),          // 26: millstream.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),         // 27: millstream.v1.RevokeTokenResponse
+	(*ListTokensRequest)(nil),           // 28: millstream.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),          // 29: millstream.v1.ListTokensResponse
+	(*Acl)(nil),                         // 30: millstream.v1.Acl
+	(*CreateAclsRequest)(nil),           // 31: millstream.v1.CreateAclsRequest
+	(*CreateAclsResponse)(nil),          // 32: millstream.v1.CreateAclsResponse
+	(*DeleteAclsRequest)(nil),           // 33: millstream.v1.DeleteAclsRequest
+	(*DeleteAclsResponse)(nil),          // 34: millstream.v1.DeleteAclsResponse
+	(*ListAclsRequest)(nil),             // 35: millstream.v1.ListAclsRequest
+	(*ListAclsResponse)(nil),            // 36: millstream.v1.ListAclsResponse
+	(*CheckAccessRequest)(nil),          // 37: millstream.v1.CheckAccessRequest
+	(*CheckAccessResponse)(nil),         // 38: millstream.v1.CheckAccessResponse
+	(*QuotaEntity)(nil),                 // 39: millstream.v1.QuotaEntity
+	(*Quota)(nil),                       // 40: millstream.v1.Quota
+	(*AlterQuotasRequest)(nil),          // 41: millstream.v1.AlterQuotasRequest
+	(*AlterQuotasResponse)(nil),         // 42: millstream.v1.AlterQuotasResponse
+	(*ListQuotasRequest)(nil),           // 43: millstream.v1.ListQuotasRequest
+	(*ListQuotasResponse)(nil),          // 44: millstream.v1.ListQuotasResponse
+	nil,                                 // 45: millstream.v1.Quota.LimitsEntry
+	nil,                                 // 46: millstream.v1.AlterQuotasRequest.SetEntry
 }
 var file_millstream_v1_security_service_proto_depIdxs = []int32{
 	3,  // 0: millstream.v1.Permissions.operations:type_name -> millstream.v1.AclOperation
@@ -2810,62 +2921,65 @@ var file_millstream_v1_security_service_proto_depIdxs = []int32{
 	10, // 7: millstream.v1.AlterUserRequest.salted_passwords:type_name -> millstream.v1.SaltedPassword
 	0,  // 8: millstream.v1.AlterUserRequest.deleted_mechanisms:type_name -> millstream.v1.ScramMechanism
 	0,  // 9: millstream.v1.ScramCredentialInfo.mechanism:type_name -> millstream.v1.ScramMechanism
-	16, // 10: millstream.v1.User.credentials:type_name -> millstream.v1.ScramCredentialInfo
-	17, // 11: millstream.v1.ListUsersResponse.users:type_name -> millstream.v1.User
-	18, // 12: millstream.v1.ListUsersResponse.provider_users:type_name -> millstream.v1.ProviderUser
-	21, // 13: millstream.v1.CreateTokenResponse.token:type_name -> millstream.v1.Token
-	21, // 14: millstream.v1.ListTokensResponse.tokens:type_name -> millstream.v1.Token
-	1,  // 15: millstream.v1.Acl.resource_type:type_name -> millstream.v1.AclResourceType
-	2,  // 16: millstream.v1.Acl.pattern_type:type_name -> millstream.v1.AclPatternType
-	3,  // 17: millstream.v1.Acl.operation:type_name -> millstream.v1.AclOperation
-	4,  // 18: millstream.v1.Acl.permission:type_name -> millstream.v1.AclPermission
-	28, // 19: millstream.v1.CreateAclsRequest.acls:type_name -> millstream.v1.Acl
-	28, // 20: millstream.v1.CreateAclsResponse.created:type_name -> millstream.v1.Acl
-	28, // 21: millstream.v1.DeleteAclsRequest.filters:type_name -> millstream.v1.Acl
-	28, // 22: millstream.v1.DeleteAclsResponse.deleted:type_name -> millstream.v1.Acl
-	28, // 23: millstream.v1.ListAclsRequest.filter:type_name -> millstream.v1.Acl
-	28, // 24: millstream.v1.ListAclsResponse.acls:type_name -> millstream.v1.Acl
-	3,  // 25: millstream.v1.CheckAccessRequest.operation:type_name -> millstream.v1.AclOperation
-	1,  // 26: millstream.v1.CheckAccessRequest.resource_type:type_name -> millstream.v1.AclResourceType
-	28, // 27: millstream.v1.CheckAccessResponse.acl:type_name -> millstream.v1.Acl
-	37, // 28: millstream.v1.Quota.entity:type_name -> millstream.v1.QuotaEntity
-	43, // 29: millstream.v1.Quota.limits:type_name -> millstream.v1.Quota.LimitsEntry
-	37, // 30: millstream.v1.AlterQuotasRequest.entity:type_name -> millstream.v1.QuotaEntity
-	44, // 31: millstream.v1.AlterQuotasRequest.set:type_name -> millstream.v1.AlterQuotasRequest.SetEntry
-	38, // 32: millstream.v1.ListQuotasResponse.quotas:type_name -> millstream.v1.Quota
-	5,  // 33: millstream.v1.SecurityService.DescribeCaller:input_type -> millstream.v1.DescribeCallerRequest
-	7,  // 34: millstream.v1.SecurityService.DescribePermissions:input_type -> millstream.v1.DescribePermissionsRequest
-	11, // 35: millstream.v1.SecurityService.AlterUser:input_type -> millstream.v1.AlterUserRequest
-	13, // 36: millstream.v1.SecurityService.DeleteUser:input_type -> millstream.v1.DeleteUserRequest
-	15, // 37: millstream.v1.SecurityService.ListUsers:input_type -> millstream.v1.ListUsersRequest
-	22, // 38: millstream.v1.SecurityService.CreateToken:input_type -> millstream.v1.CreateTokenRequest
-	24, // 39: millstream.v1.SecurityService.RevokeToken:input_type -> millstream.v1.RevokeTokenRequest
-	26, // 40: millstream.v1.SecurityService.ListTokens:input_type -> millstream.v1.ListTokensRequest
-	29, // 41: millstream.v1.SecurityService.CreateAcls:input_type -> millstream.v1.CreateAclsRequest
-	31, // 42: millstream.v1.SecurityService.DeleteAcls:input_type -> millstream.v1.DeleteAclsRequest
-	33, // 43: millstream.v1.SecurityService.ListAcls:input_type -> millstream.v1.ListAclsRequest
-	35, // 44: millstream.v1.SecurityService.CheckAccess:input_type -> millstream.v1.CheckAccessRequest
-	39, // 45: millstream.v1.SecurityService.AlterQuotas:input_type -> millstream.v1.AlterQuotasRequest
-	41, // 46: millstream.v1.SecurityService.ListQuotas:input_type -> millstream.v1.ListQuotasRequest
-	6,  // 47: millstream.v1.SecurityService.DescribeCaller:output_type -> millstream.v1.DescribeCallerResponse
-	9,  // 48: millstream.v1.SecurityService.DescribePermissions:output_type -> millstream.v1.DescribePermissionsResponse
-	12, // 49: millstream.v1.SecurityService.AlterUser:output_type -> millstream.v1.AlterUserResponse
-	14, // 50: millstream.v1.SecurityService.DeleteUser:output_type -> millstream.v1.DeleteUserResponse
-	20, // 51: millstream.v1.SecurityService.ListUsers:output_type -> millstream.v1.ListUsersResponse
-	23, // 52: millstream.v1.SecurityService.CreateToken:output_type -> millstream.v1.CreateTokenResponse
-	25, // 53: millstream.v1.SecurityService.RevokeToken:output_type -> millstream.v1.RevokeTokenResponse
-	27, // 54: millstream.v1.SecurityService.ListTokens:output_type -> millstream.v1.ListTokensResponse
-	30, // 55: millstream.v1.SecurityService.CreateAcls:output_type -> millstream.v1.CreateAclsResponse
-	32, // 56: millstream.v1.SecurityService.DeleteAcls:output_type -> millstream.v1.DeleteAclsResponse
-	34, // 57: millstream.v1.SecurityService.ListAcls:output_type -> millstream.v1.ListAclsResponse
-	36, // 58: millstream.v1.SecurityService.CheckAccess:output_type -> millstream.v1.CheckAccessResponse
-	40, // 59: millstream.v1.SecurityService.AlterQuotas:output_type -> millstream.v1.AlterQuotasResponse
-	42, // 60: millstream.v1.SecurityService.ListQuotas:output_type -> millstream.v1.ListQuotasResponse
-	47, // [47:61] is the sub-list for method output_type
-	33, // [33:47] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	18, // 10: millstream.v1.User.credentials:type_name -> millstream.v1.ScramCredentialInfo
+	19, // 11: millstream.v1.ListUsersResponse.users:type_name -> millstream.v1.User
+	20, // 12: millstream.v1.ListUsersResponse.provider_users:type_name -> millstream.v1.ProviderUser
+	21, // 13: millstream.v1.ListUsersResponse.provider_accounts:type_name -> millstream.v1.ProviderAccount
+	23, // 14: millstream.v1.CreateTokenResponse.token:type_name -> millstream.v1.Token
+	23, // 15: millstream.v1.ListTokensResponse.tokens:type_name -> millstream.v1.Token
+	1,  // 16: millstream.v1.Acl.resource_type:type_name -> millstream.v1.AclResourceType
+	2,  // 17: millstream.v1.Acl.pattern_type:type_name -> millstream.v1.AclPatternType
+	3,  // 18: millstream.v1.Acl.operation:type_name -> millstream.v1.AclOperation
+	4,  // 19: millstream.v1.Acl.permission:type_name -> millstream.v1.AclPermission
+	30, // 20: millstream.v1.CreateAclsRequest.acls:type_name -> millstream.v1.Acl
+	30, // 21: millstream.v1.CreateAclsResponse.created:type_name -> millstream.v1.Acl
+	30, // 22: millstream.v1.DeleteAclsRequest.filters:type_name -> millstream.v1.Acl
+	30, // 23: millstream.v1.DeleteAclsResponse.deleted:type_name -> millstream.v1.Acl
+	30, // 24: millstream.v1.ListAclsRequest.filter:type_name -> millstream.v1.Acl
+	30, // 25: millstream.v1.ListAclsResponse.acls:type_name -> millstream.v1.Acl
+	3,  // 26: millstream.v1.CheckAccessRequest.operation:type_name -> millstream.v1.AclOperation
+	1,  // 27: millstream.v1.CheckAccessRequest.resource_type:type_name -> millstream.v1.AclResourceType
+	30, // 28: millstream.v1.CheckAccessResponse.acl:type_name -> millstream.v1.Acl
+	39, // 29: millstream.v1.Quota.entity:type_name -> millstream.v1.QuotaEntity
+	45, // 30: millstream.v1.Quota.limits:type_name -> millstream.v1.Quota.LimitsEntry
+	39, // 31: millstream.v1.AlterQuotasRequest.entity:type_name -> millstream.v1.QuotaEntity
+	46, // 32: millstream.v1.AlterQuotasRequest.set:type_name -> millstream.v1.AlterQuotasRequest.SetEntry
+	40, // 33: millstream.v1.ListQuotasResponse.quotas:type_name -> millstream.v1.Quota
+	5,  // 34: millstream.v1.SecurityService.DescribeCaller:input_type -> millstream.v1.DescribeCallerRequest
+	7,  // 35: millstream.v1.SecurityService.DescribePermissions:input_type -> millstream.v1.DescribePermissionsRequest
+	11, // 36: millstream.v1.SecurityService.AlterUser:input_type -> millstream.v1.AlterUserRequest
+	13, // 37: millstream.v1.SecurityService.DeleteUser:input_type -> millstream.v1.DeleteUserRequest
+	15, // 38: millstream.v1.SecurityService.UnbindUsers:input_type -> millstream.v1.UnbindUsersRequest
+	17, // 39: millstream.v1.SecurityService.ListUsers:input_type -> millstream.v1.ListUsersRequest
+	24, // 40: millstream.v1.SecurityService.CreateToken:input_type -> millstream.v1.CreateTokenRequest
+	26, // 41: millstream.v1.SecurityService.RevokeToken:input_type -> millstream.v1.RevokeTokenRequest
+	28, // 42: millstream.v1.SecurityService.ListTokens:input_type -> millstream.v1.ListTokensRequest
+	31, // 43: millstream.v1.SecurityService.CreateAcls:input_type -> millstream.v1.CreateAclsRequest
+	33, // 44: millstream.v1.SecurityService.DeleteAcls:input_type -> millstream.v1.DeleteAclsRequest
+	35, // 45: millstream.v1.SecurityService.ListAcls:input_type -> millstream.v1.ListAclsRequest
+	37, // 46: millstream.v1.SecurityService.CheckAccess:input_type -> millstream.v1.CheckAccessRequest
+	41, // 47: millstream.v1.SecurityService.AlterQuotas:input_type -> millstream.v1.AlterQuotasRequest
+	43, // 48: millstream.v1.SecurityService.ListQuotas:input_type -> millstream.v1.ListQuotasRequest
+	6,  // 49: millstream.v1.SecurityService.DescribeCaller:output_type -> millstream.v1.DescribeCallerResponse
+	9,  // 50: millstream.v1.SecurityService.DescribePermissions:output_type -> millstream.v1.DescribePermissionsResponse
+	12, // 51: millstream.v1.SecurityService.AlterUser:output_type -> millstream.v1.AlterUserResponse
+	14, // 52: millstream.v1.SecurityService.DeleteUser:output_type -> millstream.v1.DeleteUserResponse
+	16, // 53: millstream.v1.SecurityService.UnbindUsers:output_type -> millstream.v1.UnbindUsersResponse
+	22, // 54: millstream.v1.SecurityService.ListUsers:output_type -> millstream.v1.ListUsersResponse
+	25, // 55: millstream.v1.SecurityService.CreateToken:output_type -> millstream.v1.CreateTokenResponse
+	27, // 56: millstream.v1.SecurityService.RevokeToken:output_type -> millstream.v1.RevokeTokenResponse
+	29, // 57: millstream.v1.SecurityService.ListTokens:output_type -> millstream.v1.ListTokensResponse
+	32, // 58: millstream.v1.SecurityService.CreateAcls:output_type -> millstream.v1.CreateAclsResponse
+	34, // 59: millstream.v1.SecurityService.DeleteAcls:output_type -> millstream.v1.DeleteAclsResponse
+	36, // 60: millstream.v1.SecurityService.ListAcls:output_type -> millstream.v1.ListAclsResponse
+	38, // 61: millstream.v1.SecurityService.CheckAccess:output_type -> millstream.v1.CheckAccessResponse
+	42, // 62: millstream.v1.SecurityService.AlterQuotas:output_type -> millstream.v1.AlterQuotasResponse
+	44, // 63: millstream.v1.SecurityService.ListQuotas:output_type -> millstream.v1.ListQuotasResponse
+	49, // [49:64] is the sub-list for method output_type
+	34, // [34:49] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_security_service_proto_init() }
@@ -2873,14 +2987,14 @@ func file_millstream_v1_security_service_proto_init() {
 	if File_millstream_v1_security_service_proto != nil {
 		return
 	}
-	file_millstream_v1_security_service_proto_msgTypes[32].OneofWrappers = []any{}
+	file_millstream_v1_security_service_proto_msgTypes[34].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_security_service_proto_rawDesc), len(file_millstream_v1_security_service_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   40,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,6 +25,7 @@ const (
 	SecurityService_DescribePermissions_FullMethodName = "/millstream.v1.SecurityService/DescribePermissions"
 	SecurityService_AlterUser_FullMethodName           = "/millstream.v1.SecurityService/AlterUser"
 	SecurityService_DeleteUser_FullMethodName          = "/millstream.v1.SecurityService/DeleteUser"
+	SecurityService_UnbindUsers_FullMethodName         = "/millstream.v1.SecurityService/UnbindUsers"
 	SecurityService_ListUsers_FullMethodName           = "/millstream.v1.SecurityService/ListUsers"
 	SecurityService_CreateToken_FullMethodName         = "/millstream.v1.SecurityService/CreateToken"
 	SecurityService_RevokeToken_FullMethodName         = "/millstream.v1.SecurityService/RevokeToken"
@@ -55,9 +56,13 @@ type SecurityServiceClient interface {
 	// Deletes the passwords, the API tokens, the sessions and the stored groups of a user. The user's ACLs and quotas remain. Fails with
 	// UNKNOWN_CREDENTIAL.
 	DeleteUser(ctx context.Context, in *DeleteUserRequest, opts ...grpc.CallOption) (*DeleteUserResponse, error)
+	// Releases names from their accounts at the identity provider, and revokes their sessions. The next account that logs in with such a
+	// name gets its ACLs and alert rules. Each name keeps the denials for its account's other names. Fails with UNKNOWN_CREDENTIAL.
+	UnbindUsers(ctx context.Context, in *UnbindUsersRequest, opts ...grpc.CallOption) (*UnbindUsersResponse, error)
 	// Lists the users that have a password, and the known users of the identity provider.
 	ListUsers(ctx context.Context, in *ListUsersRequest, opts ...grpc.CallOption) (*ListUsersResponse, error)
 	// Issues an API token. The cluster stores only a hash, so this response is the only place where the secret appears.
+	// Like `AlterUser`, it fails with INVALID_REQUEST if the credential would lock out a user of single sign-on.
 	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenResponse, error)
 	// Revokes an API token. Fails with UNKNOWN_CREDENTIAL.
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
@@ -119,6 +124,16 @@ func (c *securityServiceClient) DeleteUser(ctx context.Context, in *DeleteUserRe
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DeleteUserResponse)
 	err := c.cc.Invoke(ctx, SecurityService_DeleteUser_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *securityServiceClient) UnbindUsers(ctx context.Context, in *UnbindUsersRequest, opts ...grpc.CallOption) (*UnbindUsersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UnbindUsersResponse)
+	err := c.cc.Invoke(ctx, SecurityService_UnbindUsers_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -243,9 +258,13 @@ type SecurityServiceServer interface {
 	// Deletes the passwords, the API tokens, the sessions and the stored groups of a user. The user's ACLs and quotas remain. Fails with
 	// UNKNOWN_CREDENTIAL.
 	DeleteUser(context.Context, *DeleteUserRequest) (*DeleteUserResponse, error)
+	// Releases names from their accounts at the identity provider, and revokes their sessions. The next account that logs in with such a
+	// name gets its ACLs and alert rules. Each name keeps the denials for its account's other names. Fails with UNKNOWN_CREDENTIAL.
+	UnbindUsers(context.Context, *UnbindUsersRequest) (*UnbindUsersResponse, error)
 	// Lists the users that have a password, and the known users of the identity provider.
 	ListUsers(context.Context, *ListUsersRequest) (*ListUsersResponse, error)
 	// Issues an API token. The cluster stores only a hash, so this response is the only place where the secret appears.
+	// Like `AlterUser`, it fails with INVALID_REQUEST if the credential would lock out a user of single sign-on.
 	CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenResponse, error)
 	// Revokes an API token. Fails with UNKNOWN_CREDENTIAL.
 	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)
@@ -284,6 +303,9 @@ func (UnimplementedSecurityServiceServer) AlterUser(context.Context, *AlterUserR
 }
 func (UnimplementedSecurityServiceServer) DeleteUser(context.Context, *DeleteUserRequest) (*DeleteUserResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteUser not implemented")
+}
+func (UnimplementedSecurityServiceServer) UnbindUsers(context.Context, *UnbindUsersRequest) (*UnbindUsersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method UnbindUsers not implemented")
 }
 func (UnimplementedSecurityServiceServer) ListUsers(context.Context, *ListUsersRequest) (*ListUsersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListUsers not implemented")
@@ -404,6 +426,24 @@ func _SecurityService_DeleteUser_Handler(srv interface{}, ctx context.Context, d
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(SecurityServiceServer).DeleteUser(ctx, req.(*DeleteUserRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _SecurityService_UnbindUsers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UnbindUsersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SecurityServiceServer).UnbindUsers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SecurityService_UnbindUsers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SecurityServiceServer).UnbindUsers(ctx, req.(*UnbindUsersRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -610,6 +650,10 @@ var SecurityService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteUser",
 			Handler:    _SecurityService_DeleteUser_Handler,
+		},
+		{
+			MethodName: "UnbindUsers",
+			Handler:    _SecurityService_UnbindUsers_Handler,
 		},
 		{
 			MethodName: "ListUsers",

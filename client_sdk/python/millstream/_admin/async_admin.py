@@ -48,6 +48,7 @@ from millstream._admin.security_types import (
     CallerInfo,
     CallerPermissions,
     CreatedToken,
+    ProviderAccountInfo,
     ProviderUserInfo,
     QuotaEntity,
     TokenInfo,
@@ -633,6 +634,18 @@ class AsyncAdmin:
     async def list_provider_users(self) -> list[ProviderUserInfo]:
         """Return the identity provider's users whose groups are stored, sorted by name."""
         return await _security.list_provider_users(self._operation())
+
+    async def list_provider_accounts(self) -> list[ProviderAccountInfo]:
+        """Return the user names that single sign-on has bound to accounts, sorted by name."""
+        return await _security.list_provider_accounts(self._operation())
+
+    async def unbind_users(self, names: Iterable[str]) -> None:
+        """Release up to 1,000 names from their accounts at the provider, and end their sessions.
+
+        The next account that logs in with such a name gets its ACLs and alert rules. The call is
+        not retried after an indeterminate error. Raises UnknownCredentialError.
+        """
+        await _security.unbind_users(self._operation(), names)
 
     async def create_token(
         self, user: str, *, description: str = "", lifetime_ms: int | None = None

@@ -14,6 +14,7 @@ from millstream._admin.security_types import (
     CallerInfo,
     CallerPermissions,
     CreatedToken,
+    ProviderAccountInfo,
     ProviderUserInfo,
     QuotaEntity,
     TokenInfo,
@@ -53,6 +54,7 @@ async def describe_caller(operation: Operation) -> CallerInfo:
         found.authentication_mode,
         found.authorization_mode,
         tuple(found.user_groups),
+        found.display_name,
     )
 
 
@@ -115,6 +117,21 @@ async def list_provider_users(operation: Operation) -> list[ProviderUserInfo]:
         ProviderUserInfo(user.name, tuple(user.groups), user.confirmed_at_ms, user.expires_at_ms)
         for user in response.provider_users
     ]
+
+
+async def list_provider_accounts(operation: Operation) -> list[ProviderAccountInfo]:
+    """Return the user names that are bound to accounts at the identity provider."""
+    response = await operation.call(methods.LIST_USERS, pb.ListUsersRequest())
+    return [
+        ProviderAccountInfo(account.name, account.issuer, account.subject, account.display_name)
+        for account in response.provider_accounts
+    ]
+
+
+async def unbind_users(operation: Operation, names: Iterable[str]) -> None:
+    """Release user names from their accounts."""
+    request = pb.UnbindUsersRequest(names=[names] if isinstance(names, str) else names)
+    await operation.call(methods.UNBIND_USERS, request)
 
 
 async def create_token(

@@ -13,7 +13,8 @@ class CallerInfo:
     """The identity of this client, and the security modes of the node that responded.
 
     ``method`` is "none", "certificate", "password", "token", "jwt" or "sso". ``user_groups`` are
-    the groups from the identity provider, which ACLs name as "Group:NAME".
+    the groups from the identity provider, which ACLs name as "Group:NAME". ``display_name`` is a
+    readable name if the principal of a session is an id.
     """
 
     principal: str
@@ -23,6 +24,7 @@ class CallerInfo:
     authentication_mode: str
     authorization_mode: str
     user_groups: tuple[str, ...] = ()
+    display_name: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,12 +53,23 @@ class UserInfo:
 @dataclass(frozen=True, slots=True)
 class ProviderUserInfo:
     """A user of the identity provider, with the groups that the cluster has stored for the user's
-    sessions and alert rules."""
+    sessions and alert rules. ``expires_at_ms`` is 0 if a login without groups suspended them."""
 
     name: str
     groups: tuple[str, ...]
     confirmed_at_ms: int
     expires_at_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class ProviderAccountInfo:
+    """The account at the identity provider to which single sign-on has bound a user name.
+    ``display_name`` is a readable name if ``name`` is an id, and otherwise empty."""
+
+    name: str
+    issuer: str
+    subject: str
+    display_name: str
 
 
 @dataclass(frozen=True, slots=True)

@@ -123,6 +123,8 @@ class Admin:
     delete_user = blocking(AsyncAdmin.delete_user)
     list_users = blocking(AsyncAdmin.list_users)
     list_provider_users = blocking(AsyncAdmin.list_provider_users)
+    list_provider_accounts = blocking(AsyncAdmin.list_provider_accounts)
+    unbind_users = blocking(AsyncAdmin.unbind_users)
     create_token = blocking(AsyncAdmin.create_token)
     revoke_token = blocking(AsyncAdmin.revoke_token)
     list_tokens = blocking(AsyncAdmin.list_tokens)

@@ -318,6 +318,12 @@ DELETE_USER = Method(
     security.DeleteUserResponse,
     idempotent=False,
 )
+UNBIND_USERS = Method(
+    _security("UnbindUsers"),
+    security.UnbindUsersRequest,
+    security.UnbindUsersResponse,
+    idempotent=False,
+)
 CREATE_TOKEN = Method(
     _security("CreateToken"),
     security.CreateTokenRequest,

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!millstream/v1/login_service.proto\x12\rmillstream.v1\"\x16\n\x14\x44\x65scribeLoginRequest\"/\n\x15\x44\x65scribeLoginResponse\x12\x16\n\x0esingle_sign_on\x18\x01 \x01(\x08\"8\n\x11\x42\x65ginLoginRequest\x12\x14\n\x0credirect_uri\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\"a\n\x12\x42\x65ginLoginResponse\x12\x19\n\x11\x61uthorization_url\x18\x01 \x01(\t\x12\x14\n\x0credirect_uri\x18\x02 \x01(\t\x12\x1a\n\rcode_verifier\x18\x03 \x01(\tB\x03\x80\x01\x01\"Y\n\x12\x46inishLoginRequest\x12\x11\n\x04\x63ode\x18\x01 \x01(\tB\x03\x80\x01\x01\x12\x14\n\x0credirect_uri\x18\x02 \x01(\t\x12\x1a\n\rcode_verifier\x18\x03 \x01(\tB\x03\x80\x01\x01\"O\n\x13\x46inishLoginResponse\x12\x13\n\x06secret\x18\x01 \x01(\tB\x03\x80\x01\x01\x12\x0c\n\x04user\x18\x02 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x03 \x01(\x03\"\x13\n\x11\x45ndSessionRequest\"\x14\n\x12\x45ndSessionResponse2\xeb\x02\n\x0cLoginService\x12_\n\rDescribeLogin\x12#.millstream.v1.DescribeLoginRequest\x1a$.millstream.v1.DescribeLoginResponse\"\x03\x90\x02\x01\x12Q\n\nBeginLogin\x12 .millstream.v1.BeginLoginRequest\x1a!.millstream.v1.BeginLoginResponse\x12T\n\x0b\x46inishLogin\x12!.millstream.v1.FinishLoginRequest\x1a\".millstream.v1.FinishLoginResponse\x12Q\n\nEndSession\x12 .millstream.v1.EndSessionRequest\x1a!.millstream.v1.EndSessionResponseBG\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!millstream/v1/login_service.proto\x12\rmillstream.v1\"\x16\n\x14\x44\x65scribeLoginRequest\"/\n\x15\x44\x65scribeLoginResponse\x12\x16\n\x0esingle_sign_on\x18\x01 \x01(\x08\"P\n\x11\x42\x65ginLoginRequest\x12\x14\n\x0credirect_uri\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x16\n\x0eswitch_account\x18\x03 \x01(\x08\"a\n\x12\x42\x65ginLoginResponse\x12\x19\n\x11\x61uthorization_url\x18\x01 \x01(\t\x12\x14\n\x0credirect_uri\x18\x02 \x01(\t\x12\x1a\n\rcode_verifier\x18\x03 \x01(\tB\x03\x80\x01\x01\"Y\n\x12\x46inishLoginRequest\x12\x11\n\x04\x63ode\x18\x01 \x01(\tB\x03\x80\x01\x01\x12\x14\n\x0credirect_uri\x18\x02 \x01(\t\x12\x1a\n\rcode_verifier\x18\x03 \x01(\tB\x03\x80\x01\x01\"e\n\x13\x46inishLoginResponse\x12\x13\n\x06secret\x18\x01 \x01(\tB\x03\x80\x01\x01\x12\x0c\n\x04user\x18\x02 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x03 \x01(\x03\x12\x14\n\x0c\x64isplay_name\x18\x04 \x01(\t\"\x13\n\x11\x45ndSessionRequest\"\x14\n\x12\x45ndSessionResponse2\xeb\x02\n\x0cLoginService\x12_\n\rDescribeLogin\x12#.millstream.v1.DescribeLoginRequest\x1a$.millstream.v1.DescribeLoginResponse\"\x03\x90\x02\x01\x12Q\n\nBeginLogin\x12 .millstream.v1.BeginLoginRequest\x1a!.millstream.v1.BeginLoginResponse\x12T\n\x0b\x46inishLogin\x12!.millstream.v1.FinishLoginRequest\x1a\".millstream.v1.FinishLoginResponse\x12Q\n\nEndSession\x12 .millstream.v1.EndSessionRequest\x1a!.millstream.v1.EndSessionResponseBG\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -47,17 +47,17 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_DESCRIBELOGINRESPONSE']._serialized_start=76
   _globals['_DESCRIBELOGINRESPONSE']._serialized_end=123
   _globals['_BEGINLOGINREQUEST']._serialized_start=125
-  _globals['_BEGINLOGINREQUEST']._serialized_end=181
-  _globals['_BEGINLOGINRESPONSE']._serialized_start=183
-  _globals['_BEGINLOGINRESPONSE']._serialized_end=280
-  _globals['_FINISHLOGINREQUEST']._serialized_start=282
-  _globals['_FINISHLOGINREQUEST']._serialized_end=371
-  _globals['_FINISHLOGINRESPONSE']._serialized_start=373
-  _globals['_FINISHLOGINRESPONSE']._serialized_end=452
-  _globals['_ENDSESSIONREQUEST']._serialized_start=454
-  _globals['_ENDSESSIONREQUEST']._serialized_end=473
-  _globals['_ENDSESSIONRESPONSE']._serialized_start=475
-  _globals['_ENDSESSIONRESPONSE']._serialized_end=495
-  _globals['_LOGINSERVICE']._serialized_start=498
-  _globals['_LOGINSERVICE']._serialized_end=861
+  _globals['_BEGINLOGINREQUEST']._serialized_end=205
+  _globals['_BEGINLOGINRESPONSE']._serialized_start=207
+  _globals['_BEGINLOGINRESPONSE']._serialized_end=304
+  _globals['_FINISHLOGINREQUEST']._serialized_start=306
+  _globals['_FINISHLOGINREQUEST']._serialized_end=395
+  _globals['_FINISHLOGINRESPONSE']._serialized_start=397
+  _globals['_FINISHLOGINRESPONSE']._serialized_end=498
+  _globals['_ENDSESSIONREQUEST']._serialized_start=500
+  _globals['_ENDSESSIONREQUEST']._serialized_end=519
+  _globals['_ENDSESSIONRESPONSE']._serialized_start=521
+  _globals['_ENDSESSIONRESPONSE']._serialized_end=541
+  _globals['_LOGINSERVICE']._serialized_start=544
+  _globals['_LOGINSERVICE']._serialized_end=907
 # @@protoc_insertion_point(module_scope)

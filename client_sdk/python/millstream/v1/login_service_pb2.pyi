@@ -63,19 +63,23 @@ class BeginLoginRequest(_message.Message):
 
     REDIRECT_URI_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
+    SWITCH_ACCOUNT_FIELD_NUMBER: _builtins.int
     redirect_uri: _builtins.str
     """The address of the console, to which the provider sends the browser back. Empty: the address that the node knows."""
     state: _builtins.str
     """A new random text of 16 to 200 characters. The client must reject a callback whose parameter `state` differs from it."""
+    switch_account: _builtins.bool
+    """Makes the provider ask for an account, even if the browser is already logged in there."""
     def __init__(
         self,
         *,
         redirect_uri: _builtins.str = ...,
         state: _builtins.str = ...,
+        switch_account: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["redirect_uri", b"redirect_uri", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["redirect_uri", b"redirect_uri", "state", b"state", "switch_account", b"switch_account"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -150,22 +154,26 @@ class FinishLoginResponse(_message.Message):
     SECRET_FIELD_NUMBER: _builtins.int
     USER_FIELD_NUMBER: _builtins.int
     EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
+    DISPLAY_NAME_FIELD_NUMBER: _builtins.int
     secret: _builtins.str
     """The session's API token, which the client sends as `Authorization: Bearer SECRET`."""
     user: _builtins.str
     """The user's name, without the prefix `User:`."""
     expires_at_ms: _builtins.int
     """When the session expires, in milliseconds since the Unix epoch."""
+    display_name: _builtins.str
+    """The user's readable name, as in `ProviderAccount`."""
     def __init__(
         self,
         *,
         secret: _builtins.str = ...,
         user: _builtins.str = ...,
         expires_at_ms: _builtins.int = ...,
+        display_name: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires_at_ms", b"expires_at_ms", "secret", b"secret", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["display_name", b"display_name", "expires_at_ms", b"expires_at_ms", "secret", b"secret", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -217,6 +217,7 @@ class DescribeCallerResponse(_message.Message):
     AUTHENTICATION_MODE_FIELD_NUMBER: _builtins.int
     AUTHORIZATION_MODE_FIELD_NUMBER: _builtins.int
     USER_GROUPS_FIELD_NUMBER: _builtins.int
+    DISPLAY_NAME_FIELD_NUMBER: _builtins.int
     principal: _builtins.str
     """The principal as it appears in ACLs, such as `User:alice` or `User:ANONYMOUS`."""
     method: _builtins.str
@@ -229,6 +230,8 @@ class DescribeCallerResponse(_message.Message):
     """The node's `authentication.mode`."""
     authorization_mode: _builtins.str
     """The node's `authorization.mode`."""
+    display_name: _builtins.str
+    """The caller's readable name, as in `ProviderAccount`."""
     @_builtins.property
     def user_groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The groups of users to which the caller belongs, sorted and without the prefix `Group:`."""
@@ -243,10 +246,11 @@ class DescribeCallerResponse(_message.Message):
         authentication_mode: _builtins.str = ...,
         authorization_mode: _builtins.str = ...,
         user_groups: _abc.Iterable[_builtins.str] | None = ...,
+        display_name: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authentication_mode", b"authentication_mode", "authorization_mode", b"authorization_mode", "expires_at_ms", b"expires_at_ms", "method", b"method", "principal", b"principal", "super_user", b"super_user", "user_groups", b"user_groups"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authentication_mode", b"authentication_mode", "authorization_mode", b"authorization_mode", "display_name", b"display_name", "expires_at_ms", b"expires_at_ms", "method", b"method", "principal", b"principal", "super_user", b"super_user", "user_groups", b"user_groups"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -497,6 +501,47 @@ class DeleteUserResponse(_message.Message):
 Global___DeleteUserResponse: _TypeAlias = DeleteUserResponse  # noqa: Y015
 
 @_typing.final
+class UnbindUsersRequest(_message.Message):
+    """The request of `UnbindUsers`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The users' names; between 1 and 1000."""
+
+    def __init__(
+        self,
+        *,
+        names: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UnbindUsersRequest: _TypeAlias = UnbindUsersRequest  # noqa: Y015
+
+@_typing.final
+class UnbindUsersResponse(_message.Message):
+    """The response of `UnbindUsers`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UnbindUsersResponse: _TypeAlias = UnbindUsersResponse  # noqa: Y015
+
+@_typing.final
 class ListUsersRequest(_message.Message):
     """The request of `ListUsers`."""
 
@@ -584,7 +629,9 @@ class ProviderUser(_message.Message):
     confirmed_at_ms: _builtins.int
     """When the provider confirmed the groups, in milliseconds since the Unix epoch."""
     expires_at_ms: _builtins.int
-    """When the groups expire unless the provider confirms them again, in milliseconds since the Unix epoch."""
+    """When the groups expire unless the provider confirms them again, in milliseconds since the Unix epoch. Zero: the user is
+    suspended, because the latest login had no usable groups.
+    """
     @_builtins.property
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The groups of users to which the user belongs, sorted and without the prefix `Group:`."""
@@ -650,6 +697,7 @@ class ListUsersResponse(_message.Message):
     USERS_FIELD_NUMBER: _builtins.int
     PROVIDER_USERS_FIELD_NUMBER: _builtins.int
     LOCAL_NAMES_FIELD_NUMBER: _builtins.int
+    PROVIDER_ACCOUNTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def users(self) -> _containers.RepeatedCompositeFieldContainer[Global___User]:
         """The users, sorted by name."""
@@ -664,16 +712,21 @@ class ListUsersResponse(_message.Message):
         identity provider cannot log in with such a name.
         """
 
+    @_builtins.property
+    def provider_accounts(self) -> _containers.RepeatedCompositeFieldContainer[Global___ProviderAccount]:
+        """The bound names, sorted."""
+
     def __init__(
         self,
         *,
         users: _abc.Iterable[Global___User] | None = ...,
         provider_users: _abc.Iterable[Global___ProviderUser] | None = ...,
         local_names: _abc.Iterable[_builtins.str] | None = ...,
+        provider_accounts: _abc.Iterable[Global___ProviderAccount] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["local_names", b"local_names", "provider_users", b"provider_users", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["local_names", b"local_names", "provider_accounts", b"provider_accounts", "provider_users", b"provider_users", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -57,6 +57,11 @@ class SecurityServiceStub(object):
                 request_serializer=millstream_dot_v1_dot_security__service__pb2.DeleteUserRequest.SerializeToString,
                 response_deserializer=millstream_dot_v1_dot_security__service__pb2.DeleteUserResponse.FromString,
                 _registered_method=True)
+        self.UnbindUsers = channel.unary_unary(
+                '/millstream.v1.SecurityService/UnbindUsers',
+                request_serializer=millstream_dot_v1_dot_security__service__pb2.UnbindUsersRequest.SerializeToString,
+                response_deserializer=millstream_dot_v1_dot_security__service__pb2.UnbindUsersResponse.FromString,
+                _registered_method=True)
         self.ListUsers = channel.unary_unary(
                 '/millstream.v1.SecurityService/ListUsers',
                 request_serializer=millstream_dot_v1_dot_security__service__pb2.ListUsersRequest.SerializeToString,
@@ -145,6 +150,14 @@ class SecurityServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def UnbindUsers(self, request, context):
+        """Releases names from their accounts at the identity provider, and revokes their sessions. The next account that logs in with such a
+        name gets its ACLs and alert rules. Each name keeps the denials for its account's other names. Fails with UNKNOWN_CREDENTIAL.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ListUsers(self, request, context):
         """Lists the users that have a password, and the known users of the identity provider.
         """
@@ -154,6 +167,7 @@ class SecurityServiceServicer(object):
 
     def CreateToken(self, request, context):
         """Issues an API token. The cluster stores only a hash, so this response is the only place where the secret appears.
+        Like `AlterUser`, it fails with INVALID_REQUEST if the credential would lock out a user of single sign-on.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -237,6 +251,11 @@ def add_SecurityServiceServicer_to_server(servicer, server):
                     servicer.DeleteUser,
                     request_deserializer=millstream_dot_v1_dot_security__service__pb2.DeleteUserRequest.FromString,
                     response_serializer=millstream_dot_v1_dot_security__service__pb2.DeleteUserResponse.SerializeToString,
+            ),
+            'UnbindUsers': grpc.unary_unary_rpc_method_handler(
+                    servicer.UnbindUsers,
+                    request_deserializer=millstream_dot_v1_dot_security__service__pb2.UnbindUsersRequest.FromString,
+                    response_serializer=millstream_dot_v1_dot_security__service__pb2.UnbindUsersResponse.SerializeToString,
             ),
             'ListUsers': grpc.unary_unary_rpc_method_handler(
                     servicer.ListUsers,
@@ -400,6 +419,33 @@ class SecurityService(object):
             '/millstream.v1.SecurityService/DeleteUser',
             millstream_dot_v1_dot_security__service__pb2.DeleteUserRequest.SerializeToString,
             millstream_dot_v1_dot_security__service__pb2.DeleteUserResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UnbindUsers(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream.v1.SecurityService/UnbindUsers',
+            millstream_dot_v1_dot_security__service__pb2.UnbindUsersRequest.SerializeToString,
+            millstream_dot_v1_dot_security__service__pb2.UnbindUsersResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -48,10 +48,16 @@ class SecurityServiceStub:
     """Deletes the passwords, the API tokens, the sessions and the stored groups of a user. The user's ACLs and quotas remain. Fails with
     UNKNOWN_CREDENTIAL.
     """
+    UnbindUsers: _grpc.UnaryUnaryMultiCallable[_security_service_pb2.UnbindUsersRequest, _security_service_pb2.UnbindUsersResponse]
+    """Releases names from their accounts at the identity provider, and revokes their sessions. The next account that logs in with such a
+    name gets its ACLs and alert rules. Each name keeps the denials for its account's other names. Fails with UNKNOWN_CREDENTIAL.
+    """
     ListUsers: _grpc.UnaryUnaryMultiCallable[_security_service_pb2.ListUsersRequest, _security_service_pb2.ListUsersResponse]
     """Lists the users that have a password, and the known users of the identity provider."""
     CreateToken: _grpc.UnaryUnaryMultiCallable[_security_service_pb2.CreateTokenRequest, _security_service_pb2.CreateTokenResponse]
-    """Issues an API token. The cluster stores only a hash, so this response is the only place where the secret appears."""
+    """Issues an API token. The cluster stores only a hash, so this response is the only place where the secret appears.
+    Like `AlterUser`, it fails with INVALID_REQUEST if the credential would lock out a user of single sign-on.
+    """
     RevokeToken: _grpc.UnaryUnaryMultiCallable[_security_service_pb2.RevokeTokenRequest, _security_service_pb2.RevokeTokenResponse]
     """Revokes an API token. Fails with UNKNOWN_CREDENTIAL."""
     ListTokens: _grpc.UnaryUnaryMultiCallable[_security_service_pb2.ListTokensRequest, _security_service_pb2.ListTokensResponse]
@@ -89,10 +95,16 @@ class SecurityServiceAsyncStub(SecurityServiceStub):
     """Deletes the passwords, the API tokens, the sessions and the stored groups of a user. The user's ACLs and quotas remain. Fails with
     UNKNOWN_CREDENTIAL.
     """
+    UnbindUsers: _aio.UnaryUnaryMultiCallable[_security_service_pb2.UnbindUsersRequest, _security_service_pb2.UnbindUsersResponse]  # type: ignore[assignment]
+    """Releases names from their accounts at the identity provider, and revokes their sessions. The next account that logs in with such a
+    name gets its ACLs and alert rules. Each name keeps the denials for its account's other names. Fails with UNKNOWN_CREDENTIAL.
+    """
     ListUsers: _aio.UnaryUnaryMultiCallable[_security_service_pb2.ListUsersRequest, _security_service_pb2.ListUsersResponse]  # type: ignore[assignment]
     """Lists the users that have a password, and the known users of the identity provider."""
     CreateToken: _aio.UnaryUnaryMultiCallable[_security_service_pb2.CreateTokenRequest, _security_service_pb2.CreateTokenResponse]  # type: ignore[assignment]
-    """Issues an API token. The cluster stores only a hash, so this response is the only place where the secret appears."""
+    """Issues an API token. The cluster stores only a hash, so this response is the only place where the secret appears.
+    Like `AlterUser`, it fails with INVALID_REQUEST if the credential would lock out a user of single sign-on.
+    """
     RevokeToken: _aio.UnaryUnaryMultiCallable[_security_service_pb2.RevokeTokenRequest, _security_service_pb2.RevokeTokenResponse]  # type: ignore[assignment]
     """Revokes an API token. Fails with UNKNOWN_CREDENTIAL."""
     ListTokens: _aio.UnaryUnaryMultiCallable[_security_service_pb2.ListTokensRequest, _security_service_pb2.ListTokensResponse]  # type: ignore[assignment]
@@ -153,6 +165,16 @@ class SecurityServiceServicer(metaclass=_abc_1.ABCMeta):
         """
 
     @_abc_1.abstractmethod
+    def UnbindUsers(
+        self,
+        request: _security_service_pb2.UnbindUsersRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_security_service_pb2.UnbindUsersResponse, _abc.Awaitable[_security_service_pb2.UnbindUsersResponse]]:
+        """Releases names from their accounts at the identity provider, and revokes their sessions. The next account that logs in with such a
+        name gets its ACLs and alert rules. Each name keeps the denials for its account's other names. Fails with UNKNOWN_CREDENTIAL.
+        """
+
+    @_abc_1.abstractmethod
     def ListUsers(
         self,
         request: _security_service_pb2.ListUsersRequest,
@@ -166,7 +188,9 @@ class SecurityServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _security_service_pb2.CreateTokenRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_security_service_pb2.CreateTokenResponse, _abc.Awaitable[_security_service_pb2.CreateTokenResponse]]:
-        """Issues an API token. The cluster stores only a hash, so this response is the only place where the secret appears."""
+        """Issues an API token. The cluster stores only a hash, so this response is the only place where the secret appears.
+        Like `AlterUser`, it fails with INVALID_REQUEST if the credential would lock out a user of single sign-on.
+        """
 
     @_abc_1.abstractmethod
     def RevokeToken(

@@ -148,12 +148,17 @@ class AuditLine:
             address=self._caller.address,
             result=result,
             reason=reason,
-            **user_groups_field(self._caller),
+            **user_fields(self._caller),
             **self._fields,
         )
 
 
-def user_groups_field(caller: Caller) -> dict[str, Any]:
-    """Return the field of an audit line with the caller's user groups that an ACL names, if any."""
-    named = caller.access.relevant_groups(caller.groups)
-    return {"user_groups": listed(sorted(named))} if named else {}
+def user_fields(caller: Caller) -> dict[str, Any]:
+    """Return the optional fields of an audit line: the caller's readable name, and those of its
+    user groups that an ACL names."""
+    fields: dict[str, Any] = {}
+    if caller.login is not None and caller.login.display_name:
+        fields["display_name"] = caller.login.display_name
+    if named := caller.access.relevant_groups(caller.groups):
+        fields["user_groups"] = listed(sorted(named))
+    return fields

@@ -20,10 +20,12 @@ from millstream_server.runtime.network.addresses import client_host
 from millstream_server.runtime.network.node_name import named_node
 from millstream_server.runtime.network.node_secret import NODE_PROOF
 from millstream_server.runtime.network.tls_principals import PrincipalMapping, default_principal
+from millstream_server.runtime.network.trusted_proxies import TrustedProxies
 from millstream_server.runtime.rpc.access import UNRESTRICTED, Access
 from millstream_server.runtime.rpc.account import UNLIMITED, Account
 from millstream_server.runtime.rpc.listener_policy import DEFAULT_LISTENER, ListenerPolicy
 from millstream_server.runtime.transport.forwarding import CLIENT
+from millstream_server.runtime.transport.peers import address_of
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -59,6 +61,10 @@ class Login(Struct, frozen=True):
     issued_at_ms: int = 0
     #: True if a JWT lacks the claim with the groups. Its user may still have some.
     omits_groups: bool = False
+    #: The possible subjects of a JWT's account; None if the user name identifies the account.
+    subjects: tuple[str, ...] | None = None
+    #: A readable name if the user of a session is an id.
+    display_name: str = ""
 
 
 class Caller(NamedTuple):
@@ -89,6 +95,8 @@ class Caller(NamedTuple):
     listener: ListenerPolicy = DEFAULT_LISTENER
     #: The principal's user groups. A forwarded call may have only those that an ACL names.
     groups: frozenset[str] = NO_GROUPS
+    #: The address of the trusted proxy that has named the host in ``address``, if there is one.
+    proxy: str = ""
 
     def logged_in(self, login: Login) -> "Caller":
         """Return the caller with the identity that its credentials have proved."""
@@ -98,6 +106,11 @@ class Caller(NamedTuple):
     def host(self) -> str:
         """The caller's IP address, as it appears in ACLs."""
         return client_host(self.address)
+
+    @property
+    def connection(self) -> str:
+        """The address from which the caller, or its proxy, has connected."""
+        return self.proxy or self.address
 
     @property
     def from_node(self) -> bool:
@@ -136,6 +149,7 @@ class Callers:
         proofs: NodeProofs | None = None,
         mapping: PrincipalMapping | None = None,
         listener: ListenerPolicy = DEFAULT_LISTENER,
+        proxies: TrustedProxies | None = None,
     ) -> None:
         """With a ``cluster_id``, a caller is a node only if it has the certificate of a node of
         that cluster. With ``proofs``, it must send a proof of the cluster secret. Otherwise every
@@ -144,6 +158,7 @@ class Callers:
         self.listener = listener
         self._cluster_id = cluster_id
         self._proofs = proofs
+        self._proxies = proxies
         self._mapping = mapping or PrincipalMapping()
 
     def node_id(self, context: Context) -> int | None:
@@ -172,6 +187,12 @@ class Callers:
         dns_names = tuple(names.get("peer_dns", ()))
         return self._cluster_id is None or _node_id(self._cluster_id, dns_names) is None
 
+    def host_behind_proxy(self, context: Context) -> str:
+        """Return the client's IP address if a trusted proxy names it, or else the empty string."""
+        if self._proxies is None:
+            return ""
+        return self._proxies.forwarded_host(context.peer(), context.invocation_metadata() or ())
+
     def identify(self, context: Context) -> Caller:
         """Return the caller of a call. Raises ServiceError like ``NodeProofs``."""
         node_id = self.verified_node_id(context)
@@ -183,6 +204,11 @@ class Callers:
         direct = DIRECT in metadata or _SDK_AGENT in metadata.get("user-agent", "")
         forwarded = node_id is not None and CLIENT in metadata
         address = (forwarded and metadata[CLIENT]) or context.peer()
+        proxy = ""
+        if not forwarded and (host := self.host_behind_proxy(context)):
+            proxy = address
+            # The proxy's port tells the client's connections apart.
+            address = address_of((host, int(proxy.rpartition(":")[2])))
         problem = ""
         groups = NO_GROUPS
         if node_id == ANY_NODE:  # any client could have sent the metadata
@@ -208,6 +234,7 @@ class Callers:
             certificate_problem=problem,
             listener=listener,
             groups=groups,
+            proxy=proxy,
         )
 
 

@@ -12,6 +12,7 @@ import grpc
 from millstream.transport.header_fields import Fields
 from millstream_protocol.errors import ServiceError
 from millstream_server.runtime.network.node_secret import NODE_PROOF
+from millstream_server.runtime.network.trusted_proxies import FORWARDED_FOR
 from millstream_server.runtime.rpc.callers import Callers, Context
 from millstream_server.runtime.rpc.errors import code_and_trailers
 from millstream_server.runtime.rpc.table import CallTable
@@ -20,7 +21,7 @@ from millstream_server.runtime.transport.server_call import Handler
 
 # The size limit of a request that needs no login. A health check has only the name of a service.
 _OPEN_BYTES_MAX = 1024
-_CREDENTIALS = (b"authorization", NODE_PROOF.encode())
+_LOGIN_HEADERS = (b"authorization", NODE_PROOF.encode(), FORWARDED_FOR.encode())
 # The headers that are kept for a request without a login, and the length to which they are
 # truncated. Pseudo-headers must come first.
 _KEPT_BYTES = {
@@ -47,8 +48,11 @@ class _CredentialsContext:
     """The part of a call's context that authentication uses, for a client without a certificate."""
 
     def __init__(self, fields: Fields, peer: str) -> None:
-        found = {name.decode(): value for name, value in fields if name in _CREDENTIALS}
-        self._metadata = tuple((key, value.decode("latin-1")) for key, value in found.items())
+        self._metadata = tuple(
+            (name.decode(), value.decode("latin-1"))
+            for name, value in fields
+            if name in _LOGIN_HEADERS
+        )
         self._peer = peer
 
     def invocation_metadata(self) -> tuple[tuple[str, str], ...]:
@@ -69,13 +73,12 @@ async def screen(
 ) -> AnonymousRequest | None:
     """Implements the transport's ``Screen``. The body of a request is read only after a login, or
     if its method needs none. Other requests get the response that they would get anyway."""
+    context = cast("Context", _CredentialsContext(fields, peer))
     bytes_max = 0
     handler: Handler | None = None
     if (method := table.method_at(http_method, path.decode("latin-1"))) is not None:
         try:
-            if await table.logs_in(
-                callers, method, cast("Context", _CredentialsContext(fields, peer))
-            ):
+            if await table.logs_in(callers, method, context):
                 return None
             bytes_max = _OPEN_BYTES_MAX if table.is_open(method) else 0
         except ServiceError as error:
@@ -84,6 +87,8 @@ async def screen(
             handler = grpc.stream_unary_rpc_method_handler(reject)
     found = dict(fields)
     kept = [(name, found[name][:size]) for name, size in _KEPT_BYTES.items() if name in found]
+    if host := callers.host_behind_proxy(context):
+        kept.append((FORWARDED_FOR.encode(), host.encode()))
     return AnonymousRequest(path[: _KEPT_BYTES[b":path"]], kept, bytes_max, handler)
 
 

@@ -9,10 +9,11 @@ from millstream_metadata.security_state import Token
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.runtime.network.addresses import is_loopback
+from millstream_server.runtime.network.addresses import client_host, is_loopback
 from millstream_server.runtime.rpc.callers import Caller, Login
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.security.audit import SecurityAudit
+from millstream_server.security.authentication.bindings import binding_conflict
 from millstream_server.security.authentication.local_users import LocalUsers
 from millstream_server.security.authentication.login_limiter import (
     LIMITED,
@@ -71,7 +72,11 @@ class Authenticator:
     def is_private(self, caller: Caller) -> bool:
         """Return True if secrets may be sent over the caller's connection."""
         policy = caller.listener
-        return policy.has_tls or policy.plaintext_credentials_allowed or is_loopback(caller.host)
+        return (
+            policy.has_tls
+            or policy.plaintext_credentials_allowed
+            or is_loopback(client_host(caller.connection))
+        )
 
     async def log_in(self, caller: Caller, authorization: str | None) -> Login | None:
         """Verify an ``Authorization`` header. Without one, the caller's certificate applies.
@@ -152,7 +157,15 @@ class Authenticator:
         if not token.single_sign_on:
             return Login(token.user, "token", token.expires_at_ms, token.token_id)
         groups = self._stored_groups(token.user) or NO_GROUPS
-        return Login(token.user, "sso", token.expires_at_ms, token.token_id, groups)
+        account = self._plane.image.security.provider_accounts.get(token.user)
+        return Login(
+            token.user,
+            "sso",
+            token.expires_at_ms,
+            token.token_id,
+            groups,
+            display_name=account.display_name if account else "",
+        )
 
     def _stored_groups(self, user: str) -> frozenset[str] | None:
         return self._plane.image.security.current_groups(user, self._clock.wall_ms())
@@ -224,11 +237,18 @@ class Authenticator:
         is_guarded = login.method == "sso" or (
             login.method == "jwt" and self._config.single_sign_on
         )
-        if is_guarded and (problem := self.local_users.conflict(login.user)):
+        if is_guarded and (problem := self._name_conflict(login)):
             return problem
         if self._jwts is not None and (problem := self._jwts.problem_of(login)):
             return problem
         return self.passwords.problem_of(login)
+
+    def _name_conflict(self, login: Login) -> str:
+        problem = self.local_users.conflict(login.user)
+        if problem or login.method == "sso":  # a session's account was checked at its login
+            return problem
+        state = self._plane.image.security
+        return binding_conflict(state, login.user, self._config.issuer, login.subjects)
 
     def failure(
         self, caller: Caller, method: str, user: str, reason: str, token_id: str = ""

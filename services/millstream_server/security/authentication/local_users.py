@@ -5,6 +5,7 @@ provider. So a name that the cluster knows as local is closed to the provider.
 """
 
 import asyncio
+import shlex
 from collections.abc import Mapping
 
 import structlog
@@ -13,7 +14,7 @@ from millstream_metadata.local_names import users_with_acls
 from millstream_metadata.metadata_version import SINGLE_SIGN_ON_VERSION
 from millstream_metadata.security.principals import principal_text
 from millstream_metadata.security_state import Acl, Token
-from millstream_protocol.errors import ServiceError
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import AlterSecurity, ExecuteRequest
 from millstream_protocol.v1.metadata_command_pb2 import ChangeSecurity
 from millstream_server.cluster.metadata_plane import MetadataPlane
@@ -52,6 +53,29 @@ class LocalUsers:
         else:
             return ""
         return f"the identity provider's user {user!r} cannot log in: that name belongs to {owner}"
+
+    def check_may_become_local(self, user: str) -> None:
+        """Raise ServiceError INVALID_REQUEST if a password or an API token with this name would
+        lock out a user of the provider. A name that is already local can get new credentials."""
+        state = self._plane.image.security
+        if (
+            not self._config.single_sign_on
+            or not state.is_provider_user(user)
+            or self.conflict(user)
+        ):
+            return
+        steps = {"delete": state.provider_users, "unbind": state.provider_accounts}
+        commands = " and ".join(
+            f"`millstream user {step} {shlex.quote(user)}`"
+            for step, names in steps.items()
+            if user in names
+        )
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            f"{user!r} uses single sign-on, and a token or password with that name would lock the "
+            f"user out: choose another name, such as {user.partition('@')[0] + '-script'!r}. To "
+            f"make the user local instead, first run {commands}",
+        )
 
     def note_certificate(self, user: str) -> None:
         """Store the name in a client's certificate if ACLs name it, in the background. The cluster

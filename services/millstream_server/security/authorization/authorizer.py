@@ -6,6 +6,7 @@ from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata.image import Image
 from millstream_metadata.security.acl_index import AclIndex, allows
 from millstream_metadata.security.acls import CLUSTER_NAME, operation_name, resource_text
+from millstream_metadata.security.aliases import Aliases
 from millstream_metadata.security.log_topics import ClusterLogTopics
 from millstream_metadata.security.principals import ADMIN_NAME, NODE_NAME, principal_text
 from millstream_metadata.security_state import Acl
@@ -63,15 +64,21 @@ class Authorizer:
         self._super_users = config.super_users | set(map(principal_text, (ADMIN_NAME, NODE_NAME)))
         self._acls: frozenset[Acl] = frozenset()
         self._own_log_topics = config.log_topics
-        #: Replaced whenever the ACLs or the log topics change.
+        self._has_provider = bool(config.issuer)
+        #: Replaced whenever the ACLs, the aliases or the log topics change.
         self.index = AclIndex((), ClusterLogTopics.of((), config.log_topics))
 
     def update(self, image: Image) -> None:
         """Use the ACLs and the log topics of a new image."""
         log_topics = ClusterLogTopics.of(image.nodes.values(), self._own_log_topics)
-        if image.security.acls is not self._acls or log_topics != self.index.log_topics:
+        aliases = Aliases.of(image.security) if self._has_provider else None
+        if (
+            image.security.acls is not self._acls
+            or log_topics != self.index.log_topics
+            or aliases != self.index.aliases
+        ):
             self._acls = image.security.acls
-            self.index = AclIndex(self._acls, log_topics)
+            self.index = AclIndex(self._acls, log_topics, aliases)
 
     def is_super_user(self, principal: str) -> bool:
         """Return True if ACLs do not apply to a principal, given as ``User:NAME``."""

@@ -28,7 +28,7 @@ class CallQuotas:
         account = self._accounts.of(caller)
         if account.limited:
             try:
-                account.connect(caller.address)
+                account.connect(caller.connection)
                 await account.admit(row.quotas, size, context.time_remaining())
             except ServiceError as error:
                 raise _with_reason(error, row.throttled_as) from None

@@ -1,13 +1,21 @@
 """Validates the requests of ``SecurityService``, and turns them into changes. No I/O."""
 
-from collections.abc import Iterable, Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 
 from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata import security_records as records
 from millstream_metadata.security import acls, quotas
+from millstream_metadata.security.aliases import Aliases, folded
 from millstream_metadata.security.log_topics import ClusterLogTopics
 from millstream_metadata.security.principals import check_text, check_user_name
-from millstream_metadata.security_state import Acl, ScramCredential, SecurityState, Token
+from millstream_metadata.security_state import (
+    USER_PREFIX,
+    Acl,
+    ScramCredential,
+    SecurityState,
+    Token,
+)
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import (
     ChangeSecurity,
@@ -19,6 +27,7 @@ from millstream_server.security.authentication.tokens import hash_of
 
 PASSWORD_BYTES_MAX = 1024
 ACLS_PER_REQUEST_MAX = 1000
+NAMES_PER_REQUEST_MAX = 1000
 _SALT_BYTES_MAX = 128
 _DAY_MS = 86_400_000
 _LIFETIME_MS_MAX = 36_500 * _DAY_MS
@@ -84,16 +93,52 @@ def user_change(
 
 
 def user_deletion(state: SecurityState, name: str) -> ChangeSecurity:
-    """Remove the passwords, tokens and stored groups of a user. Raises ServiceError
-    UNKNOWN_CREDENTIAL."""
-    token_ids = sorted(token.token_id for token in state.tokens.values() if token.user == name)
-    has_groups = name in state.provider_users
-    if not token_ids and not state.has_password(name) and not has_groups:
-        raise ServiceError(Reason.UNKNOWN_CREDENTIAL, f"user {name!r} has no password or token")
+    """Remove the passwords, tokens and stored groups of a user, and the sessions and groups under
+    the other names of the user's account. The names stay bound, because their ACLs remain. Raises
+    ServiceError UNKNOWN_CREDENTIAL."""
+    account = state.provider_accounts.get(name)
+    names = state.names_of(account) if account else {name}
+    token_ids = {token.token_id for token in state.tokens.values() if token.user == name}
+    token_ids.update(state.session_ids(names))
+    with_groups = sorted(names & state.provider_users.keys())
+    if not token_ids and not state.has_password(name) and not with_groups:
+        advice = "; `millstream user unbind` releases the name" if account else ""
+        raise ServiceError(
+            Reason.UNKNOWN_CREDENTIAL, f"user {name!r} has no password or token{advice}"
+        )
     return ChangeSecurity(
         removed_credentials=_credential_keys(name, scram.HASH_NAMES),
-        removed_token_ids=token_ids,
-        removed_provider_users=[name] if has_groups else [],
+        removed_token_ids=sorted(token_ids),
+        removed_provider_users=with_groups,
+    )
+
+
+def unbinding(state: SecurityState, names: Sequence[str]) -> ChangeSecurity:
+    """Release names from their accounts. This separates the names of a renamed account, so each
+    gets a copy of the others' denials. Raises ServiceError."""
+    if not 0 < len(names) <= NAMES_PER_REQUEST_MAX:
+        raise _invalid(f"a request must have between 1 and {NAMES_PER_REQUEST_MAX} names")
+    for name in names:
+        check_user_name(name)
+        if name not in state.provider_accounts:
+            raise ServiceError(
+                Reason.UNKNOWN_CREDENTIAL, f"the name {name!r} is not bound to an account"
+            )
+    denials = defaultdict(list)
+    for acl in state.acls:
+        if acl.permission == pb.ACL_PERMISSION_DENY and acl.principal.startswith(USER_PREFIX):
+            denials[folded(acl.principal.removeprefix(USER_PREFIX))].append(acl)
+    aliases = Aliases.of(state)
+    separated = {user for name in names for user in aliases.renamed.get(name, ())}
+    copies = {
+        acl._replace(principal=USER_PREFIX + user)
+        for user in separated
+        for alias in aliases.folded_names(user)
+        if alias != folded(user)
+        for acl in denials[alias]
+    }
+    return ChangeSecurity(
+        removed_provider_accounts=names, acls=map(records.acl_message, sorted(copies))
     )
 
 

@@ -4,6 +4,10 @@ Sessions and alert rules act for a user without a JWT, so the cluster stores the
 provider named last. They expire, because the provider does not report that a user has left.
 """
 
+from collections.abc import Collection
+
+from msgspec.structs import replace
+
 from millstream_metadata.security_records import provider_user_message
 from millstream_metadata.security_state import ProviderUser, SecurityState
 from millstream_protocol.v1.metadata_command_pb2 import ChangeSecurity
@@ -21,20 +25,47 @@ def confirmation(
     lifetime_ms: int,
 ) -> ChangeSecurity:
     """Return the change that stores the groups of a login, and removes the users whose groups have
-    expired. It is empty if no write is needed. ``issued_at_ms`` is 0 if it is unknown."""
+    expired. It is empty if no write is needed. ``issued_at_ms`` is 0 if it is unknown, or if
+    the provider has just named the groups."""
     confirmed_at_ms = min(issued_at_ms or now_ms, now_ms)
     new = ProviderUser(user, groups, confirmed_at_ms, now_ms + lifetime_ms)
     old = state.provider_users.get(user)
+    # An older JWT must not bring back a group that the user has lost since.
+    if (
+        old is not None
+        and issued_at_ms
+        and confirmed_at_ms < old.confirmed_at_ms
+        and not _is_obsolete(old, now_ms, lifetime_ms)
+    ):
+        return ChangeSecurity()
     if old is not None and now_ms < old.expires_at_ms:
-        # An older JWT must not bring back a group that the user has lost since.
-        if confirmed_at_ms < old.confirmed_at_ms:
-            return ChangeSecurity()
         is_recent = abs(new.expires_at_ms - old.expires_at_ms) < lifetime_ms * _RENEWAL_SHARE
         if groups == old.groups and is_recent:
             return ChangeSecurity()
     return ChangeSecurity(
         provider_users=[provider_user_message(new)],
         removed_provider_users=sorted(
-            other.name for other in state.provider_users.values() if other.expires_at_ms <= now_ms
+            other.name
+            for other in state.provider_users.values()
+            if _is_obsolete(other, now_ms, lifetime_ms)
         ),
     )
+
+
+def suspension(state: SecurityState, users: Collection[str], now_ms: int) -> ChangeSecurity:
+    """Return the change that revokes the users' sessions, and stops their alert rules until the
+    next confirmation. The groups expire, because an empty list would lift their denials."""
+    stored = (state.provider_users[user] for user in sorted(users) if user in state.provider_users)
+    return ChangeSecurity(
+        removed_token_ids=state.session_ids(users),
+        provider_users=[
+            provider_user_message(replace(user, confirmed_at_ms=now_ms, expires_at_ms=0))
+            for user in stored
+        ],
+    )
+
+
+def _is_obsolete(user: ProviderUser, now_ms: int, lifetime_ms: int) -> bool:
+    if user.is_suspended:
+        return user.confirmed_at_ms + lifetime_ms <= now_ms
+    return user.expires_at_ms <= now_ms

@@ -71,6 +71,7 @@ class SecurityServicer:
             authentication_mode=caller.listener.authentication_mode,
             authorization_mode=config.authorization_mode,
             user_groups=sorted(caller.groups),
+            display_name=login.display_name if login else "",
         )
 
     async def describe_permissions(
@@ -95,9 +96,10 @@ class SecurityServicer:
     ) -> pb.AlterUserResponse:
         """Set or delete the credentials of a user."""
         changes.check_user_change(request)
+        state = await self.current_state()
         if request.password or request.salted_passwords:
             self._check_private(caller)
-        state = await self.current_state()
+            self._guard.authenticator.local_users.check_may_become_local(request.name)
         hashed = {
             mechanism: await asyncio.to_thread(
                 scram.new_credential,
@@ -119,6 +121,13 @@ class SecurityServicer:
         await self.commit(change, caller)
         return pb.DeleteUserResponse(revoked_token_ids=change.removed_token_ids)
 
+    async def unbind_users(
+        self, request: pb.UnbindUsersRequest, caller: Caller
+    ) -> pb.UnbindUsersResponse:
+        """Release names from their accounts at the identity provider."""
+        await self.commit(changes.unbinding(await self.current_state(), request.names), caller)
+        return pb.UnbindUsersResponse()
+
     async def list_users(
         self, request: pb.ListUsersRequest, caller: Caller
     ) -> pb.ListUsersResponse:
@@ -131,6 +140,10 @@ class SecurityServicer:
                 for name in sorted(state.provider_users)
             ],
             local_names=sorted(state.local_names),
+            provider_accounts=[
+                records.account_message(state.provider_accounts[name])
+                for name in sorted(state.provider_accounts)
+            ],
         )
         for name, mechanism in sorted(credentials):
             if not response.users or response.users[-1].name != name:
@@ -146,6 +159,7 @@ class SecurityServicer:
         self._check_private(caller)
         token_id, secret = new_token()
         state = await self.current_state()
+        self._guard.authenticator.local_users.check_may_become_local(request.user)
         change = changes.token_creation(state, request, token_id, secret, self._clock.wall_ms())
         caller.add_to_audit({"token_id": token_id})
         await self.commit(change, caller)
@@ -343,6 +357,12 @@ SECURITY_SERVICE = ServiceRows(
         SecurityServicer.delete_user,
         Operation.ALTER,
         lambda request, _: {"user": clipped(request.name)},
+    ),
+    _on_cluster(
+        "UnbindUsers",
+        SecurityServicer.unbind_users,
+        Operation.ALTER,
+        lambda request, _: {"users": listed(request.names)},
     ),
     _on_cluster("ListUsers", SecurityServicer.list_users, Operation.DESCRIBE),
     _on_cluster(

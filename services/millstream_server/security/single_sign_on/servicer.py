@@ -5,26 +5,28 @@ import secrets
 from typing import TYPE_CHECKING, Any
 
 from millstream.v1 import login_service_pb2 as pb
-from millstream_metadata.metadata_version import check_single_sign_on_allowed
+from millstream_metadata.metadata_version import IDENTITY_VERSION, check_single_sign_on_allowed
+from millstream_metadata.security_state import ProviderAccount
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ChangeSecurity
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.runtime.rpc.access import Operation, always
-from millstream_server.runtime.rpc.audit import Audit, AuditLine
-from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.audit import Audit, AuditLine, listed
+from millstream_server.runtime.rpc.callers import Caller, Login
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.security.authentication.authenticator import NEEDS_TLS
+from millstream_server.security.authentication.bindings import binding_conflict
+from millstream_server.security.authentication.jwt.claims import account_of, identity_of
 from millstream_server.security.authentication.tokens import new_token
 from millstream_server.security.serving.guard import Guard
-from millstream_server.security.serving.provider_users import confirmation
+from millstream_server.security.serving.provider_users import confirmation, suspension
 from millstream_server.security.serving.servicer import SecurityServicer
 from millstream_server.security.single_sign_on.redirects import check_redirect, default_redirect
-from millstream_server.security.single_sign_on.sessions import session_creation
+from millstream_server.security.single_sign_on.sessions import binding, own_names, session_creation
 
 if TYPE_CHECKING:
-    from millstream_server.security.authentication.jwt.claims import Identity
     from millstream_server.security.single_sign_on.provider import IdentityProvider
 
 _STATE = re.compile(r"[ -~]{16,200}")
@@ -72,7 +74,9 @@ class LoginServicer:
         check_redirect(redirect_uri, *setting)
         verifier = secrets.token_urlsafe(32)
         try:
-            url = await provider.authorization_url(redirect_uri, request.state, verifier)
+            url = await provider.authorization_url(
+                redirect_uri, request.state, verifier, switch_account=request.switch_account
+            )
         except ValueError as error:
             failure = self._guard.authenticator.failure(caller, "sso", "", str(error))
             raise ServiceError(Reason.UNAVAILABLE, failure.message, indeterminate=False) from None
@@ -89,12 +93,19 @@ class LoginServicer:
         _check_field("code_verifier", request.code_verifier, _CODE_VERIFIER)
         check_redirect(request.redirect_uri, provider.config, self._plane.image, caller.listener)
         try:
-            identity = await provider.identity(
+            claims = await provider.claims(
                 request.code, request.redirect_uri, request.code_verifier
             )
+            account = account_of(claims, provider.config.jwt)
         except ValueError as error:
             raise self._guard.authenticator.failure(caller, "sso", "", str(error)) from None
-        return await self._create_session(identity, provider.config.session_ms, caller)
+        try:
+            groups = identity_of(claims, provider.config.jwt).groups
+        except ValueError as error:
+            failure = self._guard.authenticator.failure(caller, "sso", account.name, str(error))
+            await self._suspend(account, caller)
+            raise failure from None
+        return await self._create_session(account, groups, provider.config.session_ms, caller)
 
     async def end_session(
         self, request: pb.EndSessionRequest, caller: Caller
@@ -125,24 +136,47 @@ class LoginServicer:
         check_single_sign_on_allowed("logins at a provider", self._plane.image.metadata_version)
         return provider
 
+    async def _suspend(self, account: ProviderAccount, caller: Caller) -> None:
+        """End the access of a person whose groups the provider no longer names. Keycloak and Okta
+        omit the claim once a person has left their last group."""
+        state = await self._security.current_state()
+        change = suspension(state, own_names(state, account), self._clock.wall_ms())
+        if change.ByteSize():
+            caller = caller._replace(principal=account.name)
+            details = {"token_ids": listed(change.removed_token_ids)}
+            with AuditLine("SuspendUser", caller, details, bytes.hex):
+                await self._security.commit(change, caller)
+
     async def _create_session(
-        self, identity: "Identity", lifetime_ms: int, caller: Caller
+        self, account: ProviderAccount, groups: frozenset[str], lifetime_ms: int, caller: Caller
     ) -> pb.FinishLoginResponse:
-        user = identity.user
+        user = account.name
         authenticator = self._guard.authenticator
         state = await self._security.current_state()
-        if problem := authenticator.local_users.conflict(user):
+        problem = authenticator.local_users.conflict(user) or binding_conflict(
+            state, user, account.issuer, [account.subject]
+        )
+        if problem:
             raise authenticator.failure(caller, "sso", user, problem)
         now_ms = self._clock.wall_ms()
         token_id, secret = new_token()
         change = session_creation(state, user, token_id, secret, now_ms, lifetime_ms)
         groups_ms = self._guard.config.groups_lifetime_ms
-        change.MergeFrom(confirmation(state, user, identity.groups, now_ms, now_ms, groups_ms))
+        for name in sorted(own_names(state, account)):
+            change.MergeFrom(confirmation(state, name, groups, 0, now_ms, groups_ms))
+        if self._plane.image.metadata_version >= IDENTITY_VERSION:
+            change.MergeFrom(binding(state, account))
         # The row has no audit, because anyone could fill the log with failed calls.
-        caller = caller._replace(principal=user)
-        with AuditLine("FinishLogin", caller, {"token_id": token_id}, bytes.hex):
+        caller = caller.logged_in(Login(user, "sso", display_name=account.display_name))
+        details = {"token_id": token_id, "subject": account.subject}
+        with AuditLine("FinishLogin", caller, details, bytes.hex):
             await self._security.commit(change, caller)
-        return pb.FinishLoginResponse(secret=secret, user=user, expires_at_ms=now_ms + lifetime_ms)
+        return pb.FinishLoginResponse(
+            secret=secret,
+            user=user,
+            expires_at_ms=now_ms + lifetime_ms,
+            display_name=account.display_name,
+        )
 
 
 def _check_field(name: str, value: str, pattern: re.Pattern[str]) -> None:

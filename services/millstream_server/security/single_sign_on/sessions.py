@@ -1,14 +1,35 @@
-"""Decides how a login changes the stored sessions. It does no I/O."""
+"""Decides how a login changes the stored sessions and accounts. It does no I/O."""
 
 from millstream.v1.security_service_pb2 import CreateTokenRequest
-from millstream_metadata.security_records import ITEMS_MAX
-from millstream_metadata.security_state import SecurityState
+from millstream_metadata.security_records import ITEMS_MAX, account_message
+from millstream_metadata.security_state import ProviderAccount, SecurityState
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ChangeSecurity
 from millstream_server.security.serving.changes import token_creation
 
 SESSIONS_PER_USER_MAX = 20
 #: Sessions count towards the limit on API tokens, and must leave space for the others.
 SESSIONS_MAX = ITEMS_MAX // 2
+#: A person who keeps changing their name must not use up the cluster's limit on bound names.
+NAMES_PER_ACCOUNT_MAX = 20
+
+
+def own_names(state: SecurityState, account: ProviderAccount) -> set[str]:
+    """Return the names under which an account can have sessions and alert rules."""
+    names = state.names_of(account) & state.provider_users.keys()
+    return names if state.is_bound_to_another(account) else names | {account.name}
+
+
+def binding(state: SecurityState, account: ProviderAccount) -> ChangeSecurity:
+    """Bind the account's name. Every login repeats this, so that its session is stored only if the
+    name still belongs to the account. Raises ServiceError."""
+    if len(state.names_of(account) | {account.name}) > NAMES_PER_ACCOUNT_MAX:
+        raise ServiceError(
+            Reason.UNAUTHENTICATED,
+            f"this account already has {NAMES_PER_ACCOUNT_MAX} other names: an administrator can "
+            "release them with `millstream user unbind`",
+        )
+    return ChangeSecurity(provider_accounts=[account_message(account)])
 
 
 def session_creation(

@@ -204,6 +204,7 @@ SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
     ("ReadCapturedLog", {}, "ALTER", [CLUSTER]),
     ("AlterUser", {}, "ALTER", [CLUSTER]),
     ("DeleteUser", {}, "ALTER", [CLUSTER]),
+    ("UnbindUsers", {}, "ALTER", [CLUSTER]),
     ("ListUsers", {}, "DESCRIBE", [CLUSTER]),
     ("CreateToken", {}, "ALTER", [CLUSTER]),
     ("RevokeToken", {}, "ALTER", [CLUSTER]),

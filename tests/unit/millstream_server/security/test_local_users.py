@@ -60,3 +60,16 @@ async def test_without_single_sign_on_a_jwt_may_name_a_local_user():
     await node.log_in_with_certificate("app")
     assert node.problem_of_jwt("app") == ""
     node.plane.execute.assert_not_called()
+
+
+def test_a_session_ends_if_its_name_has_become_local():
+    node = Node(single_sign_on=True, super_users=frozenset({"User:app"}))
+    stored = ChangeSecurity(provider_users=[{"name": "app", "expires_at_ms": 2**60}])
+    assert "groups have expired" in node.authenticator.problem_of(Login("app", "sso"))
+    node.image.security = changed(node.image.security, stored)
+    assert "a super user" in node.authenticator.problem_of(Login("app", "sso"))
+
+
+def test_a_remote_proxy_cannot_make_a_plaintext_connection_private():
+    caller = Caller("", "ipv4:127.0.0.1:5", proxy="ipv4:10.0.0.1:5")
+    assert not Node().authenticator.is_private(caller)

@@ -6,7 +6,7 @@ from millstream_metadata import security_records
 from millstream_metadata.security_records import changed, snapshot_of
 from millstream_metadata.security_state import SecurityState
 from millstream_protocol.errors import ServiceError
-from millstream_server.security.serving.provider_users import confirmation
+from millstream_server.security.serving.provider_users import confirmation, suspension
 
 LIFETIME_MS = 100_000
 
@@ -48,3 +48,14 @@ def test_the_memberships_of_all_users_are_limited(monkeypatch):
     monkeypatch.setattr(security_records, "MEMBERSHIPS_MAX", 3)
     with pytest.raises(ServiceError, match="at most 3 memberships"):
         confirmed(STATE, {"a", "b"}, 1000, user="bob")
+
+
+def test_a_suspension_lasts_until_the_provider_names_the_groups_again():
+    state = changed(STATE, suspension(STATE, {"ann", "unknown"}, 2000))
+    state = confirmed(state, {"a"}, 3000, user="bob")
+    assert confirmed(state, {"a"}, 4000, issued_at_ms=1500).current_groups("ann", 4000) is None
+    assert confirmed(state, {"a"}, 4000, issued_at_ms=2500).current_groups("ann", 4000) == {"a"}
+
+
+def test_a_login_on_a_broker_whose_clock_is_behind_still_removes_a_group():
+    assert confirmed(STATE, {"a"}, 900).current_groups("ann", 1000) == {"a"}

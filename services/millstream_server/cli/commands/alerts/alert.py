@@ -5,6 +5,7 @@ from typing import Annotated
 
 import typer
 
+from millstream_server.cli.admin.display_names import user_labels
 from millstream_server.cli.commands.alerts import options, reports
 from millstream_server.cli.commands.alerts.destination_options import (
     ANY_URL_OPTION,
@@ -128,13 +129,18 @@ def list_alerts(invocation: Invocation) -> None:
     evaluated it or it seems to have a mistake, such as a misspelt field.
     """
     with invocation.admin() as admin:
-        reports.show_alerts(invocation.output, admin.list_alerts())
+        alerts = admin.list_alerts()
+        label = user_labels(invocation.output, admin)
+        labelled = [replace(alert, owner=label(alert.owner)) for alert in alerts]
+        reports.show_alerts(invocation.output, labelled)
 
 
 def describe(invocation: Invocation, name: options.Name) -> None:
     """Show a rule, its state, and the groups that are firing or pending."""
     with invocation.admin() as admin:
-        reports.show_alert(invocation.output, admin.describe_alert(name))
+        alert = admin.describe_alert(name)
+        label = user_labels(invocation.output, admin)
+        reports.show_alert(invocation.output, replace(alert, owner=label(alert.owner)))
 
 
 def backtest(

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from millstream_server.cli.admin.display_names import user_labels
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
 from millstream_server.cli.invocation.failures import UsageError
@@ -32,11 +33,12 @@ def list_dashboards(invocation: Invocation) -> None:
     """List the dashboards that you may see. The console shows them."""
     with invocation.admin() as admin:
         dashboards = admin.list_dashboards()
+        label = user_labels(invocation.output, admin)
     rows = [
         {
             "name": dashboard.name,
             "panels": len(dashboard.panels),
-            "owner": "built in" if dashboard.built_in else dashboard.owner,
+            "owner": "built in" if dashboard.built_in else label(dashboard.owner),
             "updated": "" if dashboard.built_in else describe_time(dashboard.updated_ms),
         }
         for dashboard in dashboards

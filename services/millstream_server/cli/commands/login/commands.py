@@ -5,11 +5,13 @@ import sys
 import webbrowser
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 from threading import Thread
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from millstream_server.cli.admin.display_names import user_label
 from millstream_server.cli.commands.security.files import write_file
 from millstream_server.cli.commands.security.lifetimes import time_text
 from millstream_server.cli.invocation import sessions
@@ -32,6 +34,13 @@ def login(
             "This is the default over SSH.",
         ),
     ] = False,
+    switch_account: Annotated[
+        bool,
+        typer.Option(
+            "--switch-account",
+            help="Let the provider ask for an account, and revoke the previous session.",
+        ),
+    ] = False,
 ) -> None:
     """Log in with single sign-on.
 
@@ -40,17 +49,22 @@ def login(
     in `~/.local/state`.
     """
     from millstream.v1.login_service_pb2 import FinishLoginRequest
-    from millstream_server.cli.commands.login import client
+    from millstream_server.cli.admin import login_calls
 
     if invocation.dry_run:
         raise UsageError("a login has no dry run")
     config = _config_with(invocation, token_file="")
     in_browser = not no_browser and _has_browser()
-    begun, code = (_code_from_browser if in_browser else _pasted_code)(invocation, config)
+    begun, code = (_code_from_browser if in_browser else _pasted_code)(
+        invocation, config, switch_account
+    )
     request = FinishLoginRequest(
         code=code, redirect_uri=begun.redirect_uri, code_verifier=begun.code_verifier
     )
-    session = client.call(config, client.FINISH_LOGIN, request)
+    session = login_calls.call(config, login_calls.FINISH_LOGIN, request)
+    if switch_account:
+        for previous in sessions.sessions_for(invocation.bootstrap_servers, os.environ):
+            _end_session(invocation, previous)
     path = sessions.session_file(invocation.bootstrap_servers, os.environ)
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     write_file(sessions.servers_file(path), invocation.bootstrap_servers.encode(), is_secret=True)
@@ -62,8 +76,8 @@ def login(
     write_file(sessions.expiry_file(path), str(session.expires_at_ms).encode(), is_secret=True)
     write_file(path, session.secret.encode(), is_secret=True)
     invocation.output.note(
-        f"logged in to {invocation.bootstrap_servers} as {session.user} until "
-        f"{time_text(session.expires_at_ms)}"
+        f"logged in to {invocation.bootstrap_servers} as "
+        f"{user_label(session.user, session.display_name)} until {time_text(session.expires_at_ms)}"
     )
     invocation.output.show({"user": session.user, "expiresAtMs": session.expires_at_ms})
     properties = invocation.properties
@@ -76,10 +90,6 @@ def login(
 
 def logout(invocation: Invocation) -> None:
     """Revoke the session of `millstream login`, and delete its file."""
-    from millstream import MillstreamError, UnauthenticatedError
-    from millstream.v1.login_service_pb2 import EndSessionRequest
-    from millstream_server.cli.commands.login import client
-
     servers = invocation.bootstrap_servers
     paths = sessions.sessions_for(servers, os.environ)
     if not paths:
@@ -89,17 +99,25 @@ def logout(invocation: Invocation) -> None:
         invocation.output.note(f"would log out of {servers}")
         return
     for path in paths:
-        try:
-            config = _config_with(invocation, token_file=str(path))
-            with suppress(UnauthenticatedError):  # the session has already expired or been revoked
-                client.call(config, client.END_SESSION, EndSessionRequest())
-        except (MillstreamError, UsageError) as error:
-            invocation.output.warn(
-                "warning: the session was not revoked, so a copy of it stays valid until it "
-                f"expires: {error}"
-            )
-        sessions.delete(path)
+        _end_session(invocation, path)
     invocation.output.note(f"logged out of {servers}")
+
+
+def _end_session(invocation: Invocation, path: Path) -> None:
+    from millstream import MillstreamError, UnauthenticatedError
+    from millstream.v1.login_service_pb2 import EndSessionRequest
+    from millstream_server.cli.admin import login_calls
+
+    try:
+        config = _config_with(invocation, token_file=str(path))
+        with suppress(UnauthenticatedError):  # the session has already expired or been revoked
+            login_calls.call(config, login_calls.END_SESSION, EndSessionRequest())
+    except (MillstreamError, UsageError) as error:
+        invocation.output.warn(
+            "warning: the session was not revoked, so a copy of it stays valid until it "
+            f"expires: {error}"
+        )
+    sessions.delete(path)
 
 
 def _config_with(invocation: Invocation, token_file: str) -> "ClientConfig":
@@ -128,11 +146,12 @@ def _has_browser() -> bool:
     return sys.platform != "linux" or bool({"DISPLAY", "WAYLAND_DISPLAY"} & os.environ.keys())
 
 
-def _begin(config: "ClientConfig", state: str) -> "BeginLoginResponse":
+def _begin(config: "ClientConfig", state: str, switch_account: bool) -> "BeginLoginResponse":
     from millstream.v1.login_service_pb2 import BeginLoginRequest
-    from millstream_server.cli.commands.login import client
+    from millstream_server.cli.admin import login_calls
 
-    begun = client.call(config, client.BEGIN_LOGIN, BeginLoginRequest(state=state))
+    request = BeginLoginRequest(state=state, switch_account=switch_account)
+    begun = login_calls.call(config, login_calls.BEGIN_LOGIN, request)
     if not is_protected_url(begun.authorization_url):  # it could start any program
         raise CommandError("the cluster named an identity provider without an https URL")
     return begun
@@ -145,12 +164,12 @@ def _redirect_advice(begun: "BeginLoginResponse") -> str:
 
 
 def _code_from_browser(
-    invocation: Invocation, config: "ClientConfig"
+    invocation: Invocation, config: "ClientConfig", switch_account: bool
 ) -> tuple["BeginLoginResponse", str]:
     from millstream_server.cli.commands.login.callback import CallbackServer, code_in
 
     with CallbackServer() as server:
-        begun = _begin(config, server.state)
+        begun = _begin(config, server.state, switch_account)
         invocation.output.warn(
             "Log in with your browser. If it does not open, visit this address on this machine, "
             f"or pass --no-browser:\n\n{begun.authorization_url}\n\n{_redirect_advice(begun)} If "
@@ -162,12 +181,12 @@ def _code_from_browser(
 
 
 def _pasted_code(
-    invocation: Invocation, config: "ClientConfig"
+    invocation: Invocation, config: "ClientConfig", switch_account: bool
 ) -> tuple["BeginLoginResponse", str]:
     from millstream_server.cli.commands.login.callback import code_in, new_state
 
     state = new_state(port=0)
-    begun = _begin(config, state)
+    begun = _begin(config, state, switch_account)
     invocation.output.warn(
         f"Open this address in a browser on any machine, and log in:\n\n{begun.authorization_url}"
         f"\n\n{_redirect_advice(begun)}\n"

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from millstream_server.cli.admin.display_names import user_labels
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.logs.arguments import time_range_of
 from millstream_server.cli.commands.parsers import options, reports
@@ -186,13 +187,18 @@ def list_parsers(
 ) -> None:
     """List the parsers, in the order in which they are tried."""
     with invocation.admin() as admin:
-        reports.show_parsers(invocation.output, admin.list_parsers(topic=topic))
+        infos = admin.list_parsers(topic=topic)
+        label = user_labels(invocation.output, admin)
+        labelled = [replace(info, updated_by=label(info.updated_by)) for info in infos]
+        reports.show_parsers(invocation.output, labelled)
 
 
 def describe(invocation: Invocation, name: options.Name) -> None:
     """Show a parser's definition and its fields."""
     with invocation.admin() as admin:
-        reports.show_parser(invocation.output, admin.describe_parser(name))
+        info = admin.describe_parser(name)
+        label = user_labels(invocation.output, admin)
+        reports.show_parser(invocation.output, replace(info, updated_by=label(info.updated_by)))
 
 
 def delete(invocation: Invocation, name: options.Name) -> None:

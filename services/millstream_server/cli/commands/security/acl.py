@@ -1,11 +1,14 @@
-"""``millstream acl``: grant, allow, deny, delete, list, check."""
+"""``millstream acl``: grant, allow, deny, copy, delete, list, check."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from millstream_metadata.security.aliases import folded
 from millstream_metadata.security.principals import GROUP_PREFIX
+from millstream_server.cli.admin.display_names import user_labels
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.security import grants
 from millstream_server.cli.commands.security.acl_output import (
@@ -44,7 +47,7 @@ from millstream_server.cli.invocation.names import (
 if TYPE_CHECKING:
     from millstream import Acl, Admin
 
-_FILTERS_PER_REQUEST = 1000
+_ACLS_PER_REQUEST = 1000
 
 
 def _complete_operation(incomplete: str) -> list[str]:
@@ -98,6 +101,10 @@ _TRANSACTIONAL_IDS = Annotated[
 _CLUSTER = Annotated[bool, typer.Option("--cluster", help="The cluster.")]
 _HOST = Annotated[
     str | None, typer.Option("--host", metavar="ADDRESS", help="The IP address of the client.")
+]
+_PERMISSION = Annotated[
+    str | None,
+    typer.Option("--permission", metavar="KIND", help="Only `allow` or only `deny` ACLs."),
 ]
 
 
@@ -169,6 +176,45 @@ def deny(
     _add(invocation, "DENY", user, operations, resources, host)
 
 
+def copy(
+    invocation: Invocation,
+    source: Annotated[
+        str,
+        typer.Argument(
+            metavar="FROM",
+            help="The user or `Group:NAME` that has the ACLs.",
+            autocompletion=complete_user,
+        ),
+    ],
+    target: Annotated[
+        str,
+        typer.Argument(
+            metavar="TO",
+            help="The user or `Group:NAME` that gets them too.",
+            autocompletion=complete_user,
+        ),
+    ],
+    permission: _PERMISSION = None,
+) -> None:
+    """Copy the ACLs of a user or a user group to another name.
+
+    Use it before the identity provider renames a user or a group. The denials are copied first, and
+    the original ACLs remain. For example:
+
+        millstream acl copy Group:shop Group:/shop
+    """
+    from millstream import AclFilter
+
+    original = parse_principal(source)
+    principal = parse_principal(target)
+    with invocation.admin() as admin:
+        found = admin.list_acls(AclFilter(original, permission=permission))
+    if not found:
+        raise CommandError(f"{original} has no such ACLs; `millstream acl list` lists the ACLs")
+    found.sort(key=lambda acl: acl.permission != "DENY")
+    _create(invocation, principal, [replace(acl, principal=principal) for acl in found])
+
+
 def delete(
     invocation: Invocation,
     user: Annotated[str | None, _USER_ARGUMENT] = None,
@@ -178,10 +224,7 @@ def delete(
     transactional_ids: _TRANSACTIONAL_IDS = None,
     cluster: _CLUSTER = False,
     host: _HOST = None,
-    permission: Annotated[
-        str | None,
-        typer.Option("--permission", metavar="KIND", help="Only `allow` or only `deny` ACLs."),
-    ] = None,
+    permission: _PERMISSION = None,
 ) -> None:
     """Delete ACLs.
 
@@ -222,8 +265,8 @@ def delete(
         found.sort(key=lambda acl: acl.permission == "DENY")
         deleted = [
             acl
-            for start in range(0, len(found), _FILTERS_PER_REQUEST)
-            for acl in admin.delete_acls(found[start : start + _FILTERS_PER_REQUEST])
+            for start in range(0, len(found), _ACLS_PER_REQUEST)
+            for acl in admin.delete_acls(found[start : start + _ACLS_PER_REQUEST])
         ]
     if invocation.assume_yes or not output.prints_tables:
         show_acls(output, deleted)
@@ -247,15 +290,19 @@ def list_acls(
     principal = None if user is None else parse_principal(user)
     with invocation.admin() as admin:
         owners = () if principal is None else _owners(admin, principal)
+        aliases = () if principal is None else _folded_aliases(admin, principal)
         found = [
             acl
             for acl in (_acls_for(admin, resources) if resources else admin.list_acls())
-            if principal is None or acl.principal in owners
+            if principal is None
+            or acl.principal in owners
+            or (acl.permission == "DENY" and folded(acl.principal) in aliases)
         ]
         mode = admin.describe_caller().authorization_mode
+        label = user_labels(invocation.output, admin)
     is_filtered = principal or resources
     empty = "No ACL applies." if is_filtered else "No ACLs. `millstream acl allow` adds one."
-    show_acls(invocation.output, found, empty)
+    show_acls(invocation.output, found, empty, label)
     warn_if_unenforced(invocation.output, mode)
 
 
@@ -377,6 +424,15 @@ def _owners(admin: "Admin", principal: str, user_groups: Sequence[str] = ()) -> 
     return {principal, EVERYONE, *(GROUP_PREFIX + group for group in groups)}
 
 
+def _folded_aliases(admin: "Admin", principal: str) -> set[str]:
+    """Return the folded principals of all names that are bound to the same account."""
+    ids = {
+        USER_PREFIX + account.name: (account.issuer, account.subject)
+        for account in admin.list_provider_accounts()
+    }
+    return {folded(other) for other in ids if ids[other] == ids.get(principal)}
+
+
 def _acls_for(admin: "Admin", resources: Sequence[AclResource]) -> list["Acl"]:
     """Return the ACLs that can apply to any of the resources."""
     from millstream import AclFilter
@@ -422,7 +478,8 @@ def _create(invocation: Invocation, principal: str, wanted: Sequence["Acl"]) -> 
         existing = set(admin.list_acls(AclFilter(principal)))
         added = [acl for acl in wanted if acl not in existing]
         if not invocation.dry_run:
-            admin.create_acls(wanted)
+            for start in range(0, len(wanted), _ACLS_PER_REQUEST):
+                admin.create_acls(wanted[start : start + _ACLS_PER_REQUEST])
         show_acls(output, added, "Nothing to add: the ACLs already exist.")
         if added:
             output.note(f"{'would add' if invocation.dry_run else 'added'} {_count(len(added))}")

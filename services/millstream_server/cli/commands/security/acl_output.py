@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from millstream_server.cli.admin.display_names import UserLabels
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.security.resources import AclResource
 from millstream_server.cli.invocation.output import Column, Output, Table
@@ -20,9 +21,14 @@ def resource_of(acl: "Acl") -> AclResource:
     return AclResource(acl.resource_type, acl.resource_name, acl.pattern_type)
 
 
-def show_acls(output: Output, acls: Sequence["Acl"], empty: str = "") -> None:
+def show_acls(
+    output: Output, acls: Sequence["Acl"], empty: str = "", label: UserLabels = str
+) -> None:
     """Write ACLs as the result of a command."""
-    rows = [{**document(acl), "resource": str(resource_of(acl))} for acl in acls]
+    rows = [
+        {**document(acl), "principal": label(acl.principal), "resource": str(resource_of(acl))}
+        for acl in acls
+    ]
     output.show(document(acls), Table(_COLUMNS, rows, empty=empty))
 
 

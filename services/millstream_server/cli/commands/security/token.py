@@ -5,11 +5,12 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from millstream_server.cli.admin.display_names import user_labels
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.security import grants
 from millstream_server.cli.commands.security.lifetimes import parse_lifetime_ms, time_text
 from millstream_server.cli.commands.security.new_secret import SAVE_TO, NewSecret
-from millstream_server.cli.commands.security.users import check_name
+from millstream_server.cli.commands.security.users import check_name, warn_if_address
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_token, complete_user
@@ -73,6 +74,7 @@ def create(
     output = invocation.output
     destination = NewSecret(output, save_to)
     with invocation.admin() as admin:
+        warn_if_address(invocation, user)
         if invocation.dry_run:
             output.note(f"would create a token for {user}")
             grant.apply(invocation, admin)
@@ -105,8 +107,9 @@ def list_tokens(
     """List the API tokens, without their secrets."""
     with invocation.admin() as admin:
         tokens = [token for token in admin.list_tokens() if user in (None, token.user)]
+        label = user_labels(invocation.output, admin)
     empty = f"No tokens. `millstream token create {user or 'USER'}` creates one."
-    rows = [_row(token) for token in tokens]
+    rows = [_row(token) | {"user": label(token.user)} for token in tokens]
     invocation.output.show(document(tokens), Table(_COLUMNS, rows, empty=empty))
 
 

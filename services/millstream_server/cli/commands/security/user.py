@@ -1,4 +1,4 @@
-"""``millstream user``: create, passwd, delete, list."""
+"""``millstream user``: create, passwd, delete, unbind, list."""
 
 import shlex
 from collections import Counter
@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from millstream_server.cli.admin.display_names import user_label
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.security import grants
 from millstream_server.cli.commands.security.new_secret import SAVE_TO, NewSecret
@@ -14,6 +15,7 @@ from millstream_server.cli.commands.security.users import (
     check_password_name,
     obtain_password,
     suggest_user,
+    warn_if_address,
 )
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
@@ -33,11 +35,13 @@ _PASSWORD_FILE = Annotated[
 _GENERATE = Annotated[
     bool, typer.Option("--generate", help="Generate a password, and print it on stdout.")
 ]
+_NAMES_PER_REQUEST = 1000
 _COLUMNS = (
     Column("name", "name"),
     Column("password", "hasPassword"),
     Column("tokens", "tokenCount", right=True),
     Column("user groups", "userGroups", wide=True),
+    Column("issuer", "issuer", wide=True),
     Column("iterations", "iterations", wide=True),
 )
 
@@ -71,6 +75,7 @@ def create(
                 f"user {name!r} already exists; `millstream user passwd` changes the password, "
                 "and `millstream acl allow` adds permissions"
             )
+        warn_if_address(invocation, name)
         if invocation.dry_run:
             invocation.output.note(f"would create user {name}")
             grant.apply(invocation, admin)
@@ -121,7 +126,8 @@ def delete(invocation: Invocation, name: _USER) -> None:
     """Delete the password, the tokens, the sessions and the stored groups of a user.
 
     The user's alert rules then fail. The user's ACLs and quotas remain, because they also apply to
-    a certificate or a JWT with the same name.
+    a certificate or a JWT with the same name. For the same reason, a name from single sign-on stays
+    bound to its account until `millstream user unbind`.
     """
     from millstream import AclFilter
 
@@ -147,27 +153,91 @@ def delete(invocation: Invocation, name: _USER) -> None:
     output.show({"name": name, "revokedTokenIds": revoked})
 
 
-def list_users(invocation: Invocation) -> None:
-    """List the users that have a password, a token, or stored groups from the identity provider."""
+def unbind(
+    invocation: Invocation,
+    names: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="USER", help="The names to release.", autocompletion=complete_user),
+    ] = None,
+    issuer: Annotated[
+        str | None,
+        typer.Option(
+            "--issuer", metavar="URL", help="Release all names of this former `jwt.issuer`."
+        ),
+    ] = None,
+) -> None:
+    """Release user names from their accounts at the identity provider.
+
+    The first single sign-on binds a name to its account. Use this command after an account was
+    recreated, or after a change of the provider. It revokes the names' sessions. The next account
+    that logs in with such a name gets its ACLs, alert rules and dashboards. For example:
+
+        millstream user unbind sam@example.com
+        millstream user unbind --issuer https://old.example.com/realms/staff
+    """
+    if bool(names) == (issuer is not None):
+        raise UsageError("either name the users, or pass --issuer")
     with invocation.admin() as admin:
-        rows = list(_users(admin).values())
+        selected = _bound_names(admin, names or [], issuer)
+        text = selected[0] if len(selected) == 1 else f"{len(selected)} names"
+        if not invocation.dry_run:
+            invocation.confirm(
+                "The next account that logs in with a released name gets its ACLs, alert rules "
+                f"and dashboards. Release {text}?"
+            )
+            for start in range(0, len(selected), _NAMES_PER_REQUEST):
+                admin.unbind_users(selected[start : start + _NAMES_PER_REQUEST])
+    invocation.output.note(f"{'would release' if invocation.dry_run else 'released'} {text}")
+    invocation.output.show({"names": selected})
+
+
+def _bound_names(admin: "Admin", names: list[str], issuer: str | None) -> list[str]:
+    """Return the given names, or those of an issuer. Raises CommandError unless they are bound."""
+    issuers = {account.name: account.issuer for account in admin.list_provider_accounts()}
+    for name in names:
+        if name not in issuers:
+            raise CommandError(
+                f"{name!r} is not bound to an account; {suggest_user(name, issuers)}"
+            )
+    selected = sorted(set(names)) or [name for name in issuers if issuers[name] == issuer]
+    if not selected:
+        known = ", ".join(sorted(set(issuers.values()))) or "none"
+        raise CommandError(f"no name is bound to the issuer {issuer!r}; known issuers: {known}")
+    return selected
+
+
+def list_users(invocation: Invocation) -> None:
+    """List the users that have a password or a token, and those of the identity provider."""
+    with invocation.admin() as admin:
+        users = list(_users(admin).values())
+    rows = [user | {"name": _label(user)} for user in users]
     empty = "No users. `millstream user create NAME` creates one."
-    invocation.output.show(rows, Table(_COLUMNS, rows, empty=empty))
+    invocation.output.show(users, Table(_COLUMNS, rows, empty=empty))
+
+
+def _label(user: dict[str, Any]) -> str:
+    label = user_label(user["name"], user.get("displayName", ""))
+    return f"{label} (suspended)" if user.get("suspended") else label
 
 
 def _users(admin: "Admin") -> dict[str, dict[str, Any]]:
     passwords = {user.name: dict(user.iterations) for user in admin.list_users()}
     tokens = Counter(token.user for token in admin.list_tokens())
-    groups = {user.name: list(user.groups) for user in admin.list_provider_users()}
+    groups = {
+        user.name: {"userGroups": list(user.groups), "suspended": not user.expires_at_ms}
+        for user in admin.list_provider_users()
+    }
+    accounts = {account.name: document(account) for account in admin.list_provider_accounts()}
     return {
         name: {
             "name": name,
             "hasPassword": name in passwords,
             "tokenCount": tokens[name],
             "iterations": passwords.get(name),
-            **({"userGroups": groups[name]} if name in groups else {}),
+            **groups.get(name, {}),
+            **accounts.get(name, {}),
         }
-        for name in sorted({*passwords, *tokens, *groups})
+        for name in sorted({*passwords, *tokens, *groups, *accounts})
     }
 
 

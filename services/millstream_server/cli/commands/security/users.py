@@ -3,12 +3,14 @@
 import secrets
 import sys
 from collections.abc import Iterable
+from contextlib import suppress
 from difflib import get_close_matches
 from typing import TYPE_CHECKING
 
 import typer
 
 from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Output
 from millstream_server.runtime.text.text_files import decode_text
 
@@ -59,14 +61,41 @@ def warn_if_unknown(output: Output, admin: "Admin", name: str) -> None:
             token.user for token in admin.list_tokens()
         }
         known.update(user.name for user in admin.list_provider_users())
+        accounts = admin.list_provider_accounts()
+        known.update(account.name for account in accounts)
     except MillstreamError as error:  # Changing quotas does not imply the permission to list users.
         output.note(f"warning: cannot check that the user {name!r} exists: {error.message}")
         return
-    if name not in known:
+    ids = [account.name for account in accounts if account.display_name == name]
+    if name not in known and ids:
+        output.note(
+            f"warning: {name!r} is only the readable name of {ids[0]!r}, so this does not "
+            "apply to that user: use the id instead"
+        )
+    elif name not in known:
         output.note(
             f"warning: {name!r} has no password and no token, so this applies only to a "
             f"certificate or a JWT with that name, or to a future user; {suggest_user(name, known)}"
         )
+
+
+def warn_if_address(invocation: Invocation, name: str) -> None:
+    """Warn if a new local user may lock out a colleague who has never logged in. The cluster itself
+    rejects the names of those who have."""
+    from millstream import UnsupportedError
+    from millstream.v1.login_service_pb2 import DescribeLoginRequest
+    from millstream_server.cli.admin import login_calls
+
+    if "@" not in name:
+        return
+    with suppress(UnsupportedError):  # the node is older than single sign-on
+        config = invocation.client_config()
+        if login_calls.call(
+            config, login_calls.DESCRIBE_LOGIN, DescribeLoginRequest()
+        ).single_sign_on:
+            invocation.output.warn(
+                f"warning: with a token or a password, {name} cannot use single sign-on"
+            )
 
 
 def warn_if_unknown_group(output: Output, admin: "Admin", name: str) -> None:

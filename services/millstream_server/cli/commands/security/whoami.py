@@ -1,6 +1,7 @@
 """``millstream whoami``: shows the principal that the cluster sees."""
 
 from millstream_metadata.security.principals import GROUP_PREFIX
+from millstream_server.cli.admin.display_names import user_label
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.security.lifetimes import time_text
 from millstream_server.cli.invocation.invocation import Invocation
@@ -23,6 +24,7 @@ def whoami(invocation: Invocation) -> None:
     with invocation.admin() as admin:
         caller = admin.describe_caller()
     row = {**document(caller), "expires": caller.expires_at_ms and time_text(caller.expires_at_ms)}
+    row["principal"] = user_label(caller.principal, caller.display_name)
     invocation.output.show(document(caller), Table(_COLUMNS, [row]))
     if invocation.output.prints_tables:
         for group in caller.user_groups:

@@ -228,13 +228,13 @@ def has_had_users(invocation: Invocation, admin: "Admin") -> bool:
     interrupted run, because deleting that user would have left its name in ``local_names``."""
     from millstream._client.methods import LIST_USERS
     from millstream.v1.security_service_pb2 import ListUsersRequest
-    from millstream_server.cli.commands.login import client
+    from millstream_server.cli.admin import login_calls
 
     first_acls = granted_acls(USER_PREFIX + _FIRST_USER, None, None, None, None, is_admin=True)
     if admin.list_tokens() or any(acl not in first_acls for acl in admin.list_acls()):
         return True
     # The SDK does not return the names of former users.
-    listed = client.call(invocation.client_config(), LIST_USERS, ListUsersRequest())
+    listed = login_calls.call(invocation.client_config(), LIST_USERS, ListUsersRequest())
     return bool(listed.users or listed.provider_users or listed.local_names)
 
 

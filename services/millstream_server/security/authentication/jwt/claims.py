@@ -6,6 +6,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from millstream_metadata.security.principals import NO_GROUPS, check_user_name, is_plain_text
+from millstream_metadata.security_state import ProviderAccount
 from millstream_protocol.errors import ServiceError
 from millstream_server.security.config import JwtConfig
 
@@ -15,6 +16,10 @@ GROUPS_BYTES_MAX = 40 * 1024
 # The start of the year 9999. Later times do not fit into the date types of clients.
 TIME_MAX_S = 253_370_764_800
 _SEND_FEWER = "let the provider send only the groups that are assigned to this application"
+# The claims that people can read, beginning with the least ambiguous.
+_READABLE_CLAIMS = ("email", "preferred_username", "upn", "name")
+# The claims whose values a provider never gives to another account. ``oid`` is Entra ID's.
+_PERMANENT_CLAIMS = ("sub", "oid")
 
 
 class Identity(NamedTuple):
@@ -30,6 +35,39 @@ class Identity(NamedTuple):
 
 def identity_of(claims: Mapping[str, Any], config: JwtConfig) -> Identity:
     """Return the identity in the claims. Raises ValueError, with a message for the user."""
+    user = _user_of(claims, config)
+    issued_s = claims.get("iat")
+    if not isinstance(issued_s, int | float) or not 0 <= issued_s <= TIME_MAX_S:
+        issued_s = 0
+    groups = _groups_of(claims, config)
+    return Identity(user, groups or NO_GROUPS, int(issued_s * 1000), groups is None)
+
+
+def account_of(claims: Mapping[str, Any], config: JwtConfig) -> ProviderAccount:
+    """Return the account in an ID token. Raises ValueError, with a message for the user."""
+    user = _user_of(claims, config)
+    if not _is_text(claims.get("sub")):
+        raise ValueError("the ID token's claim 'sub' is missing or invalid")
+    readable = [claims[name] for name in _READABLE_CLAIMS if _is_text(claims.get(name))]
+    display_name = readable[0] if readable and user not in readable else ""
+    return ProviderAccount(user, config.issuer, claims["sub"], display_name)
+
+
+def subjects_of(claims: Mapping[str, Any], config: JwtConfig) -> tuple[str, ...] | None:
+    """Return the values that ``sub`` can have in the ID tokens of a JWT's account, or None if the
+    user name itself identifies the account. Entra ID has another ``sub`` for each application."""
+    if config.principal_claim in _PERMANENT_CLAIMS:
+        return None
+    # Okta's access tokens have the user name in ``sub``, and the account's id in ``uid``.
+    names = ("sub", "uid") if claims.get("sub") == claims[config.principal_claim] else ("sub",)
+    return tuple(claims[name] for name in names if _is_text(claims.get(name)))
+
+
+def _is_text(value: object) -> bool:
+    return isinstance(value, str) and value != "" and is_plain_text(value)
+
+
+def _user_of(claims: Mapping[str, Any], config: JwtConfig) -> str:
     user = claims.get(config.principal_claim)
     if not isinstance(user, str):
         raise ValueError(f"the JWT has no claim {config.principal_claim!r} with a user name")
@@ -43,11 +81,7 @@ def identity_of(claims: Mapping[str, Any], config: JwtConfig) -> Identity:
             f"the identity provider does not confirm that {user!r} is a verified address "
             "(email_verified): verify it there, or choose another jwt.principal.claim"
         )
-    issued_s = claims.get("iat")
-    if not isinstance(issued_s, int | float) or not 0 <= issued_s <= TIME_MAX_S:
-        issued_s = 0
-    groups = _groups_of(claims, config)
-    return Identity(user, groups or NO_GROUPS, int(issued_s * 1000), groups is None)
+    return user
 
 
 def _groups_of(claims: Mapping[str, Any], config: JwtConfig) -> frozenset[str] | None:
@@ -67,7 +101,7 @@ def _groups_of(claims: Mapping[str, Any], config: JwtConfig) -> frozenset[str] |
             "jwt.groups.claim"
         )
     # No ACL can name the other groups, so dropping them changes no decision.
-    groups = frozenset(sys.intern(group) for group in names if group and is_plain_text(group))
+    groups = frozenset(sys.intern(group) for group in names if _is_text(group))
     if sum(len(group.encode()) + 1 for group in groups) > GROUPS_BYTES_MAX:
         raise ValueError(
             f"the names of the JWT's {len(groups)} groups have more than {GROUPS_BYTES_MAX} "
@@ -95,9 +129,9 @@ def _check_may_be_omitted(claims: Mapping[str, Any], config: JwtConfig) -> None:
         )
     if config.groups_required:
         raise ValueError(
-            f"the JWT has no claim {name!r} with the user's groups: let the identity provider add "
-            "it, or correct jwt.groups.claim; if the provider omits it for users without groups, "
-            "set jwt.groups.required=false"
+            f"the JWT has no claim {name!r} with the user's groups: add the user to a group, let "
+            "the identity provider send the claim, or correct jwt.groups.claim; to admit users "
+            "without it, to whom no group's denials apply, set jwt.groups.required=false"
         )
 
 

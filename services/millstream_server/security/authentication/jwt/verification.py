@@ -9,7 +9,11 @@ import jwt
 
 from millstream.transport.header_fields import FEWER_GROUPS
 from millstream_server.runtime.rpc.callers import Login
-from millstream_server.security.authentication.jwt.claims import TIME_MAX_S, identity_of
+from millstream_server.security.authentication.jwt.claims import (
+    TIME_MAX_S,
+    identity_of,
+    subjects_of,
+)
 from millstream_server.security.authentication.jwt.keys import ALGORITHMS, KeyName, VerificationKey
 from millstream_server.security.config import JwtConfig
 
@@ -43,7 +47,16 @@ def login_of(token: str, key: VerificationKey, config: JwtConfig, now_ms: int) -
         raise ValueError("the JWT is not valid yet")
     user, groups, issued_at_ms, omits_groups = identity_of(claims, config)
     expires_at_ms = _time_ms(claims, "exp") + SKEW_MS
-    return Login(user, "jwt", expires_at_ms, key.identity, groups, issued_at_ms, omits_groups)
+    return Login(
+        user,
+        "jwt",
+        expires_at_ms,
+        key.identity,
+        groups,
+        issued_at_ms,
+        omits_groups,
+        subjects=subjects_of(claims, config),
+    )
 
 
 def _claims_of(token: str, key: VerificationKey, config: JwtConfig) -> dict[str, Any]:

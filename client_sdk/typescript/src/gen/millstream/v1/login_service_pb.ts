@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/login_service.proto.
  */
 export const file_millstream_v1_login_service: GenFile = /*@__PURE__*/
-  fileDesc("CiFtaWxsc3RyZWFtL3YxL2xvZ2luX3NlcnZpY2UucHJvdG8SDW1pbGxzdHJlYW0udjEiFgoURGVzY3JpYmVMb2dpblJlcXVlc3QiLwoVRGVzY3JpYmVMb2dpblJlc3BvbnNlEhYKDnNpbmdsZV9zaWduX29uGAEgASgIIjgKEUJlZ2luTG9naW5SZXF1ZXN0EhQKDHJlZGlyZWN0X3VyaRgBIAEoCRINCgVzdGF0ZRgCIAEoCSJhChJCZWdpbkxvZ2luUmVzcG9uc2USGQoRYXV0aG9yaXphdGlvbl91cmwYASABKAkSFAoMcmVkaXJlY3RfdXJpGAIgASgJEhoKDWNvZGVfdmVyaWZpZXIYAyABKAlCA4ABASJZChJGaW5pc2hMb2dpblJlcXVlc3QSEQoEY29kZRgBIAEoCUIDgAEBEhQKDHJlZGlyZWN0X3VyaRgCIAEoCRIaCg1jb2RlX3ZlcmlmaWVyGAMgASgJQgOAAQEiTwoTRmluaXNoTG9naW5SZXNwb25zZRITCgZzZWNyZXQYASABKAlCA4ABARIMCgR1c2VyGAIgASgJEhUKDWV4cGlyZXNfYXRfbXMYAyABKAMiEwoRRW5kU2Vzc2lvblJlcXVlc3QiFAoSRW5kU2Vzc2lvblJlc3BvbnNlMusCCgxMb2dpblNlcnZpY2USXwoNRGVzY3JpYmVMb2dpbhIjLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVMb2dpblJlcXVlc3QaJC5taWxsc3RyZWFtLnYxLkRlc2NyaWJlTG9naW5SZXNwb25zZSIDkAIBElEKCkJlZ2luTG9naW4SIC5taWxsc3RyZWFtLnYxLkJlZ2luTG9naW5SZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5CZWdpbkxvZ2luUmVzcG9uc2USVAoLRmluaXNoTG9naW4SIS5taWxsc3RyZWFtLnYxLkZpbmlzaExvZ2luUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuRmluaXNoTG9naW5SZXNwb25zZRJRCgpFbmRTZXNzaW9uEiAubWlsbHN0cmVhbS52MS5FbmRTZXNzaW9uUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuRW5kU2Vzc2lvblJlc3BvbnNlQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z");
+  fileDesc("CiFtaWxsc3RyZWFtL3YxL2xvZ2luX3NlcnZpY2UucHJvdG8SDW1pbGxzdHJlYW0udjEiFgoURGVzY3JpYmVMb2dpblJlcXVlc3QiLwoVRGVzY3JpYmVMb2dpblJlc3BvbnNlEhYKDnNpbmdsZV9zaWduX29uGAEgASgIIlAKEUJlZ2luTG9naW5SZXF1ZXN0EhQKDHJlZGlyZWN0X3VyaRgBIAEoCRINCgVzdGF0ZRgCIAEoCRIWCg5zd2l0Y2hfYWNjb3VudBgDIAEoCCJhChJCZWdpbkxvZ2luUmVzcG9uc2USGQoRYXV0aG9yaXphdGlvbl91cmwYASABKAkSFAoMcmVkaXJlY3RfdXJpGAIgASgJEhoKDWNvZGVfdmVyaWZpZXIYAyABKAlCA4ABASJZChJGaW5pc2hMb2dpblJlcXVlc3QSEQoEY29kZRgBIAEoCUIDgAEBEhQKDHJlZGlyZWN0X3VyaRgCIAEoCRIaCg1jb2RlX3ZlcmlmaWVyGAMgASgJQgOAAQEiZQoTRmluaXNoTG9naW5SZXNwb25zZRITCgZzZWNyZXQYASABKAlCA4ABARIMCgR1c2VyGAIgASgJEhUKDWV4cGlyZXNfYXRfbXMYAyABKAMSFAoMZGlzcGxheV9uYW1lGAQgASgJIhMKEUVuZFNlc3Npb25SZXF1ZXN0IhQKEkVuZFNlc3Npb25SZXNwb25zZTLrAgoMTG9naW5TZXJ2aWNlEl8KDURlc2NyaWJlTG9naW4SIy5taWxsc3RyZWFtLnYxLkRlc2NyaWJlTG9naW5SZXF1ZXN0GiQubWlsbHN0cmVhbS52MS5EZXNjcmliZUxvZ2luUmVzcG9uc2UiA5ACARJRCgpCZWdpbkxvZ2luEiAubWlsbHN0cmVhbS52MS5CZWdpbkxvZ2luUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuQmVnaW5Mb2dpblJlc3BvbnNlElQKC0ZpbmlzaExvZ2luEiEubWlsbHN0cmVhbS52MS5GaW5pc2hMb2dpblJlcXVlc3QaIi5taWxsc3RyZWFtLnYxLkZpbmlzaExvZ2luUmVzcG9uc2USUQoKRW5kU2Vzc2lvbhIgLm1pbGxzdHJlYW0udjEuRW5kU2Vzc2lvblJlcXVlc3QaIS5taWxsc3RyZWFtLnYxLkVuZFNlc3Npb25SZXNwb25zZUJHChFkZXYubWlsbHN0cmVhbS52MVABWjBtaWxsc3RyZWFtLmRldi9zZGsvZ28vbWlsbHN0cmVhbS92MTttaWxsc3RyZWFtdjFiBnByb3RvMw");
 
 /**
  * The request of `DescribeLogin`.
@@ -69,6 +69,13 @@ export type BeginLoginRequest = Message<"millstream.v1.BeginLoginRequest"> & {
    * @generated from field: string state = 2;
    */
   state: string;
+
+  /**
+   * Makes the provider ask for an account, even if the browser is already logged in there.
+   *
+   * @generated from field: bool switch_account = 3;
+   */
+  switchAccount: boolean;
 };
 
 /**
@@ -174,6 +181,13 @@ export type FinishLoginResponse = Message<"millstream.v1.FinishLoginResponse"> &
    * @generated from field: int64 expires_at_ms = 3;
    */
   expiresAtMs: bigint;
+
+  /**
+   * The user's readable name, as in `ProviderAccount`.
+   *
+   * @generated from field: string display_name = 4;
+   */
+  displayName: string;
 };
 
 /**

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/security_service.proto.
  */
 export const file_millstream_v1_security_service: GenFile = /*@__PURE__*/
-  fileDesc("CiRtaWxsc3RyZWFtL3YxL3NlY3VyaXR5X3NlcnZpY2UucHJvdG8SDW1pbGxzdHJlYW0udjEiFwoVRGVzY3JpYmVDYWxsZXJSZXF1ZXN0IrQBChZEZXNjcmliZUNhbGxlclJlc3BvbnNlEhEKCXByaW5jaXBhbBgBIAEoCRIOCgZtZXRob2QYAiABKAkSEgoKc3VwZXJfdXNlchgDIAEoCBIVCg1leHBpcmVzX2F0X21zGAQgASgDEhsKE2F1dGhlbnRpY2F0aW9uX21vZGUYBSABKAkSGgoSYXV0aG9yaXphdGlvbl9tb2RlGAYgASgJEhMKC3VzZXJfZ3JvdXBzGAcgAygJIjwKGkRlc2NyaWJlUGVybWlzc2lvbnNSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRIOCgZncm91cHMYAiADKAkiPgoLUGVybWlzc2lvbnMSLwoKb3BlcmF0aW9ucxgBIAMoDjIbLm1pbGxzdHJlYW0udjEuQWNsT3BlcmF0aW9uIoACChtEZXNjcmliZVBlcm1pc3Npb25zUmVzcG9uc2USKwoHY2x1c3RlchgBIAEoCzIaLm1pbGxzdHJlYW0udjEuUGVybWlzc2lvbnMSLQoJYW55X3RvcGljGAIgASgLMhoubWlsbHN0cmVhbS52MS5QZXJtaXNzaW9ucxItCglhbnlfZ3JvdXAYAyABKAsyGi5taWxsc3RyZWFtLnYxLlBlcm1pc3Npb25zEioKBnRvcGljcxgEIAMoCzIaLm1pbGxzdHJlYW0udjEuUGVybWlzc2lvbnMSKgoGZ3JvdXBzGAUgAygLMhoubWlsbHN0cmVhbS52MS5QZXJtaXNzaW9ucyKCAQoOU2FsdGVkUGFzc3dvcmQSMAoJbWVjaGFuaXNtGAEgASgOMh0ubWlsbHN0cmVhbS52MS5TY3JhbU1lY2hhbmlzbRISCgppdGVyYXRpb25zGAIgASgNEgwKBHNhbHQYAyABKAwSHAoPc2FsdGVkX3Bhc3N3b3JkGAQgASgMQgOAAQEiqwEKEEFsdGVyVXNlclJlcXVlc3QSDAoEbmFtZRgBIAEoCRIVCghwYXNzd29yZBgCIAEoCUIDgAEBEjcKEHNhbHRlZF9wYXNzd29yZHMYAyADKAsyHS5taWxsc3RyZWFtLnYxLlNhbHRlZFBhc3N3b3JkEjkKEmRlbGV0ZWRfbWVjaGFuaXNtcxgEIAMoDjIdLm1pbGxzdHJlYW0udjEuU2NyYW1NZWNoYW5pc20iJAoRQWx0ZXJVc2VyUmVzcG9uc2USDwoHY3JlYXRlZBgBIAEoCCIhChFEZWxldGVVc2VyUmVxdWVzdBIMCgRuYW1lGAEgASgJIi8KEkRlbGV0ZVVzZXJSZXNwb25zZRIZChFyZXZva2VkX3Rva2VuX2lkcxgBIAMoCSISChBMaXN0VXNlcnNSZXF1ZXN0IlsKE1NjcmFtQ3JlZGVudGlhbEluZm8SMAoJbWVjaGFuaXNtGAEgASgOMh0ubWlsbHN0cmVhbS52MS5TY3JhbU1lY2hhbmlzbRISCgppdGVyYXRpb25zGAIgASgNIk0KBFVzZXISDAoEbmFtZRgBIAEoCRI3CgtjcmVkZW50aWFscxgCIAMoCzIiLm1pbGxzdHJlYW0udjEuU2NyYW1DcmVkZW50aWFsSW5mbyJcCgxQcm92aWRlclVzZXISDAoEbmFtZRgBIAEoCRIOCgZncm91cHMYAiADKAkSFwoPY29uZmlybWVkX2F0X21zGAMgASgDEhUKDWV4cGlyZXNfYXRfbXMYBCABKAMiVgoPUHJvdmlkZXJBY2NvdW50EgwKBG5hbWUYASABKAkSDgoGaXNzdWVyGAIgASgJEg8KB3N1YmplY3QYAyABKAkSFAoMZGlzcGxheV9uYW1lGAQgASgJIoEBChFMaXN0VXNlcnNSZXNwb25zZRIiCgV1c2VycxgBIAMoCzITLm1pbGxzdHJlYW0udjEuVXNlchIzCg5wcm92aWRlcl91c2VycxgCIAMoCzIbLm1pbGxzdHJlYW0udjEuUHJvdmlkZXJVc2VyEhMKC2xvY2FsX25hbWVzGAMgAygJIoIBCgVUb2tlbhIQCgh0b2tlbl9pZBgBIAEoCRIMCgR1c2VyGAIgASgJEhMKC2Rlc2NyaXB0aW9uGAMgASgJEhUKDWNyZWF0ZWRfYXRfbXMYBCABKAMSFQoNZXhwaXJlc19hdF9tcxgFIAEoAxIWCg5zaW5nbGVfc2lnbl9vbhgGIAEoCCJMChJDcmVhdGVUb2tlblJlcXVlc3QSDAoEdXNlchgBIAEoCRITCgtkZXNjcmlwdGlvbhgCIAEoCRITCgtsaWZldGltZV9tcxgDIAEoBCJPChNDcmVhdGVUb2tlblJlc3BvbnNlEiMKBXRva2VuGAEgASgLMhQubWlsbHN0cmVhbS52MS5Ub2tlbhITCgZzZWNyZXQYAiABKAlCA4ABASImChJSZXZva2VUb2tlblJlcXVlc3QSEAoIdG9rZW5faWQYASABKAkiFQoTUmV2b2tlVG9rZW5SZXNwb25zZSITChFMaXN0VG9rZW5zUmVxdWVzdCI6ChJMaXN0VG9rZW5zUmVzcG9uc2USJAoGdG9rZW5zGAEgAygLMhQubWlsbHN0cmVhbS52MS5Ub2tlbiKLAgoDQWNsEhEKCXByaW5jaXBhbBgBIAEoCRIMCgRob3N0GAIgASgJEjUKDXJlc291cmNlX3R5cGUYAyABKA4yHi5taWxsc3RyZWFtLnYxLkFjbFJlc291cmNlVHlwZRIVCg1yZXNvdXJjZV9uYW1lGAQgASgJEjMKDHBhdHRlcm5fdHlwZRgFIAEoDjIdLm1pbGxzdHJlYW0udjEuQWNsUGF0dGVyblR5cGUSLgoJb3BlcmF0aW9uGAYgASgOMhsubWlsbHN0cmVhbS52MS5BY2xPcGVyYXRpb24SMAoKcGVybWlzc2lvbhgHIAEoDjIcLm1pbGxzdHJlYW0udjEuQWNsUGVybWlzc2lvbiI1ChFDcmVhdGVBY2xzUmVxdWVzdBIgCgRhY2xzGAEgAygLMhIubWlsbHN0cmVhbS52MS5BY2wiOQoSQ3JlYXRlQWNsc1Jlc3BvbnNlEiMKB2NyZWF0ZWQYASADKAsyEi5taWxsc3RyZWFtLnYxLkFjbCJPChFEZWxldGVBY2xzUmVxdWVzdBIjCgdmaWx0ZXJzGAEgAygLMhIubWlsbHN0cmVhbS52MS5BY2wSFQoNdmFsaWRhdGVfb25seRgCIAEoCCI5ChJEZWxldGVBY2xzUmVzcG9uc2USIwoHZGVsZXRlZBgBIAMoCzISLm1pbGxzdHJlYW0udjEuQWNsIjUKD0xpc3RBY2xzUmVxdWVzdBIiCgZmaWx0ZXIYASABKAsyEi5taWxsc3RyZWFtLnYxLkFjbCI0ChBMaXN0QWNsc1Jlc3BvbnNlEiAKBGFjbHMYASADKAsyEi5taWxsc3RyZWFtLnYxLkFjbCLIAQoSQ2hlY2tBY2Nlc3NSZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIMCgRob3N0GAIgASgJEi4KCW9wZXJhdGlvbhgDIAEoDjIbLm1pbGxzdHJlYW0udjEuQWNsT3BlcmF0aW9uEjUKDXJlc291cmNlX3R5cGUYBCABKA4yHi5taWxsc3RyZWFtLnYxLkFjbFJlc291cmNlVHlwZRIVCg1yZXNvdXJjZV9uYW1lGAUgASgJEhMKC3VzZXJfZ3JvdXBzGAYgAygJIngKE0NoZWNrQWNjZXNzUmVzcG9uc2USDwoHYWxsb3dlZBgBIAEoCBITCgtleHBsYW5hdGlvbhgCIAEoCRIfCgNhY2wYAyABKAsyEi5taWxsc3RyZWFtLnYxLkFjbBIaChJhdXRob3JpemF0aW9uX21vZGUYBCABKAkiTwoLUXVvdGFFbnRpdHkSEQoEdXNlchgBIAEoCUgAiAEBEhYKCWNsaWVudF9pZBgCIAEoCUgBiAEBQgcKBV91c2VyQgwKCl9jbGllbnRfaWQilAEKBVF1b3RhEioKBmVudGl0eRgBIAEoCzIaLm1pbGxzdHJlYW0udjEuUXVvdGFFbnRpdHkSMAoGbGltaXRzGAIgAygLMiAubWlsbHN0cmVhbS52MS5RdW90YS5MaW1pdHNFbnRyeRotCgtMaW1pdHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAE6AjgBIssBChJBbHRlclF1b3Rhc1JlcXVlc3QSKgoGZW50aXR5GAEgASgLMhoubWlsbHN0cmVhbS52MS5RdW90YUVudGl0eRI3CgNzZXQYAiADKAsyKi5taWxsc3RyZWFtLnYxLkFsdGVyUXVvdGFzUmVxdWVzdC5TZXRFbnRyeRINCgV1bnNldBgDIAMoCRIVCg12YWxpZGF0ZV9vbmx5GAQgASgIGioKCFNldEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoAToCOAEiFQoTQWx0ZXJRdW90YXNSZXNwb25zZSITChFMaXN0UXVvdGFzUmVxdWVzdCI6ChJMaXN0UXVvdGFzUmVzcG9uc2USJAoGcXVvdGFzGAEgAygLMhQubWlsbHN0cmVhbS52MS5RdW90YSprCg5TY3JhbU1lY2hhbmlzbRIfChtTQ1JBTV9NRUNIQU5JU01fVU5TUEVDSUZJRUQQABIbChdTQ1JBTV9NRUNIQU5JU01fU0hBXzI1NhABEhsKF1NDUkFNX01FQ0hBTklTTV9TSEFfNTEyEAIqtQEKD0FjbFJlc291cmNlVHlwZRIhCh1BQ0xfUkVTT1VSQ0VfVFlQRV9VTlNQRUNJRklFRBAAEhsKF0FDTF9SRVNPVVJDRV9UWVBFX1RPUElDEAISGwoXQUNMX1JFU09VUkNFX1RZUEVfR1JPVVAQAxIdChlBQ0xfUkVTT1VSQ0VfVFlQRV9DTFVTVEVSEAQSJgoiQUNMX1JFU09VUkNFX1RZUEVfVFJBTlNBQ1RJT05BTF9JRBAFKosBCg5BY2xQYXR0ZXJuVHlwZRIgChxBQ0xfUEFUVEVSTl9UWVBFX1VOU1BFQ0lGSUVEEAASGgoWQUNMX1BBVFRFUk5fVFlQRV9NQVRDSBACEhwKGEFDTF9QQVRURVJOX1RZUEVfTElURVJBTBADEh0KGUFDTF9QQVRURVJOX1RZUEVfUFJFRklYRUQQBCrpAgoMQWNsT3BlcmF0aW9uEh0KGUFDTF9PUEVSQVRJT05fVU5TUEVDSUZJRUQQABIVChFBQ0xfT1BFUkFUSU9OX0FMTBACEhYKEkFDTF9PUEVSQVRJT05fUkVBRBADEhcKE0FDTF9PUEVSQVRJT05fV1JJVEUQBBIYChRBQ0xfT1BFUkFUSU9OX0NSRUFURRAFEhgKFEFDTF9PUEVSQVRJT05fREVMRVRFEAYSFwoTQUNMX09QRVJBVElPTl9BTFRFUhAHEhoKFkFDTF9PUEVSQVRJT05fREVTQ1JJQkUQCBIgChxBQ0xfT1BFUkFUSU9OX0NMVVNURVJfQUNUSU9OEAkSIgoeQUNMX09QRVJBVElPTl9ERVNDUklCRV9DT05GSUdTEAoSHwobQUNMX09QRVJBVElPTl9BTFRFUl9DT05GSUdTEAsSIgoeQUNMX09QRVJBVElPTl9JREVNUE9URU5UX1dSSVRFEAwqYgoNQWNsUGVybWlzc2lvbhIeChpBQ0xfUEVSTUlTU0lPTl9VTlNQRUNJRklFRBAAEhcKE0FDTF9QRVJNSVNTSU9OX0RFTlkQAhIYChRBQ0xfUEVSTUlTU0lPTl9BTExPVxADMuUJCg9TZWN1cml0eVNlcnZpY2USYgoORGVzY3JpYmVDYWxsZXISJC5taWxsc3RyZWFtLnYxLkRlc2NyaWJlQ2FsbGVyUmVxdWVzdBolLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVDYWxsZXJSZXNwb25zZSIDkAIBEnEKE0Rlc2NyaWJlUGVybWlzc2lvbnMSKS5taWxsc3RyZWFtLnYxLkRlc2NyaWJlUGVybWlzc2lvbnNSZXF1ZXN0GioubWlsbHN0cmVhbS52MS5EZXNjcmliZVBlcm1pc3Npb25zUmVzcG9uc2UiA5ACARJOCglBbHRlclVzZXISHy5taWxsc3RyZWFtLnYxLkFsdGVyVXNlclJlcXVlc3QaIC5taWxsc3RyZWFtLnYxLkFsdGVyVXNlclJlc3BvbnNlElEKCkRlbGV0ZVVzZXISIC5taWxsc3RyZWFtLnYxLkRlbGV0ZVVzZXJSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5EZWxldGVVc2VyUmVzcG9uc2USUwoJTGlzdFVzZXJzEh8ubWlsbHN0cmVhbS52MS5MaXN0VXNlcnNSZXF1ZXN0GiAubWlsbHN0cmVhbS52MS5MaXN0VXNlcnNSZXNwb25zZSIDkAIBElQKC0NyZWF0ZVRva2VuEiEubWlsbHN0cmVhbS52MS5DcmVhdGVUb2tlblJlcXVlc3QaIi5taWxsc3RyZWFtLnYxLkNyZWF0ZVRva2VuUmVzcG9uc2USVAoLUmV2b2tlVG9rZW4SIS5taWxsc3RyZWFtLnYxLlJldm9rZVRva2VuUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuUmV2b2tlVG9rZW5SZXNwb25zZRJWCgpMaXN0VG9rZW5zEiAubWlsbHN0cmVhbS52MS5MaXN0VG9rZW5zUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuTGlzdFRva2Vuc1Jlc3BvbnNlIgOQAgESUQoKQ3JlYXRlQWNscxIgLm1pbGxzdHJlYW0udjEuQ3JlYXRlQWNsc1JlcXVlc3QaIS5taWxsc3RyZWFtLnYxLkNyZWF0ZUFjbHNSZXNwb25zZRJRCgpEZWxldGVBY2xzEiAubWlsbHN0cmVhbS52MS5EZWxldGVBY2xzUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuRGVsZXRlQWNsc1Jlc3BvbnNlElAKCExpc3RBY2xzEh4ubWlsbHN0cmVhbS52MS5MaXN0QWNsc1JlcXVlc3QaHy5taWxsc3RyZWFtLnYxLkxpc3RBY2xzUmVzcG9uc2UiA5ACARJZCgtDaGVja0FjY2VzcxIhLm1pbGxzdHJlYW0udjEuQ2hlY2tBY2Nlc3NSZXF1ZXN0GiIubWlsbHN0cmVhbS52MS5DaGVja0FjY2Vzc1Jlc3BvbnNlIgOQAgESVAoLQWx0ZXJRdW90YXMSIS5taWxsc3RyZWFtLnYxLkFsdGVyUXVvdGFzUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuQWx0ZXJRdW90YXNSZXNwb25zZRJWCgpMaXN0UXVvdGFzEiAubWlsbHN0cmVhbS52MS5MaXN0UXVvdGFzUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuTGlzdFF1b3Rhc1Jlc3BvbnNlIgOQAgFCRwoRZGV2Lm1pbGxzdHJlYW0udjFQAVowbWlsbHN0cmVhbS5kZXYvc2RrL2dvL21pbGxzdHJlYW0vdjE7bWlsbHN0cmVhbXYxYgZwcm90bzM");
+  fileDesc("CiRtaWxsc3RyZWFtL3YxL3NlY3VyaXR5X3NlcnZpY2UucHJvdG8SDW1pbGxzdHJlYW0udjEiFwoVRGVzY3JpYmVDYWxsZXJSZXF1ZXN0IsoBChZEZXNjcmliZUNhbGxlclJlc3BvbnNlEhEKCXByaW5jaXBhbBgBIAEoCRIOCgZtZXRob2QYAiABKAkSEgoKc3VwZXJfdXNlchgDIAEoCBIVCg1leHBpcmVzX2F0X21zGAQgASgDEhsKE2F1dGhlbnRpY2F0aW9uX21vZGUYBSABKAkSGgoSYXV0aG9yaXphdGlvbl9tb2RlGAYgASgJEhMKC3VzZXJfZ3JvdXBzGAcgAygJEhQKDGRpc3BsYXlfbmFtZRgIIAEoCSI8ChpEZXNjcmliZVBlcm1pc3Npb25zUmVxdWVzdBIOCgZ0b3BpY3MYASADKAkSDgoGZ3JvdXBzGAIgAygJIj4KC1Blcm1pc3Npb25zEi8KCm9wZXJhdGlvbnMYASADKA4yGy5taWxsc3RyZWFtLnYxLkFjbE9wZXJhdGlvbiKAAgobRGVzY3JpYmVQZXJtaXNzaW9uc1Jlc3BvbnNlEisKB2NsdXN0ZXIYASABKAsyGi5taWxsc3RyZWFtLnYxLlBlcm1pc3Npb25zEi0KCWFueV90b3BpYxgCIAEoCzIaLm1pbGxzdHJlYW0udjEuUGVybWlzc2lvbnMSLQoJYW55X2dyb3VwGAMgASgLMhoubWlsbHN0cmVhbS52MS5QZXJtaXNzaW9ucxIqCgZ0b3BpY3MYBCADKAsyGi5taWxsc3RyZWFtLnYxLlBlcm1pc3Npb25zEioKBmdyb3VwcxgFIAMoCzIaLm1pbGxzdHJlYW0udjEuUGVybWlzc2lvbnMiggEKDlNhbHRlZFBhc3N3b3JkEjAKCW1lY2hhbmlzbRgBIAEoDjIdLm1pbGxzdHJlYW0udjEuU2NyYW1NZWNoYW5pc20SEgoKaXRlcmF0aW9ucxgCIAEoDRIMCgRzYWx0GAMgASgMEhwKD3NhbHRlZF9wYXNzd29yZBgEIAEoDEIDgAEBIqsBChBBbHRlclVzZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSFQoIcGFzc3dvcmQYAiABKAlCA4ABARI3ChBzYWx0ZWRfcGFzc3dvcmRzGAMgAygLMh0ubWlsbHN0cmVhbS52MS5TYWx0ZWRQYXNzd29yZBI5ChJkZWxldGVkX21lY2hhbmlzbXMYBCADKA4yHS5taWxsc3RyZWFtLnYxLlNjcmFtTWVjaGFuaXNtIiQKEUFsdGVyVXNlclJlc3BvbnNlEg8KB2NyZWF0ZWQYASABKAgiIQoRRGVsZXRlVXNlclJlcXVlc3QSDAoEbmFtZRgBIAEoCSIvChJEZWxldGVVc2VyUmVzcG9uc2USGQoRcmV2b2tlZF90b2tlbl9pZHMYASADKAkiIwoSVW5iaW5kVXNlcnNSZXF1ZXN0Eg0KBW5hbWVzGAEgAygJIhUKE1VuYmluZFVzZXJzUmVzcG9uc2UiEgoQTGlzdFVzZXJzUmVxdWVzdCJbChNTY3JhbUNyZWRlbnRpYWxJbmZvEjAKCW1lY2hhbmlzbRgBIAEoDjIdLm1pbGxzdHJlYW0udjEuU2NyYW1NZWNoYW5pc20SEgoKaXRlcmF0aW9ucxgCIAEoDSJNCgRVc2VyEgwKBG5hbWUYASABKAkSNwoLY3JlZGVudGlhbHMYAiADKAsyIi5taWxsc3RyZWFtLnYxLlNjcmFtQ3JlZGVudGlhbEluZm8iXAoMUHJvdmlkZXJVc2VyEgwKBG5hbWUYASABKAkSDgoGZ3JvdXBzGAIgAygJEhcKD2NvbmZpcm1lZF9hdF9tcxgDIAEoAxIVCg1leHBpcmVzX2F0X21zGAQgASgDIlYKD1Byb3ZpZGVyQWNjb3VudBIMCgRuYW1lGAEgASgJEg4KBmlzc3VlchgCIAEoCRIPCgdzdWJqZWN0GAMgASgJEhQKDGRpc3BsYXlfbmFtZRgEIAEoCSK8AQoRTGlzdFVzZXJzUmVzcG9uc2USIgoFdXNlcnMYASADKAsyEy5taWxsc3RyZWFtLnYxLlVzZXISMwoOcHJvdmlkZXJfdXNlcnMYAiADKAsyGy5taWxsc3RyZWFtLnYxLlByb3ZpZGVyVXNlchITCgtsb2NhbF9uYW1lcxgDIAMoCRI5ChFwcm92aWRlcl9hY2NvdW50cxgEIAMoCzIeLm1pbGxzdHJlYW0udjEuUHJvdmlkZXJBY2NvdW50IoIBCgVUb2tlbhIQCgh0b2tlbl9pZBgBIAEoCRIMCgR1c2VyGAIgASgJEhMKC2Rlc2NyaXB0aW9uGAMgASgJEhUKDWNyZWF0ZWRfYXRfbXMYBCABKAMSFQoNZXhwaXJlc19hdF9tcxgFIAEoAxIWCg5zaW5nbGVfc2lnbl9vbhgGIAEoCCJMChJDcmVhdGVUb2tlblJlcXVlc3QSDAoEdXNlchgBIAEoCRITCgtkZXNjcmlwdGlvbhgCIAEoCRITCgtsaWZldGltZV9tcxgDIAEoBCJPChNDcmVhdGVUb2tlblJlc3BvbnNlEiMKBXRva2VuGAEgASgLMhQubWlsbHN0cmVhbS52MS5Ub2tlbhITCgZzZWNyZXQYAiABKAlCA4ABASImChJSZXZva2VUb2tlblJlcXVlc3QSEAoIdG9rZW5faWQYASABKAkiFQoTUmV2b2tlVG9rZW5SZXNwb25zZSITChFMaXN0VG9rZW5zUmVxdWVzdCI6ChJMaXN0VG9rZW5zUmVzcG9uc2USJAoGdG9rZW5zGAEgAygLMhQubWlsbHN0cmVhbS52MS5Ub2tlbiKLAgoDQWNsEhEKCXByaW5jaXBhbBgBIAEoCRIMCgRob3N0GAIgASgJEjUKDXJlc291cmNlX3R5cGUYAyABKA4yHi5taWxsc3RyZWFtLnYxLkFjbFJlc291cmNlVHlwZRIVCg1yZXNvdXJjZV9uYW1lGAQgASgJEjMKDHBhdHRlcm5fdHlwZRgFIAEoDjIdLm1pbGxzdHJlYW0udjEuQWNsUGF0dGVyblR5cGUSLgoJb3BlcmF0aW9uGAYgASgOMhsubWlsbHN0cmVhbS52MS5BY2xPcGVyYXRpb24SMAoKcGVybWlzc2lvbhgHIAEoDjIcLm1pbGxzdHJlYW0udjEuQWNsUGVybWlzc2lvbiI1ChFDcmVhdGVBY2xzUmVxdWVzdBIgCgRhY2xzGAEgAygLMhIubWlsbHN0cmVhbS52MS5BY2wiOQoSQ3JlYXRlQWNsc1Jlc3BvbnNlEiMKB2NyZWF0ZWQYASADKAsyEi5taWxsc3RyZWFtLnYxLkFjbCJPChFEZWxldGVBY2xzUmVxdWVzdBIjCgdmaWx0ZXJzGAEgAygLMhIubWlsbHN0cmVhbS52MS5BY2wSFQoNdmFsaWRhdGVfb25seRgCIAEoCCI5ChJEZWxldGVBY2xzUmVzcG9uc2USIwoHZGVsZXRlZBgBIAMoCzISLm1pbGxzdHJlYW0udjEuQWNsIjUKD0xpc3RBY2xzUmVxdWVzdBIiCgZmaWx0ZXIYASABKAsyEi5taWxsc3RyZWFtLnYxLkFjbCI0ChBMaXN0QWNsc1Jlc3BvbnNlEiAKBGFjbHMYASADKAsyEi5taWxsc3RyZWFtLnYxLkFjbCLIAQoSQ2hlY2tBY2Nlc3NSZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIMCgRob3N0GAIgASgJEi4KCW9wZXJhdGlvbhgDIAEoDjIbLm1pbGxzdHJlYW0udjEuQWNsT3BlcmF0aW9uEjUKDXJlc291cmNlX3R5cGUYBCABKA4yHi5taWxsc3RyZWFtLnYxLkFjbFJlc291cmNlVHlwZRIVCg1yZXNvdXJjZV9uYW1lGAUgASgJEhMKC3VzZXJfZ3JvdXBzGAYgAygJIngKE0NoZWNrQWNjZXNzUmVzcG9uc2USDwoHYWxsb3dlZBgBIAEoCBITCgtleHBsYW5hdGlvbhgCIAEoCRIfCgNhY2wYAyABKAsyEi5taWxsc3RyZWFtLnYxLkFjbBIaChJhdXRob3JpemF0aW9uX21vZGUYBCABKAkiTwoLUXVvdGFFbnRpdHkSEQoEdXNlchgBIAEoCUgAiAEBEhYKCWNsaWVudF9pZBgCIAEoCUgBiAEBQgcKBV91c2VyQgwKCl9jbGllbnRfaWQilAEKBVF1b3RhEioKBmVudGl0eRgBIAEoCzIaLm1pbGxzdHJlYW0udjEuUXVvdGFFbnRpdHkSMAoGbGltaXRzGAIgAygLMiAubWlsbHN0cmVhbS52MS5RdW90YS5MaW1pdHNFbnRyeRotCgtMaW1pdHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAE6AjgBIssBChJBbHRlclF1b3Rhc1JlcXVlc3QSKgoGZW50aXR5GAEgASgLMhoubWlsbHN0cmVhbS52MS5RdW90YUVudGl0eRI3CgNzZXQYAiADKAsyKi5taWxsc3RyZWFtLnYxLkFsdGVyUXVvdGFzUmVxdWVzdC5TZXRFbnRyeRINCgV1bnNldBgDIAMoCRIVCg12YWxpZGF0ZV9vbmx5GAQgASgIGioKCFNldEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoAToCOAEiFQoTQWx0ZXJRdW90YXNSZXNwb25zZSITChFMaXN0UXVvdGFzUmVxdWVzdCI6ChJMaXN0UXVvdGFzUmVzcG9uc2USJAoGcXVvdGFzGAEgAygLMhQubWlsbHN0cmVhbS52MS5RdW90YSprCg5TY3JhbU1lY2hhbmlzbRIfChtTQ1JBTV9NRUNIQU5JU01fVU5TUEVDSUZJRUQQABIbChdTQ1JBTV9NRUNIQU5JU01fU0hBXzI1NhABEhsKF1NDUkFNX01FQ0hBTklTTV9TSEFfNTEyEAIqtQEKD0FjbFJlc291cmNlVHlwZRIhCh1BQ0xfUkVTT1VSQ0VfVFlQRV9VTlNQRUNJRklFRBAAEhsKF0FDTF9SRVNPVVJDRV9UWVBFX1RPUElDEAISGwoXQUNMX1JFU09VUkNFX1RZUEVfR1JPVVAQAxIdChlBQ0xfUkVTT1VSQ0VfVFlQRV9DTFVTVEVSEAQSJgoiQUNMX1JFU09VUkNFX1RZUEVfVFJBTlNBQ1RJT05BTF9JRBAFKosBCg5BY2xQYXR0ZXJuVHlwZRIgChxBQ0xfUEFUVEVSTl9UWVBFX1VOU1BFQ0lGSUVEEAASGgoWQUNMX1BBVFRFUk5fVFlQRV9NQVRDSBACEhwKGEFDTF9QQVRURVJOX1RZUEVfTElURVJBTBADEh0KGUFDTF9QQVRURVJOX1RZUEVfUFJFRklYRUQQBCrpAgoMQWNsT3BlcmF0aW9uEh0KGUFDTF9PUEVSQVRJT05fVU5TUEVDSUZJRUQQABIVChFBQ0xfT1BFUkFUSU9OX0FMTBACEhYKEkFDTF9PUEVSQVRJT05fUkVBRBADEhcKE0FDTF9PUEVSQVRJT05fV1JJVEUQBBIYChRBQ0xfT1BFUkFUSU9OX0NSRUFURRAFEhgKFEFDTF9PUEVSQVRJT05fREVMRVRFEAYSFwoTQUNMX09QRVJBVElPTl9BTFRFUhAHEhoKFkFDTF9PUEVSQVRJT05fREVTQ1JJQkUQCBIgChxBQ0xfT1BFUkFUSU9OX0NMVVNURVJfQUNUSU9OEAkSIgoeQUNMX09QRVJBVElPTl9ERVNDUklCRV9DT05GSUdTEAoSHwobQUNMX09QRVJBVElPTl9BTFRFUl9DT05GSUdTEAsSIgoeQUNMX09QRVJBVElPTl9JREVNUE9URU5UX1dSSVRFEAwqYgoNQWNsUGVybWlzc2lvbhIeChpBQ0xfUEVSTUlTU0lPTl9VTlNQRUNJRklFRBAAEhcKE0FDTF9QRVJNSVNTSU9OX0RFTlkQAhIYChRBQ0xfUEVSTUlTU0lPTl9BTExPVxADMrsKCg9TZWN1cml0eVNlcnZpY2USYgoORGVzY3JpYmVDYWxsZXISJC5taWxsc3RyZWFtLnYxLkRlc2NyaWJlQ2FsbGVyUmVxdWVzdBolLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVDYWxsZXJSZXNwb25zZSIDkAIBEnEKE0Rlc2NyaWJlUGVybWlzc2lvbnMSKS5taWxsc3RyZWFtLnYxLkRlc2NyaWJlUGVybWlzc2lvbnNSZXF1ZXN0GioubWlsbHN0cmVhbS52MS5EZXNjcmliZVBlcm1pc3Npb25zUmVzcG9uc2UiA5ACARJOCglBbHRlclVzZXISHy5taWxsc3RyZWFtLnYxLkFsdGVyVXNlclJlcXVlc3QaIC5taWxsc3RyZWFtLnYxLkFsdGVyVXNlclJlc3BvbnNlElEKCkRlbGV0ZVVzZXISIC5taWxsc3RyZWFtLnYxLkRlbGV0ZVVzZXJSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5EZWxldGVVc2VyUmVzcG9uc2USVAoLVW5iaW5kVXNlcnMSIS5taWxsc3RyZWFtLnYxLlVuYmluZFVzZXJzUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuVW5iaW5kVXNlcnNSZXNwb25zZRJTCglMaXN0VXNlcnMSHy5taWxsc3RyZWFtLnYxLkxpc3RVc2Vyc1JlcXVlc3QaIC5taWxsc3RyZWFtLnYxLkxpc3RVc2Vyc1Jlc3BvbnNlIgOQAgESVAoLQ3JlYXRlVG9rZW4SIS5taWxsc3RyZWFtLnYxLkNyZWF0ZVRva2VuUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuQ3JlYXRlVG9rZW5SZXNwb25zZRJUCgtSZXZva2VUb2tlbhIhLm1pbGxzdHJlYW0udjEuUmV2b2tlVG9rZW5SZXF1ZXN0GiIubWlsbHN0cmVhbS52MS5SZXZva2VUb2tlblJlc3BvbnNlElYKCkxpc3RUb2tlbnMSIC5taWxsc3RyZWFtLnYxLkxpc3RUb2tlbnNSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5MaXN0VG9rZW5zUmVzcG9uc2UiA5ACARJRCgpDcmVhdGVBY2xzEiAubWlsbHN0cmVhbS52MS5DcmVhdGVBY2xzUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuQ3JlYXRlQWNsc1Jlc3BvbnNlElEKCkRlbGV0ZUFjbHMSIC5taWxsc3RyZWFtLnYxLkRlbGV0ZUFjbHNSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5EZWxldGVBY2xzUmVzcG9uc2USUAoITGlzdEFjbHMSHi5taWxsc3RyZWFtLnYxLkxpc3RBY2xzUmVxdWVzdBofLm1pbGxzdHJlYW0udjEuTGlzdEFjbHNSZXNwb25zZSIDkAIBElkKC0NoZWNrQWNjZXNzEiEubWlsbHN0cmVhbS52MS5DaGVja0FjY2Vzc1JlcXVlc3QaIi5taWxsc3RyZWFtLnYxLkNoZWNrQWNjZXNzUmVzcG9uc2UiA5ACARJUCgtBbHRlclF1b3RhcxIhLm1pbGxzdHJlYW0udjEuQWx0ZXJRdW90YXNSZXF1ZXN0GiIubWlsbHN0cmVhbS52MS5BbHRlclF1b3Rhc1Jlc3BvbnNlElYKCkxpc3RRdW90YXMSIC5taWxsc3RyZWFtLnYxLkxpc3RRdW90YXNSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5MaXN0UXVvdGFzUmVzcG9uc2UiA5ACAUJHChFkZXYubWlsbHN0cmVhbS52MVABWjBtaWxsc3RyZWFtLmRldi9zZGsvZ28vbWlsbHN0cmVhbS92MTttaWxsc3RyZWFtdjFiBnByb3RvMw");
 
 /**
  * The request of `DescribeCaller`.
@@ -83,6 +83,13 @@ export type DescribeCallerResponse = Message<"millstream.v1.DescribeCallerRespon
    * @generated from field: repeated string user_groups = 7;
    */
   userGroups: string[];
+
+  /**
+   * The caller's readable name, as in `ProviderAccount`.
+   *
+   * @generated from field: string display_name = 8;
+   */
+  displayName: string;
 };
 
 /**
@@ -339,6 +346,42 @@ export const DeleteUserResponseSchema: GenMessage<DeleteUserResponse> = /*@__PUR
   messageDesc(file_millstream_v1_security_service, 9);
 
 /**
+ * The request of `UnbindUsers`.
+ *
+ * @generated from message millstream.v1.UnbindUsersRequest
+ */
+export type UnbindUsersRequest = Message<"millstream.v1.UnbindUsersRequest"> & {
+  /**
+   * The users' names; between 1 and 1000.
+   *
+   * @generated from field: repeated string names = 1;
+   */
+  names: string[];
+};
+
+/**
+ * Describes the message millstream.v1.UnbindUsersRequest.
+ * Use `create(UnbindUsersRequestSchema)` to create a new message.
+ */
+export const UnbindUsersRequestSchema: GenMessage<UnbindUsersRequest> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_security_service, 10);
+
+/**
+ * The response of `UnbindUsers`.
+ *
+ * @generated from message millstream.v1.UnbindUsersResponse
+ */
+export type UnbindUsersResponse = Message<"millstream.v1.UnbindUsersResponse"> & {
+};
+
+/**
+ * Describes the message millstream.v1.UnbindUsersResponse.
+ * Use `create(UnbindUsersResponseSchema)` to create a new message.
+ */
+export const UnbindUsersResponseSchema: GenMessage<UnbindUsersResponse> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_security_service, 11);
+
+/**
  * The request of `ListUsers`.
  *
  * @generated from message millstream.v1.ListUsersRequest
@@ -351,7 +394,7 @@ export type ListUsersRequest = Message<"millstream.v1.ListUsersRequest"> & {
  * Use `create(ListUsersRequestSchema)` to create a new message.
  */
 export const ListUsersRequestSchema: GenMessage<ListUsersRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 10);
+  messageDesc(file_millstream_v1_security_service, 12);
 
 /**
  * The public parameters of a SCRAM credential.
@@ -379,7 +422,7 @@ export type ScramCredentialInfo = Message<"millstream.v1.ScramCredentialInfo"> &
  * Use `create(ScramCredentialInfoSchema)` to create a new message.
  */
 export const ScramCredentialInfoSchema: GenMessage<ScramCredentialInfo> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 11);
+  messageDesc(file_millstream_v1_security_service, 13);
 
 /**
  * A user with a password.
@@ -407,7 +450,7 @@ export type User = Message<"millstream.v1.User"> & {
  * Use `create(UserSchema)` to create a new message.
  */
 export const UserSchema: GenMessage<User> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 12);
+  messageDesc(file_millstream_v1_security_service, 14);
 
 /**
  * A user of the identity provider. The cluster stores the user's groups at each single sign-on, and when the user stores an alert
@@ -438,7 +481,8 @@ export type ProviderUser = Message<"millstream.v1.ProviderUser"> & {
   confirmedAtMs: bigint;
 
   /**
-   * When the groups expire unless the provider confirms them again, in milliseconds since the Unix epoch.
+   * When the groups expire unless the provider confirms them again, in milliseconds since the Unix epoch. Zero: the user is
+   * suspended, because the latest login had no usable groups.
    *
    * @generated from field: int64 expires_at_ms = 4;
    */
@@ -450,7 +494,7 @@ export type ProviderUser = Message<"millstream.v1.ProviderUser"> & {
  * Use `create(ProviderUserSchema)` to create a new message.
  */
 export const ProviderUserSchema: GenMessage<ProviderUser> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 13);
+  messageDesc(file_millstream_v1_security_service, 15);
 
 /**
  * The account at the identity provider to which a user name is bound (OpenID Connect Core 1.0, section 5.7). From metadata version 16
@@ -493,7 +537,7 @@ export type ProviderAccount = Message<"millstream.v1.ProviderAccount"> & {
  * Use `create(ProviderAccountSchema)` to create a new message.
  */
 export const ProviderAccountSchema: GenMessage<ProviderAccount> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 14);
+  messageDesc(file_millstream_v1_security_service, 16);
 
 /**
  * The response of `ListUsers`.
@@ -522,6 +566,13 @@ export type ListUsersResponse = Message<"millstream.v1.ListUsersResponse"> & {
    * @generated from field: repeated string local_names = 3;
    */
   localNames: string[];
+
+  /**
+   * The bound names, sorted.
+   *
+   * @generated from field: repeated millstream.v1.ProviderAccount provider_accounts = 4;
+   */
+  providerAccounts: ProviderAccount[];
 };
 
 /**
@@ -529,7 +580,7 @@ export type ListUsersResponse = Message<"millstream.v1.ListUsersResponse"> & {
  * Use `create(ListUsersResponseSchema)` to create a new message.
  */
 export const ListUsersResponseSchema: GenMessage<ListUsersResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 15);
+  messageDesc(file_millstream_v1_security_service, 17);
 
 /**
  * An API token, without its secret.
@@ -585,7 +636,7 @@ export type Token = Message<"millstream.v1.Token"> & {
  * Use `create(TokenSchema)` to create a new message.
  */
 export const TokenSchema: GenMessage<Token> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 16);
+  messageDesc(file_millstream_v1_security_service, 18);
 
 /**
  * The request of `CreateToken`.
@@ -620,7 +671,7 @@ export type CreateTokenRequest = Message<"millstream.v1.CreateTokenRequest"> & {
  * Use `create(CreateTokenRequestSchema)` to create a new message.
  */
 export const CreateTokenRequestSchema: GenMessage<CreateTokenRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 17);
+  messageDesc(file_millstream_v1_security_service, 19);
 
 /**
  * The response of `CreateToken`.
@@ -648,7 +699,7 @@ export type CreateTokenResponse = Message<"millstream.v1.CreateTokenResponse"> &
  * Use `create(CreateTokenResponseSchema)` to create a new message.
  */
 export const CreateTokenResponseSchema: GenMessage<CreateTokenResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 18);
+  messageDesc(file_millstream_v1_security_service, 20);
 
 /**
  * The request of `RevokeToken`.
@@ -669,7 +720,7 @@ export type RevokeTokenRequest = Message<"millstream.v1.RevokeTokenRequest"> & {
  * Use `create(RevokeTokenRequestSchema)` to create a new message.
  */
 export const RevokeTokenRequestSchema: GenMessage<RevokeTokenRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 19);
+  messageDesc(file_millstream_v1_security_service, 21);
 
 /**
  * The response of `RevokeToken`.
@@ -684,7 +735,7 @@ export type RevokeTokenResponse = Message<"millstream.v1.RevokeTokenResponse"> &
  * Use `create(RevokeTokenResponseSchema)` to create a new message.
  */
 export const RevokeTokenResponseSchema: GenMessage<RevokeTokenResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 20);
+  messageDesc(file_millstream_v1_security_service, 22);
 
 /**
  * The request of `ListTokens`.
@@ -699,7 +750,7 @@ export type ListTokensRequest = Message<"millstream.v1.ListTokensRequest"> & {
  * Use `create(ListTokensRequestSchema)` to create a new message.
  */
 export const ListTokensRequestSchema: GenMessage<ListTokensRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 21);
+  messageDesc(file_millstream_v1_security_service, 23);
 
 /**
  * The response of `ListTokens`.
@@ -720,7 +771,7 @@ export type ListTokensResponse = Message<"millstream.v1.ListTokensResponse"> & {
  * Use `create(ListTokensResponseSchema)` to create a new message.
  */
 export const ListTokensResponseSchema: GenMessage<ListTokensResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 22);
+  messageDesc(file_millstream_v1_security_service, 24);
 
 /**
  * A rule that allows or denies an operation. As a filter, an unset field matches every value.
@@ -785,7 +836,7 @@ export type Acl = Message<"millstream.v1.Acl"> & {
  * Use `create(AclSchema)` to create a new message.
  */
 export const AclSchema: GenMessage<Acl> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 23);
+  messageDesc(file_millstream_v1_security_service, 25);
 
 /**
  * The request of `CreateAcls`.
@@ -806,7 +857,7 @@ export type CreateAclsRequest = Message<"millstream.v1.CreateAclsRequest"> & {
  * Use `create(CreateAclsRequestSchema)` to create a new message.
  */
 export const CreateAclsRequestSchema: GenMessage<CreateAclsRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 24);
+  messageDesc(file_millstream_v1_security_service, 26);
 
 /**
  * The response of `CreateAcls`.
@@ -827,7 +878,7 @@ export type CreateAclsResponse = Message<"millstream.v1.CreateAclsResponse"> & {
  * Use `create(CreateAclsResponseSchema)` to create a new message.
  */
 export const CreateAclsResponseSchema: GenMessage<CreateAclsResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 25);
+  messageDesc(file_millstream_v1_security_service, 27);
 
 /**
  * The request of `DeleteAcls`.
@@ -855,7 +906,7 @@ export type DeleteAclsRequest = Message<"millstream.v1.DeleteAclsRequest"> & {
  * Use `create(DeleteAclsRequestSchema)` to create a new message.
  */
 export const DeleteAclsRequestSchema: GenMessage<DeleteAclsRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 26);
+  messageDesc(file_millstream_v1_security_service, 28);
 
 /**
  * The response of `DeleteAcls`.
@@ -876,7 +927,7 @@ export type DeleteAclsResponse = Message<"millstream.v1.DeleteAclsResponse"> & {
  * Use `create(DeleteAclsResponseSchema)` to create a new message.
  */
 export const DeleteAclsResponseSchema: GenMessage<DeleteAclsResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 27);
+  messageDesc(file_millstream_v1_security_service, 29);
 
 /**
  * The request of `ListAcls`.
@@ -897,7 +948,7 @@ export type ListAclsRequest = Message<"millstream.v1.ListAclsRequest"> & {
  * Use `create(ListAclsRequestSchema)` to create a new message.
  */
 export const ListAclsRequestSchema: GenMessage<ListAclsRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 28);
+  messageDesc(file_millstream_v1_security_service, 30);
 
 /**
  * The response of `ListAcls`.
@@ -918,7 +969,7 @@ export type ListAclsResponse = Message<"millstream.v1.ListAclsResponse"> & {
  * Use `create(ListAclsResponseSchema)` to create a new message.
  */
 export const ListAclsResponseSchema: GenMessage<ListAclsResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 29);
+  messageDesc(file_millstream_v1_security_service, 31);
 
 /**
  * The request of `CheckAccess`.
@@ -974,7 +1025,7 @@ export type CheckAccessRequest = Message<"millstream.v1.CheckAccessRequest"> & {
  * Use `create(CheckAccessRequestSchema)` to create a new message.
  */
 export const CheckAccessRequestSchema: GenMessage<CheckAccessRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 30);
+  messageDesc(file_millstream_v1_security_service, 32);
 
 /**
  * The response of `CheckAccess`.
@@ -1016,7 +1067,7 @@ export type CheckAccessResponse = Message<"millstream.v1.CheckAccessResponse"> &
  * Use `create(CheckAccessResponseSchema)` to create a new message.
  */
 export const CheckAccessResponseSchema: GenMessage<CheckAccessResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 31);
+  messageDesc(file_millstream_v1_security_service, 33);
 
 /**
  * The clients that a quota applies to. At least one field is set, and the empty string selects the default.
@@ -1044,7 +1095,7 @@ export type QuotaEntity = Message<"millstream.v1.QuotaEntity"> & {
  * Use `create(QuotaEntitySchema)` to create a new message.
  */
 export const QuotaEntitySchema: GenMessage<QuotaEntity> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 32);
+  messageDesc(file_millstream_v1_security_service, 34);
 
 /**
  * The quotas of one entity.
@@ -1072,7 +1123,7 @@ export type Quota = Message<"millstream.v1.Quota"> & {
  * Use `create(QuotaSchema)` to create a new message.
  */
 export const QuotaSchema: GenMessage<Quota> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 33);
+  messageDesc(file_millstream_v1_security_service, 35);
 
 /**
  * The request of `AlterQuotas`.
@@ -1114,7 +1165,7 @@ export type AlterQuotasRequest = Message<"millstream.v1.AlterQuotasRequest"> & {
  * Use `create(AlterQuotasRequestSchema)` to create a new message.
  */
 export const AlterQuotasRequestSchema: GenMessage<AlterQuotasRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 34);
+  messageDesc(file_millstream_v1_security_service, 36);
 
 /**
  * The response of `AlterQuotas`.
@@ -1129,7 +1180,7 @@ export type AlterQuotasResponse = Message<"millstream.v1.AlterQuotasResponse"> &
  * Use `create(AlterQuotasResponseSchema)` to create a new message.
  */
 export const AlterQuotasResponseSchema: GenMessage<AlterQuotasResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 35);
+  messageDesc(file_millstream_v1_security_service, 37);
 
 /**
  * The request of `ListQuotas`.
@@ -1144,7 +1195,7 @@ export type ListQuotasRequest = Message<"millstream.v1.ListQuotasRequest"> & {
  * Use `create(ListQuotasRequestSchema)` to create a new message.
  */
 export const ListQuotasRequestSchema: GenMessage<ListQuotasRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 36);
+  messageDesc(file_millstream_v1_security_service, 38);
 
 /**
  * The response of `ListQuotas`.
@@ -1165,7 +1216,7 @@ export type ListQuotasResponse = Message<"millstream.v1.ListQuotasResponse"> & {
  * Use `create(ListQuotasResponseSchema)` to create a new message.
  */
 export const ListQuotasResponseSchema: GenMessage<ListQuotasResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 37);
+  messageDesc(file_millstream_v1_security_service, 39);
 
 /**
  * The hash function of a SCRAM credential. The numbers are Kafka's.
@@ -1472,6 +1523,17 @@ export const SecurityService: GenService<{
     output: typeof DeleteUserResponseSchema;
   },
   /**
+   * Releases names from their accounts at the identity provider, and revokes their sessions. The next account that logs in with such a
+   * name gets its ACLs and alert rules. Each name keeps the denials for its account's other names. Fails with UNKNOWN_CREDENTIAL.
+   *
+   * @generated from rpc millstream.v1.SecurityService.UnbindUsers
+   */
+  unbindUsers: {
+    methodKind: "unary";
+    input: typeof UnbindUsersRequestSchema;
+    output: typeof UnbindUsersResponseSchema;
+  },
+  /**
    * Lists the users that have a password, and the known users of the identity provider.
    *
    * @generated from rpc millstream.v1.SecurityService.ListUsers
@@ -1483,6 +1545,7 @@ export const SecurityService: GenService<{
   },
   /**
    * Issues an API token. The cluster stores only a hash, so this response is the only place where the secret appears.
+   * Like `AlterUser`, it fails with INVALID_REQUEST if the credential would lock out a user of single sign-on.
    *
    * @generated from rpc millstream.v1.SecurityService.CreateToken
    */

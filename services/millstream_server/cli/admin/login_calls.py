@@ -14,7 +14,7 @@ from millstream.v1 import login_service_pb2 as pb
 _Request = TypeVar("_Request", bound=Message)
 _Response = TypeVar("_Response", bound=Message)
 _SERVICE = "/millstream.v1.LoginService"
-_DESCRIBE_LOGIN = Method(
+DESCRIBE_LOGIN = Method(
     f"{_SERVICE}/DescribeLogin", pb.DescribeLoginRequest, pb.DescribeLoginResponse
 )
 BEGIN_LOGIN = Method(f"{_SERVICE}/BeginLogin", pb.BeginLoginRequest, pb.BeginLoginResponse)
@@ -36,7 +36,7 @@ def call(config: ClientConfig, method: Method[_Request, _Response], request: _Re
     thread.begin(open_client())
     try:
         if not method.idempotent:  # It gets one attempt, so first move on to a live broker.
-            thread.run(client.call(_DESCRIBE_LOGIN, pb.DescribeLoginRequest()))
+            thread.run(client.call(DESCRIBE_LOGIN, pb.DescribeLoginRequest()))
         return thread.run(client.call(method, request))
     finally:
         thread.end(client.close())
