@@ -19,6 +19,7 @@ import { Badge, Card } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { FilterBox, Table, useFilter } from "../ui/table";
 import { resourceOf } from "./grants";
+import { UserName, useDisplayName } from "./user_name";
 
 const { READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS, ALL } =
   AclOperation;
@@ -50,6 +51,7 @@ export function Acls({ mayChange }: { mayChange: boolean }) {
   const [isAdding, setIsAdding] = useState(false);
   const [deleted, setDeleted] = useState<Acl>();
   const matches = useFilter();
+  const displayName = useDisplayName();
   const query = useQuery({
     queryKey: ["acls"],
     queryFn: ({ signal }) => security.listAcls({}, { signal }),
@@ -70,7 +72,9 @@ export function Acls({ mayChange }: { mayChange: boolean }) {
         {({ acls }) => (
           <Table
             name="acls"
-            rows={acls.filter((acl) => [acl.principal, resourceName(acl)].some(matches))}
+            rows={acls.filter((acl) =>
+              [acl.principal, displayName(acl.principal), resourceName(acl)].some(matches),
+            )}
             rowKey={(acl) => JSON.stringify(acl)}
             empty={
               acls.length
@@ -81,7 +85,11 @@ export function Acls({ mayChange }: { mayChange: boolean }) {
               {
                 title: "Principal",
                 sortKey: (acl) => acl.principal,
-                cell: (acl) => <strong>{escaped(acl.principal)}</strong>,
+                cell: (acl) => (
+                  <strong>
+                    <UserName user={acl.principal} />
+                  </strong>
+                ),
               },
               {
                 title: "Effect",

@@ -11,11 +11,13 @@ import { dateTime } from "../text/times";
 import { Button } from "../ui/button";
 import { Badge, Card } from "../ui/layout";
 import { Table, useFilter } from "../ui/table";
+import { UserName, useDisplayName } from "./user_name";
 import { DeleteDialog } from "./users";
 
 const GROUPS_SHOWN = 5;
 
-function groupsOf({ groups }: ProviderUser) {
+function groupsOf({ groups, expiresAtMs }: ProviderUser) {
+  if (!expiresAtMs) return <Badge tone="warning">Suspended</Badge>;
   const names = groups.map((group) => <div key={group}>{escaped(group)}</div>);
   if (groups.length <= GROUPS_SHOWN) return groups.length ? names : "none";
   return (
@@ -27,12 +29,14 @@ function groupsOf({ groups }: ProviderUser) {
 }
 
 function expiry({ expiresAtMs }: ProviderUser) {
+  if (!expiresAtMs) return "The last login had no groups.";
   return expiresAtMs < Date.now() ? <Badge tone="warning">Expired</Badge> : dateTime(expiresAtMs);
 }
 
 export function ProviderUsers({ mayChange }: { mayChange: boolean }) {
   const [deleted, setDeleted] = useState<string>();
   const matches = useFilter();
+  const displayName = useDisplayName();
   // The card of the users with a password shows this query's errors.
   const users = useQuery({
     queryKey: ["users"],
@@ -43,14 +47,20 @@ export function ProviderUsers({ mayChange }: { mayChange: boolean }) {
     <Card title="Users of the identity provider">
       <Table
         name="provider users"
-        rows={users.filter((user) => [user.name, ...user.groups].some(matches))}
+        rows={users.filter((user) =>
+          [user.name, displayName(user.name), ...user.groups].some(matches),
+        )}
         rowKey={(user) => user.name}
         empty="No user or user group matches the filter."
         columns={[
           {
             title: "User",
             sortKey: (user) => user.name,
-            cell: (user) => <strong>{escaped(user.name)}</strong>,
+            cell: (user) => (
+              <strong>
+                <UserName user={user.name} />
+              </strong>
+            ),
           },
           { title: "User groups", cell: groupsOf },
           {

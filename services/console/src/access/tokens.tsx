@@ -16,6 +16,8 @@ import { Badge, Card } from "../ui/layout";
 import { Loaded, Notice } from "../ui/states";
 import { FilterBox, Table, useFilter } from "../ui/table";
 import { GrantFields, grantedAcls } from "./grants";
+import { AddressWarning } from "./local_name";
+import { UserName, useDisplayName } from "./user_name";
 
 const LIFETIMES = [
   [90 * DAY_MS, "In 90 days"],
@@ -35,6 +37,7 @@ export function Tokens({ mayChange }: { mayChange: boolean }) {
   const [secret, setSecret] = useState("");
   const [revoked, setRevoked] = useState<Token>();
   const matches = useFilter();
+  const displayName = useDisplayName();
   const query = useQuery({
     queryKey: ["tokens"],
     queryFn: ({ signal }) => security.listTokens({}, { signal }),
@@ -56,7 +59,7 @@ export function Tokens({ mayChange }: { mayChange: boolean }) {
           <Table
             name="tokens"
             rows={tokens.filter((token) =>
-              [token.user, token.tokenId, token.description].some(matches),
+              [token.user, displayName(token.user), token.tokenId, token.description].some(matches),
             )}
             rowKey={(token) => token.tokenId}
             empty={
@@ -68,7 +71,11 @@ export function Tokens({ mayChange }: { mayChange: boolean }) {
               {
                 title: "User",
                 sortKey: (token) => token.user,
-                cell: (token) => <strong>{escaped(token.user)}</strong>,
+                cell: (token) => (
+                  <strong>
+                    <UserName user={token.user} />
+                  </strong>
+                ),
               },
               { title: "Id", cell: (token) => <code>{token.tokenId}</code> },
               {
@@ -121,17 +128,24 @@ function CreateDialog({
   onCreated: (secret: string) => void;
   onClose: () => void;
 }) {
+  const [typedName, setTypedName] = useState("");
   async function create(form: FormData) {
     const user = textOf(form, "user").trim();
     const acls = grantedAcls(form, user);
-    // The ACLs come first, so that a failure leaves no token whose secret was never shown.
-    if (acls.length) await security.createAcls({ acls });
     const request = {
       user,
       description: textOf(form, "description"),
       lifetimeMs: BigInt(textOf(form, "lifetime")),
     };
-    onCreated((await security.createToken(request)).secret);
+    // The token comes first, so that a rejected name gets no ACLs.
+    const { token, secret } = await security.createToken(request);
+    try {
+      if (acls.length) await security.createAcls({ acls });
+    } catch (error) {
+      await security.revokeToken({ tokenId: token?.tokenId });
+      throw error;
+    }
+    onCreated(secret);
     return `Created a token for ${user}.`;
   }
   return (
@@ -141,7 +155,9 @@ function CreateDialog({
         name="user"
         required
         hint="The token has all permissions of this user, who does not need a password."
+        onChange={(event) => setTypedName(event.target.value)}
       />
+      <AddressWarning name={typedName} />
       <div className="field-row">
         <Input label="Description" name="description" />
         <Select label="Expires" name="lifetime" options={LIFETIMES} />

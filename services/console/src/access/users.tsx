@@ -15,6 +15,7 @@ import { Card } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { FilterBox, Table, useFilter } from "../ui/table";
 import { GrantFields, grantedAcls } from "./grants";
+import { AddressWarning } from "./local_name";
 
 export function Users({ mayChange }: { mayChange: boolean }) {
   const [dialog, setDialog] = useState<{ kind: "create" | "password" | "delete"; name: string }>();
@@ -114,6 +115,7 @@ function passwordOf(form: FormData): string {
 function CreateDialog({ onClose }: { onClose: () => void }) {
   // After a failure to add the ACLs, the form can be submitted again for the user that it created.
   const created = useRef("");
+  const [typedName, setTypedName] = useState("");
   async function create(form: FormData) {
     const name = textOf(form, "name").trim();
     const acls = grantedAcls(form, name);
@@ -128,7 +130,13 @@ function CreateDialog({ onClose }: { onClose: () => void }) {
   }
   return (
     <FormDialog title="Create a user" action="Create the user" submit={create} onClose={onClose}>
-      <Input label="Name" name="name" required />
+      <Input
+        label="Name"
+        name="name"
+        required
+        onChange={(event) => setTypedName(event.target.value)}
+      />
+      <AddressWarning name={typedName} />
       <PasswordFields />
       <GrantFields />
     </FormDialog>

@@ -3,6 +3,7 @@
  * works only in this tab, but with any broker.
  */
 
+import { useQuery } from "@tanstack/react-query";
 import { navigate } from "../route";
 import { Store } from "../store";
 import { login } from "./clients";
@@ -33,17 +34,30 @@ export function dismissProgress(): void {
 }
 authorization.subscribe(() => progress.get().kind === "failed" && dismissProgress());
 
+export function useOffersSingleSignOn(): boolean {
+  const { data } = useQuery({
+    queryKey: ["login"],
+    queryFn: ({ signal }) => login.describeLogin({}, { signal }),
+    refetchInterval: false,
+  });
+  return data?.singleSignOn ?? false;
+}
+
 /** The address to which the provider sends the browser back. */
 export function ownRedirectUri(): string {
   return new URL(".", location.href).href;
 }
 
 /** Leaves the console for the provider's page. */
-export async function beginLogin(): Promise<void> {
+export async function beginLogin({ switchAccount }: { switchAccount: boolean }): Promise<void> {
   const random = crypto.getRandomValues(new Uint8Array(16));
   const state = Array.from(random, (byte) => byte.toString(16).padStart(2, "0")).join("");
   const redirectUri = ownRedirectUri();
-  const { authorizationUrl, codeVerifier } = await login.beginLogin({ state, redirectUri });
+  const { authorizationUrl, codeVerifier } = await login.beginLogin({
+    state,
+    redirectUri,
+    switchAccount,
+  });
   const pending: PendingLogin = { state, codeVerifier, redirectUri, view: location.hash };
   sessionStorage.setItem(KEY, JSON.stringify(pending));
   location.assign(authorizationUrl);

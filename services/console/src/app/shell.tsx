@@ -164,7 +164,7 @@ export function Shell({ identity, disconnected, onSignIn }: Props) {
   const main = useRef<HTMLElement>(null);
   const [showsShortcuts, setShowsShortcuts] = useState(false);
   useShortcuts(() => setShowsShortcuts(true));
-  const user = identity.principal.replace(/^User:/, "");
+  const user = identity.displayName || identity.principal.replace(/^User:/, "");
 
   return (
     <div className="shell">

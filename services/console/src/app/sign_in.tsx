@@ -1,10 +1,16 @@
-import { useMutation, useQuery, useQueryClient } from "@tanstack/react-query";
+import { useMutation, useQueryClient } from "@tanstack/react-query";
 import { KeyRound } from "lucide-react";
 import { useState } from "react";
-import { login, security } from "../api/clients";
+import { security } from "../api/clients";
 import { basic, bearer, signIn } from "../api/credentials";
 import { failureOf } from "../api/failure";
-import { beginLogin, dismissProgress, ownRedirectUri, progress } from "../api/single_sign_on";
+import {
+  beginLogin,
+  dismissProgress,
+  ownRedirectUri,
+  progress,
+  useOffersSingleSignOn,
+} from "../api/single_sign_on";
 import { useStore } from "../store";
 import { Button } from "../ui/button";
 import { Choice, Input, textOf } from "../ui/fields";
@@ -27,11 +33,7 @@ export function SignIn({ reason, onCancel }: Props) {
   const [method, setMethod] = useState<"token" | "password">(() =>
     localStorage.getItem(METHOD_KEY) === "password" ? "password" : "token",
   );
-  const offersSingleSignOn = useQuery({
-    queryKey: ["login"],
-    queryFn: ({ signal }) => login.describeLogin({}, { signal }),
-    refetchInterval: false,
-  }).data?.singleSignOn;
+  const offersSingleSignOn = useOffersSingleSignOn();
   const atProvider = useMutation({ mutationFn: beginLogin, onMutate: dismissProgress });
   const lastLogin = useStore(progress);
   const attempt = useMutation({
@@ -52,6 +54,10 @@ export function SignIn({ reason, onCancel }: Props) {
       await queries.invalidateQueries();
     },
   });
+  function openProvider(options: { switchAccount: boolean }) {
+    attempt.reset();
+    atProvider.mutate(options);
+  }
   let notice = reason && `You were signed out. ${reason}`;
   if (lastLogin.kind === "failed") notice = lastLogin.message;
   if (atProvider.error) notice = failureOf(atProvider.error).message;
@@ -73,12 +79,15 @@ export function SignIn({ reason, onCancel }: Props) {
               kind="primary"
               icon={KeyRound}
               disabled={atProvider.isPending}
-              onClick={() => {
-                attempt.reset();
-                atProvider.mutate();
-              }}
+              onClick={() => openProvider({ switchAccount: false })}
             >
               Continue with single sign-on
+            </Button>
+            <Button
+              disabled={atProvider.isPending}
+              onClick={() => openProvider({ switchAccount: true })}
+            >
+              Use another account
             </Button>
             <small className="minor">
               The provider must list {ownRedirectUri()} as a redirect URI.

@@ -1,6 +1,7 @@
 /** The list of dashboards. */
 
 import type { Dashboard } from "@millstream/v1/dashboard_service_pb";
+import { UserName } from "../access/user_name";
 import { href } from "../route";
 import { escaped } from "../text/escapes";
 import { counted, listed, UNKNOWN } from "../text/numbers";
@@ -27,7 +28,8 @@ const COLUMNS: Column<Dashboard>[] = [
     title: "Owner",
     minor: true,
     sortKey: ({ owner }) => owner,
-    cell: ({ builtIn, owner }) => (builtIn ? "built in" : escaped(owner.replace(/^User:/, ""))),
+    cell: ({ builtIn, owner }) =>
+      builtIn ? "built in" : <UserName user={owner.replace(/^User:/, "")} />,
   },
   {
     title: "Changed",

@@ -5,6 +5,7 @@ import { AclOperation } from "@millstream/v1/security_service_pb";
 import { useQuery } from "@tanstack/react-query";
 import { Pencil, Plus, Trash2 } from "lucide-react";
 import { type ReactNode, useState } from "react";
+import { UserName } from "../access/user_name";
 import { parsers } from "../api/clients";
 import { useMay } from "../api/permissions";
 import { href } from "../route";
@@ -54,7 +55,9 @@ const COLUMNS: Column<Row>[] = [
     cell: ({ updatedMs, updatedBy }) => (
       <span className="described">
         {ago(updatedMs)}
-        <small>{escaped(updatedBy.replace(/^User:/, ""))}</small>
+        <small>
+          <UserName user={updatedBy.replace(/^User:/, "")} />
+        </small>
       </span>
     ),
     sortKey: ({ updatedMs }) => updatedMs,

@@ -4,6 +4,7 @@ import type { Policy, StoredPolicy } from "@millstream/v1/policy_service_pb";
 import { AclOperation } from "@millstream/v1/security_service_pb";
 import { Pencil, Plus, Trash2 } from "lucide-react";
 import { type ReactNode, useState } from "react";
+import { UserName } from "../access/user_name";
 import { useMay } from "../api/permissions";
 import { href } from "../route";
 import { escaped, oneLine } from "../text/escapes";
@@ -73,7 +74,9 @@ const COLUMNS: Column<Row>[] = [
     cell: ({ updatedMs, updatedBy }) => (
       <span className="described">
         {ago(updatedMs)}
-        <small>{escaped(updatedBy.replace(/^User:/, ""))}</small>
+        <small>
+          <UserName user={updatedBy.replace(/^User:/, "")} />
+        </small>
       </span>
     ),
     sortKey: ({ updatedMs }) => updatedMs,

@@ -3,6 +3,7 @@
 import { type AlertRule, AlertState } from "@millstream/v1/alert_service_pb";
 import { Bell, BellOff, Pencil, SearchX, Trash2 } from "lucide-react";
 import { type ReactNode, useState } from "react";
+import { UserName } from "../../access/user_name";
 import { sentence } from "../../api/failure";
 import { useFailure } from "../../api/queries";
 import { href } from "../../route";
@@ -137,7 +138,7 @@ function Definition({ alert, edit }: { alert: StoredAlert; edit: (rule: AlertRul
     Destinations: rule.destinations.join(", ") || "None, so the rule sends no notifications",
     Description: escaped(rule.description),
     Labels: groupText(rule.labels),
-    Owner: escaped(owner),
+    Owner: owner && <UserName user={owner} />,
     Source: source && `${escaped(source)} (applying it again replaces edits made here)`,
   };
   const search = href("logs", "", { topics: rule.topics.join(","), q: rule.query });

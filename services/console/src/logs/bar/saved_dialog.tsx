@@ -4,6 +4,7 @@ import type { SavedSearch } from "@millstream/v1/saved_search_service_pb";
 import { useMutation, useQuery } from "@tanstack/react-query";
 import { Trash2 } from "lucide-react";
 import { useState } from "react";
+import { useDisplayName } from "../../access/user_name";
 import { savedSearches } from "../../api/clients";
 import { failureOf } from "../../api/failure";
 import { href, useRoute } from "../../route";
@@ -42,6 +43,7 @@ export function SavedDialog({ onClose }: { onClose: () => void }) {
   const [typed, setTyped] = useState("");
   const [deleting, setDeleting] = useState<string>();
   const name = typed.trim();
+  const displayName = useDisplayName();
   const list = useQuery({
     queryKey: ["saved searches"],
     queryFn: ({ signal }) => savedSearches.listSavedSearches({}, { signal }),
@@ -63,11 +65,12 @@ export function SavedDialog({ onClose }: { onClose: () => void }) {
 
   function entry(saved: SavedSearch) {
     const remove = () => savedSearches.deleteSavedSearch({ name: saved.name });
+    const owner = `${displayName(saved.owner)} ${saved.owner}`.trim();
     const isAsked = deleting === saved.name;
     return (
       <li key={saved.name}>
         <div className="described">
-          <a href={hrefOf(saved)} title={`Saved by ${escaped(saved.owner)}`} onClick={onClose}>
+          <a href={hrefOf(saved)} title={`Saved by ${escaped(owner)}`} onClick={onClose}>
             {escaped(saved.name)}
           </a>
           <small>{escaped(description(saved))}</small>
