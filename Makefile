@@ -171,6 +171,9 @@ test/helm: setup ## Install, upgrade and roll back the chart on a temporary Kube
 test/sql: setup ## Run the manual's recipes for SQL engines on a folder and on MinIO: PROGRAMS
 	@$(BIN)/python -m pytest tests/sql
 
+test/keycloak: setup ## Run the manual's recipe and upgrade steps for single sign-on on a real Keycloak
+	@$(BIN)/python -m pytest tests/keycloak
+
 test/lowest: setup ## Run a short set of tests with the lowest allowed version of every dependency: ONLY
 	@$(BIN)/python -m tools.checks.lowest_versions $(ONLY)
 
