@@ -14,6 +14,7 @@ from tests.security.secured import acl, error_from, secured_cluster
 
 CLIENT_SECRET = "a secret:+/"
 STATE = "s" * 16
+EXIT_INVALID_REQUEST = 67
 
 
 @contextmanager

@@ -9,6 +9,7 @@ from tests.fakes.scripted_provider import ScriptedProvider
 from tests.fakes.webhook import Webhook
 from tests.security.secured import acl
 from tests.security.sign_on import (
+    EXIT_INVALID_REQUEST,
     caller_of,
     cluster_with_single_sign_on,
     command_output,
@@ -161,7 +162,7 @@ def test_a_cluster_that_can_still_roll_back_suspends_users_but_binds_no_names(tm
     with cluster_with_single_sign_on(tmp_path, provider, 1, config) as one:
         session = log_in(one, provider, "ann")
         assert "subject" not in command_output(one, "user list --format json")
-        command_output(one, "token create ann@example.com", exit_code=2)
+        command_output(one, "token create ann@example.com", exit_code=EXIT_INVALID_REQUEST)
         failed_login(one, provider, "ann", groups=None, email_verified=False)
         assert rejection_of(one, session) == ""
         failed_login(one, provider, "ann", groups=None)

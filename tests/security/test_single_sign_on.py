@@ -23,6 +23,7 @@ from tests.fakes.oidc_provider import oidc_provider
 from tests.fakes.scripted_provider import ScriptedProvider
 from tests.security.secured import TIMEOUT_S, acl, error_from, secured_cluster
 from tests.security.sign_on import (
+    EXIT_INVALID_REQUEST,
     STATE,
     caller_of,
     cluster_with_single_sign_on,
@@ -77,7 +78,7 @@ def test_a_local_user_who_is_created_later_closes_the_name_to_the_provider(secur
 def test_a_credential_that_would_lock_a_colleague_out_is_rejected(secured, provider, command):
     session = log_in(secured, provider, "bob")
     line = f"{command} bob@example.com --read payroll"
-    assert "'bob-script'" in command_output(secured, line, exit_code=2)
+    assert "'bob-script'" in command_output(secured, line, exit_code=EXIT_INVALID_REQUEST)
     assert not may_read(secured, session, "payroll")
 
 
