@@ -464,7 +464,7 @@ class Node:
         server.on_closed = self._guard.accounts.disconnected
         if identity.listeners and registration is not None:
             self._listener_warnings = ListenerWarnings(self._view, identity.listeners)
-        self._security = SecurityServicer(self._view, self._guard, self._clock)
+        self._security = SecurityServicer(self._view, self._guard, self._clock, self._cluster_clock)
         self._logins = LoginServicer(
             self._provider, self._view, self._guard, self._security, self._clock
         )

@@ -90,7 +90,13 @@ class AlertServicer:
         authorizer = self._store.authorizer
         lifetime_ms = authorizer.groups_lifetime_ms
         change = confirmation(
-            image.security, login.user, login.groups, login.issued_at_ms, now_ms, lifetime_ms
+            image.security,
+            login.user,
+            login.groups,
+            login.issued_at_ms,
+            now_ms,
+            lifetime_ms,
+            reached_ms=self._clock.timeline().reached_ms,
         )
         if change.ByteSize():
             write = ExecuteRequest(alter_security=AlterSecurity(change=change))

@@ -149,9 +149,11 @@ def token_creation(
     secret: str,
     now_ms: int,
     *,
+    reached_ms: int,
     single_sign_on: bool = False,
 ) -> ChangeSecurity:
-    """Add a token, and remove those that expired long ago. Raises ServiceError."""
+    """Add a token, and remove those that expired long before ``reached_ms``. Raises
+    ServiceError."""
     check_user_name(request.user)
     check_text("the description", request.description)
     if request.lifetime_ms > _LIFETIME_MS_MAX:
@@ -171,7 +173,7 @@ def token_creation(
         removed_token_ids=[
             old.token_id
             for old in state.tokens.values()
-            if 0 < old.expires_at_ms < now_ms - _EXPIRED_TOKEN_MS
+            if 0 < old.expires_at_ms < reached_ms - _EXPIRED_TOKEN_MS
         ],
     )
 

@@ -23,10 +23,12 @@ def confirmation(
     issued_at_ms: int,
     now_ms: int,
     lifetime_ms: int,
+    *,
+    reached_ms: int,
 ) -> ChangeSecurity:
     """Return the change that stores the groups of a login, and removes the users whose groups have
-    expired. It is empty if no write is needed. ``issued_at_ms`` is 0 if it is unknown, or if
-    the provider has just named the groups."""
+    expired by ``reached_ms``. It is empty if no write is needed. ``issued_at_ms`` is 0 if it is
+    unknown, or if the provider has just named the groups."""
     confirmed_at_ms = min(issued_at_ms or now_ms, now_ms)
     new = ProviderUser(user, groups, confirmed_at_ms, now_ms + lifetime_ms)
     old = state.provider_users.get(user)
@@ -47,7 +49,7 @@ def confirmation(
         removed_provider_users=sorted(
             other.name
             for other in state.provider_users.values()
-            if _is_obsolete(other, now_ms, lifetime_ms)
+            if _is_obsolete(other, reached_ms, lifetime_ms)
         ),
     )
 

@@ -40,10 +40,19 @@ _NAMED_RESOURCES_MAX = 1_000
 class SecurityServicer:
     """Serves gRPC calls, and the equivalent requests of the Kafka port."""
 
-    def __init__(self, plane: MetadataPlane, guard: Guard, clock: Clock) -> None:
+    def __init__(
+        self, plane: MetadataPlane, guard: Guard, clock: Clock, cluster_clock: Clock
+    ) -> None:
         self._plane = plane
         self._guard = guard
         self._clock = clock
+        self._cluster_clock = cluster_clock
+
+    @property
+    def reached_ms(self) -> int:
+        """The latest expiry that has certainly passed. Credentials stop working by the machine's
+        clock, but are deleted by this time, so that they work again once a wrong clock returns."""
+        return min(self._clock.wall_ms(), self._cluster_clock.timeline().reached_ms)
 
     @property
     def log_topics(self) -> ClusterLogTopics:
@@ -160,7 +169,9 @@ class SecurityServicer:
         token_id, secret = new_token()
         state = await self.current_state()
         self._guard.authenticator.local_users.check_may_become_local(request.user)
-        change = changes.token_creation(state, request, token_id, secret, self._clock.wall_ms())
+        change = changes.token_creation(
+            state, request, token_id, secret, self._clock.wall_ms(), reached_ms=self.reached_ms
+        )
         caller.add_to_audit({"token_id": token_id})
         await self.commit(change, caller)
         return pb.CreateTokenResponse(token=change.tokens[0].token, secret=secret)

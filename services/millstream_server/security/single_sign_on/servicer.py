@@ -159,11 +159,16 @@ class LoginServicer:
         if problem:
             raise authenticator.failure(caller, "sso", user, problem)
         now_ms = self._clock.wall_ms()
+        reached_ms = self._security.reached_ms
         token_id, secret = new_token()
-        change = session_creation(state, user, token_id, secret, now_ms, lifetime_ms)
+        change = session_creation(
+            state, user, token_id, secret, now_ms, lifetime_ms, reached_ms=reached_ms
+        )
         groups_ms = self._guard.config.groups_lifetime_ms
         for name in sorted(own_names(state, account)):
-            change.MergeFrom(confirmation(state, name, groups, 0, now_ms, groups_ms))
+            change.MergeFrom(
+                confirmation(state, name, groups, 0, now_ms, groups_ms, reached_ms=reached_ms)
+            )
         if self._plane.image.metadata_version >= IDENTITY_VERSION:
             change.MergeFrom(binding(state, account))
         # The row has no audit, because anyone could fill the log with failed calls.

@@ -33,17 +33,26 @@ def binding(state: SecurityState, account: ProviderAccount) -> ChangeSecurity:
 
 
 def session_creation(
-    state: SecurityState, user: str, token_id: str, secret: str, now_ms: int, lifetime_ms: int
+    state: SecurityState,
+    user: str,
+    token_id: str,
+    secret: str,
+    now_ms: int,
+    lifetime_ms: int,
+    *,
+    reached_ms: int,
 ) -> ChangeSecurity:
-    """Add a session. Remove the expired ones, and the oldest ones beyond the limits."""
+    """Add a session. Remove those expired by ``reached_ms``, and the oldest beyond the limits."""
     request = CreateTokenRequest(user=user, description="single sign-on", lifetime_ms=lifetime_ms)
-    change = token_creation(state, request, token_id, secret, now_ms, single_sign_on=True)
-    removed = {*change.removed_token_ids, *_surplus_sessions(state, user, now_ms)}
+    change = token_creation(
+        state, request, token_id, secret, now_ms, reached_ms=reached_ms, single_sign_on=True
+    )
+    removed = {*change.removed_token_ids, *_surplus_sessions(state, user, reached_ms)}
     change.removed_token_ids[:] = sorted(removed)
     return change
 
 
-def _surplus_sessions(state: SecurityState, user: str, now_ms: int) -> list[str]:
+def _surplus_sessions(state: SecurityState, user: str, reached_ms: int) -> list[str]:
     sessions = [token for token in state.tokens.values() if token.single_sign_on]
     sessions.sort(key=lambda session: session.created_at_ms, reverse=True)
     surplus = []
@@ -53,7 +62,7 @@ def _surplus_sessions(state: SecurityState, user: str, now_ms: int) -> list[str]
     for session in sessions:
         is_own = session.user == user
         is_full = kept >= SESSIONS_MAX or (is_own and kept_of_user >= SESSIONS_PER_USER_MAX)
-        if is_full or session.expires_at_ms <= now_ms:
+        if is_full or session.expires_at_ms <= reached_ms:
             surplus.append(session.token_id)
         else:
             kept += 1

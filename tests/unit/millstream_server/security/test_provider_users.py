@@ -12,7 +12,9 @@ LIFETIME_MS = 100_000
 
 
 def confirmed(state, groups, now_ms, *, user="ann", issued_at_ms=0):
-    change = confirmation(state, user, frozenset(groups), issued_at_ms, now_ms, LIFETIME_MS)
+    change = confirmation(
+        state, user, frozenset(groups), issued_at_ms, now_ms, LIFETIME_MS, reached_ms=now_ms
+    )
     return changed(state, change)
 
 
@@ -59,3 +61,8 @@ def test_a_suspension_lasts_until_the_provider_names_the_groups_again():
 
 def test_a_login_on_a_broker_whose_clock_is_behind_still_removes_a_group():
     assert confirmed(STATE, {"a"}, 900).current_groups("ann", 1000) == {"a"}
+
+
+def test_a_login_during_a_clock_jump_keeps_the_groups_of_other_users():
+    change = confirmation(STATE, "bob", frozenset(), 0, 200_000, LIFETIME_MS, reached_ms=2000)
+    assert changed(STATE, change).current_groups("ann", 2000) == {"a", "b"}
