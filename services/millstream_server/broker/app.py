@@ -77,7 +77,7 @@ from millstream_server.parsers.trials import Trials, trial_workers
 from millstream_server.policies.broker.feature import BrokerPolicies
 from millstream_server.queues.broker.feature import BrokerQueues
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
+from millstream_server.runtime.network.channels import Dial, dial_plaintext
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Clock, Executor, Files, run_in_turn
 from millstream_server.runtime.system.production import ThreadExecutor, ThreadTeam, let_threads_run
@@ -142,7 +142,7 @@ class BrokerApp:
         self._metrics = BrokerMetrics(metrics, self.counters, identity)
         self._registry = metrics
         self._dial = dial
-        self._peers = Peers(NodeChannels(dial))
+        self._peers = Peers(dial)
         self.directory = LogDirectory(
             path,
             files,

@@ -10,6 +10,7 @@ import asyncio
 import random
 import socket
 import ssl
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -34,7 +35,10 @@ _NO_SETTINGS_HINT = (
 # A client decides how many streams it opens, so its connections have no smaller limit of their
 # own. With such a limit, a few streams that are not read would stop all the others.
 _HELD_BYTES_MAX = 1024 * 1024 * 1024
-_held = HeldBytes(_HELD_BYTES_MAX)
+#: The option that names a channel's memory pool. Each pool of a process has its own limit, so
+#: streams that are not read can stop only the channels of the same pool.
+MEMORY_POOL = "millstream.memory_pool"
+_pools: defaultdict[str, HeldBytes] = defaultdict(lambda: HeldBytes(_HELD_BYTES_MAX))
 
 
 class Channel(grpc.aio.Channel):
@@ -66,6 +70,7 @@ class Channel(grpc.aio.Channel):
         agents = (settings.get("grpc.primary_user_agent"), _USER_AGENT)
         self._user_agent = " ".join(agent for agent in agents if agent).encode()
         self._fields = metadata_fields(tuple(metadata))
+        self._held = _pools[settings.get(MEMORY_POOL, "")]
         self._limits = Limits(
             message_bytes_max=settings.get("grpc.max_receive_message_length", 4 * 1024 * 1024),
             stream_window=settings.get("grpc.http2.lookahead_bytes", STREAM_WINDOW_BYTES),
@@ -305,7 +310,9 @@ class Channel(grpc.aio.Channel):
             elif connection is self._connection:
                 self._disconnected()
 
-        connection = ClientConnection(self._limits, _held, on_ready, self._serve_waiting, on_lost)
+        connection = ClientConnection(
+            self._limits, self._held, on_ready, self._serve_waiting, on_lost
+        )
         endpoint = socket.socket(family, socket.SOCK_STREAM)
         try:
             endpoint.setblocking(False)

@@ -214,7 +214,7 @@ class SubscribeHandler:
         forwarded.ClearField("partitions")
         forwarded.partitions.extend(numbers)
         forwarded.forwarded = True
-        call = self._peers.stub(self._routing.image, leader).Subscribe(
+        call = self._peers.subscription_stub(self._routing.image, leader).Subscribe(
             forwarded, **call_options(caller, None)
         )
         try:

@@ -15,18 +15,24 @@ from millstream_protocol.v1 import disk_service_pb2_grpc as disk_pb_grpc
 from millstream_protocol.v1 import partition_search_service_pb2_grpc as search_pb_grpc
 from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
 from millstream_protocol.v1 import usage_service_pb2_grpc as usage_pb_grpc
-from millstream_server.runtime.network.channels import NodeChannels
+from millstream_server.runtime.network.channels import RELAY_OPTIONS, Dial, NodeChannels
 
 
 class Peers:
     """Stubs of the other brokers by node id."""
 
-    def __init__(self, channels: NodeChannels) -> None:
-        self._channels = channels
+    def __init__(self, dial: Dial) -> None:
+        self._channels = NodeChannels(dial)
+        self._subscriptions = NodeChannels(dial, options=RELAY_OPTIONS)
 
     def stub(self, image: Image, node_id: int) -> "pb_grpc.BrokerServiceAsyncStub":
         """Stub of a broker. Raises ServiceError LEADER_NOT_AVAILABLE if it is not registered."""
         return pb_grpc.BrokerServiceStub(self._channels.to(node_id, _address(image, node_id)))
+
+    def subscription_stub(self, image: Image, node_id: int) -> "pb_grpc.BrokerServiceAsyncStub":
+        """Like ``stub``, for forwarded subscriptions. They have their own connection, because
+        clients can keep all of its streams open and unread."""
+        return pb_grpc.BrokerServiceStub(self._subscriptions.to(node_id, _address(image, node_id)))
 
     def channel(self, image: Image, node_id: int) -> grpc.aio.Channel:
         """Channel to a broker, for calls with raw messages. Raises as ``stub`` does."""
@@ -92,12 +98,14 @@ class Peers:
         return continuous_pb_grpc.ContinuousBackupServiceStub(channel)
 
     def disconnect(self, node_id: int) -> None:
-        """Close the connection to a broker. The next call opens a new connection."""
+        """Close the connections to a broker. The next call opens a new connection."""
         self._channels.discard(node_id)
+        self._subscriptions.discard(node_id)
 
     async def close(self) -> None:
         """Close the connections; calls in flight fail."""
         await self._channels.close()
+        await self._subscriptions.close()
 
 
 def _address(image: Image, node_id: int) -> str:

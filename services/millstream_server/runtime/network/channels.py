@@ -11,6 +11,7 @@ import grpc
 from msgspec import Struct
 
 from millstream.transport import Channel
+from millstream.transport.channel import MEMORY_POOL
 
 ChannelOptions = Sequence[tuple[str, int | str]]
 #: Opens a channel to a node (id, host:port) with these options.
@@ -35,6 +36,9 @@ OPTIONS: ChannelOptions = (
     # handshake between zones, needs more than the shortest pause between attempts.
     ("grpc.min_reconnect_backoff_ms", 2_000),
 )
+#: For streams that a node reads only as fast as a client does. They must not use up the memory
+#: that replication, Raft and heartbeats need for their responses.
+RELAY_OPTIONS: ChannelOptions = (*OPTIONS, (MEMORY_POOL, "relayed"))
 _CHANNELS_MAX = 256
 # How long a channel may fail before it is replaced. A new channel connects without a backoff.
 _FAILING_S_MAX = 1.0

@@ -1,12 +1,17 @@
 """Leader and followers, all of them real brokers on loopback; the controller is the test's."""
 
 import asyncio
+from collections import defaultdict
 from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
 
+from millstream.transport import channel
+from millstream.transport.windows import HeldBytes
 from millstream.v1 import broker_service_pb2 as pb
+from millstream.v1.broker_service_pb2_grpc import BrokerServiceStub
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.waiting import until
@@ -137,3 +142,28 @@ async def test_records_of_an_old_leader_that_nobody_else_has_are_cut(
     assert late.replica("logs").log.end_offset == 2
     ours = leader.replica("logs").log.epochs.entries
     assert late.replica("logs").log.epochs.entries == ours
+
+
+async def test_unread_forwarded_subscriptions_do_not_stall_replication(
+    monkeypatch: pytest.MonkeyPatch, metadata: FakeMetadata, tmp_path: Path
+) -> None:
+    pools = defaultdict(lambda: HeldBytes(1 << 20))
+    monkeypatch.setattr(channel, "_pools", pools)
+    async with AsyncExitStack() as stack:
+        leader, follower = (BrokerNode(metadata, tmp_path / str(n), node_id=n) for n in (1, 2))
+        for node in (leader, follower):
+            await node.start()
+            stack.push_async_callback(node.stop)
+        metadata.create_topic("logs", [1], replicas=[(1, 2)])
+        metadata.change_partition("logs", 0, min_isr=2)
+        await leader.until_leading("logs")
+        client = channel.Channel(f"127.0.0.1:{follower.port}", [(channel.MEMORY_POOL, "client")])
+        stack.push_async_callback(client.close)
+        del pools["client"]
+        request = pb.SubscribeRequest(topic="logs", start=pb.Position(earliest=True))
+        for _ in range(4):
+            stack.callback(BrokerServiceStub(client).Subscribe(request).cancel)
+        for offset in range(40):
+            assert await produce(leader, bytes(500_000)) == offset
+        await until(lambda: any(pool.too_many for pool in pools.values()))
+        await produce(leader, bytes(500_000))
