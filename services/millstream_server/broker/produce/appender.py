@@ -11,11 +11,8 @@ from collections import deque
 from collections.abc import Sequence
 from functools import partial
 
-import structlog
-
 from millstream.record import build_batch, compress, decompress, parse_header
 from millstream.record.batch import ATTRIBUTE_CONTROL, CODEC_MASK
-from millstream.transport.tracebacks import without_tracebacks
 from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC, ERASURES_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.features.policies import PolicyFeature
@@ -25,6 +22,7 @@ from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.validation import (
     check_payloads,
 )
+from millstream_server.broker.replicas.completion import complete
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.appends import Append
@@ -33,7 +31,6 @@ from millstream_server.broker.transactions.admission import Admission
 from millstream_server.broker.transactions.joins import TransactionJoiner
 from millstream_server.storage.model.appends import IncomingBatch
 
-_log = structlog.get_logger()
 # A group that reaches one of these limits is processed at once, within the time budget of the
 # client that has filled it. So little work remains for the end of the iteration.
 _GROUP_APPENDS_MAX = 128
@@ -98,7 +95,7 @@ class Appender:
             try:
                 self._accept(append)
             except Exception as error:  # noqa: BLE001 - after a bug, the other appends continue
-                _fail(append, failure_of(error, indeterminate=True))
+                complete(append, failure_of(error, indeterminate=True))
 
     def _accept(self, append: Append) -> None:
         """Append now, or begin the work that must come first. Raises ServiceError."""
@@ -194,7 +191,7 @@ class Appender:
     ) -> None:
         replica.checking -= 1
         if error is not None:
-            append.done(append, failure_of(error, indeterminate=False))
+            complete(append, failure_of(error, indeterminate=False))
             return
         assert batches is not None
         append.batches = batches
@@ -227,8 +224,8 @@ class Appender:
                 return
             replica.check_append(append)  # the partition may have changed during the wait
             self._append(replica, append)
-        except ServiceError as append_error:
-            append.done(append, without_tracebacks(append_error))
+        except Exception as append_error:  # noqa: BLE001 - a bug must fail the request too
+            complete(append, failure_of(append_error, indeterminate=True))
 
     def _append(self, replica: Replica, append: Append) -> None:
         begin_s = self._context.loop_time()
@@ -236,13 +233,6 @@ class Appender:
         stages["queue"].observe(begin_s - append.received_at_s)
         replica.append(append)
         stages["append"].observe(self._context.loop_time() - begin_s)
-
-
-def _fail(append: Append, error: ServiceError) -> None:
-    try:
-        append.done(append, error)
-    except Exception:  # noqa: BLE001 - a bug must not reach the client that has filled the group
-        _log.exception("the callback of an append failed")
 
 
 def _record_count(append: Append) -> int:

@@ -19,6 +19,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.validation import check_conditions
+from millstream_server.broker.replicas.completion import complete
 from millstream_server.broker.state.appends import Append
 from millstream_server.runtime.rpc.access import TOPIC, TRANSACTIONAL_ID
 from millstream_server.runtime.rpc.account import WRITING
@@ -157,19 +158,20 @@ class ProduceStream:
         if transactional_id:
             denial = self._denial(TRANSACTIONAL_ID, transactional_id)
         done = partial(self._complete, pending)
+        abort = partial(self._abort, pending)
         seen = set()
         for entry in entries:
             topic_id, partition = key = entry.topic_id, entry.partition
             epoch = entry.leader_epoch if entry.HasField("leader_epoch") else None
             append = Append(
                 topic_id, partition, entry.batches[:], acks, request.timeout_ms, now_s, done, epoch,
-                self._from_node, False, transactional_id,
+                self._from_node, False, transactional_id, abort,
             )  # fmt: skip
             failure = denial or self._denial(TOPIC, topic_id) or rejection
             if (failure := failure or _fault_of(entry, twice=key in seen)) is None:
                 self._appender.submit(append)
             else:
-                done(append, failure)
+                complete(append, failure)
             seen.add(key)
         over_quota = self._account.limited and self._account.charge_write(size)
         return over_quota or not self._has_capacity()
@@ -205,8 +207,16 @@ class ProduceStream:
             self._unanswered -= 1
             if pending.size:
                 self._budget.give_back(pending.size)
+                pending.size = 0
             self._counters.durations["produce"].observe(now_s - append.received_at_s)
         self._outlet.wake()
+
+    def _abort(self, pending: _PendingProduce, error: ServiceError) -> None:
+        """Fail the stream, because its next message may have an incomplete result."""
+        if pending.size:
+            self._budget.give_back(pending.size)
+            pending.size = 0
+        self._outlet.fail(error)
 
     def _add_result(self, correlation_id: int, append: Append, error: ServiceError | None) -> None:
         result = self._response.results.add()

@@ -16,6 +16,7 @@ from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.clock.timeline import Timeline
 from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.replicas.completion import complete
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.resources.counters import TopicCounters
 from millstream_server.broker.state.appends import Append, Outcome
@@ -318,7 +319,7 @@ class Replica:
             if append.appended_at_s:
                 waited_s = context.loop_time() - append.appended_at_s
                 context.counters.stages["replicate"].observe(waited_s)
-        append.done(append, failure)
+        complete(append, failure)
 
     def deliver(self, outcomes: list[Outcome]) -> None:
         """Complete the decided appends, then notify clients and followers of changed offsets."""

@@ -54,6 +54,9 @@ class Append(Struct, eq=False):
     from_kafka: bool = False
     # Empty unless the batches are transactional.
     transactional_id: str = ""
+    # Fails the whole request if ``done`` raises an exception. None means that ``done`` is called
+    # again with the error, which is enough for a callback that only resolves a future.
+    abort: Callable[[ServiceError], None] | None = None
     # True if this broker built the batches, from records whose sizes and times it has checked.
     has_valid_batches: bool = False
     # The ``records`` of a partition in Kafka's Produce request, until they are wrapped.

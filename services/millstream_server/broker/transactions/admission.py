@@ -10,8 +10,9 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 
-from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.produce.group_validation import failure_of
+from millstream_server.broker.replicas.completion import complete
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.appends import Append, Join
 from millstream_server.broker.transactions.joins import TransactionJoiner
@@ -65,8 +66,8 @@ class Admission:
                     _share_failure(append, join, waiting)
                     _check_joined(replica, append, join)
                 self._append(replica, append)
-            except ServiceError as error:
-                append.done(append, without_tracebacks(error))
+            except Exception as error:  # noqa: BLE001 - after a bug, the other appends continue
+                complete(append, failure_of(error, indeterminate=True))
             waiting.popleft()
         del self._waiting[key]
 

@@ -68,6 +68,8 @@ class _PendingKafkaProduce(Struct):
     # False if a log would accept the producer's next batch with any sequence number. That batch
     # must then wait for the outcome of this one.
     next_may_follow: bool = True
+    # The bytes that the request holds in the budgets.
+    held_bytes: int = 0
 
 
 class _ProducedPartition(Struct):
@@ -113,6 +115,7 @@ class ProduceHandler:
         parts, is_coming = self._split(request, pending)
         if not is_coming and self._budget.has_capacity(exchange.request_bytes):
             self._budget.take(exchange.request_bytes, 0)
+            pending.held_bytes = exchange.request_bytes
             self._submit(pending, parts)
         else:
             exchange.continue_with(self._submit_later(request, pending))
@@ -159,6 +162,7 @@ class ProduceHandler:
             self._counters.throttle_ms += int(1000 * _CAPACITY_RETRY_S)
             await asyncio.sleep(_CAPACITY_RETRY_S)
         self._budget.take(pending.exchange.request_bytes, 0)
+        pending.held_bytes = pending.exchange.request_bytes
         self._submit(pending, self._split(request, pending)[0])
 
     def _submit(self, pending: _PendingKafkaProduce, parts: list[_ProducedPartition]) -> None:
@@ -201,6 +205,7 @@ class ProduceHandler:
                 timeout_ms=max(0, pending.timeout_ms),
                 received_at_s=pending.received_at_s,
                 done=partial(self._done, part),
+                abort=partial(self._abort, pending),
                 from_kafka=True,
                 transactional_id=pending.transactional_id,
                 kafka_records=records or b"",
@@ -263,8 +268,18 @@ class ProduceHandler:
             host = pending.exchange.call.host
             _log.warning("rejected a Kafka producer's batch", reason=refusal.message, host=host)
 
+    def _abort(self, pending: _PendingKafkaProduce, _: ServiceError) -> None:
+        """Close the connection, because its later responses would wait for this one forever."""
+        self._release(pending)
+        pending.exchange.connection.abort()
+
+    def _release(self, pending: _PendingKafkaProduce) -> None:
+        if pending.held_bytes:
+            self._budget.give_back(pending.held_bytes)
+            pending.held_bytes = 0
+
     def _respond(self, pending: _PendingKafkaProduce) -> None:
-        self._budget.give_back(pending.exchange.request_bytes)
+        self._release(pending)
         self._counters.durations["produce"].observe(self._time() - pending.received_at_s)
         pending.exchange.answer(pending.response if pending.acks else None)
 

@@ -2,13 +2,16 @@
 
 import asyncio
 
+import grpc
 import pytest
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.produce import group_validation
+from millstream_server.broker.produce.produce_stream import ProduceStream
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.appends import Append
-from tests.fakes.broker_node import batch_of
+from millstream_server.runtime.rpc.errors import error_of
+from tests.fakes.broker_node import batch_of, produce_request
 
 SMALL, LARGE = batch_of(b"small"), batch_of(b"v" * 100_000)
 CORRUPT = SMALL[:-1] + b"!"
@@ -63,6 +66,30 @@ async def test_a_bug_fails_only_its_own_append(broker, monkeypatch, owner, name)
     monkeypatch.setattr(owner, name, with_bug)
     ends = [submit(broker, topic_id, batch) for batch in (SMALL, TROUBLE, SMALL)]
     assert await asyncio.gather(*ends) == [0, "INTERNAL", 1]
+
+
+@pytest.mark.parametrize("batch", [SMALL, CORRUPT], ids=["stored", "rejected"])
+async def test_a_bug_in_a_callback_fails_its_stream_and_releases_its_budget(
+    broker, monkeypatch, batch
+):
+    topic_id = await broker.lead("logs")
+    monkeypatch.setattr(ProduceStream, "_add_result", lambda *_: 1 / 0)
+    with pytest.raises(grpc.RpcError) as caught:
+        await broker.stub.Produce([produce_request(topic_id, batch)], timeout=20).read()
+    assert error_of(caught.value).reason == "INTERNAL"
+    assert not broker.app.appender.budget.used
+
+
+async def test_a_bug_in_a_callback_does_not_affect_the_appends_of_the_same_write(broker):
+    topic_id = await broker.lead("logs")
+    reasons = []
+
+    def done(_, error):
+        reasons.append(error.reason)  # This fails for a successful append.
+
+    broker.app.appender.submit(Append(topic_id, 0, [SMALL], pb.ACKS_ALL, 0, 0.0, done))
+    assert await submit(broker, topic_id, SMALL) == 1
+    assert reasons == ["INTERNAL"]
 
 
 async def test_closing_rejects_only_later_appends(broker):

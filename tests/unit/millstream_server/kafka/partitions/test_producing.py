@@ -12,6 +12,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce import kafka_intake
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.kafka.partitions.produce_handler import ProduceHandler
 from tests.fakes.kafka_batches import MIB, Sent, changed, kafka_batch, read_by_kafka
 from tests.fakes.kafka_partitions import Requests, ask, results
 
@@ -79,6 +80,16 @@ def test_with_acks_zero_all_is_stored_although_the_client_closes_at_once(client,
         client.send(topic.produce(kafka_batch([Sent(b"%d" % number)]), acks=0), answered=False)
     client.close()
     assert values(other, topic, 600) == list(range(600))
+
+
+def test_a_bug_in_the_callback_of_an_append_closes_only_its_connection(
+    client, other, topic, monkeypatch
+):
+    with monkeypatch.context() as patch:
+        patch.setattr(ProduceHandler, "_done", lambda *_: 1 / 0)
+        with pytest.raises(ConnectionError):
+            client.call(topic.produce(ONE))
+    assert ask(other, topic.produce(ONE)).base_offset == 1
 
 
 def test_with_acks_zero_an_error_closes_the_connection(client, topic):
