@@ -165,6 +165,21 @@ class Reassignment(Struct, frozen=True):
     min_isr: int
 
 
+class Handover(Struct, frozen=True):
+    """A planned change of leader that waits for the followers to catch up."""
+
+    # The replica that an election has named. None: the leader is being drained or reassigned.
+    successor_id: int | None = None
+
+
+class Trim(Struct, frozen=True):
+    """A deletion of the records below ``start_offset``, in leader epochs up to ``leader_epoch``.
+    An offset alone is not enough: after an unclean election, new records can get lower offsets."""
+
+    leader_epoch: int
+    start_offset: int
+
+
 class _EncodedState(Struct, frozen=True):
     """A state whose last field caches its serialised form. That field is not part of its value."""
 
@@ -221,6 +236,10 @@ class PartitionState(_EncodedState, frozen=True):
     # log of a leader elected from ``last_known_elr`` (invariants 5 and 7: clean elections and
     # unclean restarts).
     possible_loss: bool = False
+    # While this is set, the leader accepts no writes (see ``partitions/handovers.py``).
+    handover: Handover | None = None
+    # The last trim that a replica missed. Every later leader repeats it before it serves.
+    trim: Trim | None = None
     # This partition as a serialised field of a TopicRecord. The codec keeps it, so that writing a
     # snapshot only joins bytes.
     encoded: bytes = b""

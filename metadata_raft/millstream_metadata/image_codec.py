@@ -25,6 +25,7 @@ from millstream_metadata.default_retention import (
 from millstream_metadata.image import (
     FLUSH_FSYNC,
     FLUSH_PAGE_CACHE,
+    Handover,
     Image,
     NamedListener,
     NodeState,
@@ -34,6 +35,7 @@ from millstream_metadata.image import (
     RequestSession,
     ShardLease,
     TopicState,
+    Trim,
     shape_of,
 )
 from millstream_metadata.metadata_version import FIRST_VERSION, check_supported
@@ -192,6 +194,10 @@ def _encode_shape(partition: PartitionState) -> bytes:
         target_replica_ids=reassignment.target if reassignment is not None else (),
         target_min_isr=reassignment.min_isr if reassignment is not None else 0,
         possible_loss=partition.possible_loss,
+        handover_successor_id=(partition.handover.successor_id or 0)
+        if partition.handover
+        else None,
+        trim=pb.TrimRecord(**asdict(partition.trim)) if partition.trim else None,
     ).SerializeToString()
 
 
@@ -272,7 +278,21 @@ def _read_partition(record: pb.PartitionRecord) -> PartitionState:
         damaged=tuple(record.damaged_replica_ids),
         reassignment=_read_reassignment(record),
         possible_loss=record.possible_loss,
+        handover=_read_handover(record),
+        trim=_read_trim(record),
     )
+
+
+def _read_handover(record: pb.PartitionRecord) -> Handover | None:
+    if not record.HasField("handover_successor_id"):
+        return None
+    return Handover(record.handover_successor_id or None)
+
+
+def _read_trim(record: pb.PartitionRecord) -> Trim | None:
+    if not record.HasField("trim"):
+        return None
+    return Trim(record.trim.leader_epoch, record.trim.start_offset)
 
 
 def _read_reassignment(record: pb.PartitionRecord) -> Reassignment | None:

@@ -11,10 +11,8 @@ from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.replicated import TOPIC, Writer, check_nothing_lost, partitions, wait_in_sync
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.full
 
-
-@pytest.mark.parametrize("selection", [f"{TOPIC}:0", "--all"])
+@pytest.mark.parametrize("selection", [f"{TOPIC}:0", pytest.param("--all", marks=pytest.mark.full)])
 def test_the_longest_log_is_elected_instead_of_an_empty_or_stale_one(tmp_path, capsys, selection):
     with LocalCluster.create(tmp_path, metadata=1, brokers=3, coordinators=1) as cluster:
         cluster.start()
@@ -41,8 +39,17 @@ def test_the_longest_log_is_elected_instead_of_an_empty_or_stale_one(tmp_path, c
         assert partitions(cluster)[0].leader_id is None
 
         options = ["--unclean", "--yes", "--format", "json", "-b", servers]
-        assert main(["partition", "elect", selection, *options]) == 0
         elected = {"topic": TOPIC, "partition": 0, "leaderId": longest.node_id}
+        preview = ["partition", "elect", "--dry-run", *options]
+        assert main([*preview, f"{TOPIC}:9"]) != 0
+        assert "no such partition" in capsys.readouterr().err
+        assert main([*preview, f"{TOPIC}:0", "--replica", "99"]) != 0
+        assert "node 99 holds no replica" in capsys.readouterr().err
+        assert main([*preview, selection]) == 0
+        assert elected in json.loads(capsys.readouterr().out)
+        assert partitions(cluster)[0].leader_id is None
+
+        assert main(["partition", "elect", selection, *options]) == 0
         assert elected in json.loads(capsys.readouterr().out)
         wait_in_sync(cluster)
         check_nothing_lost(cluster, writer)

@@ -3,6 +3,7 @@
 from millstream_metadata.commands.apply import apply_entry, encode_entry
 from millstream_metadata.decisions.decide import decide
 from millstream_metadata.decisions.decision import ClusterDefaults
+from millstream_metadata.decisions.replica_logs import ReplicaLogs
 from millstream_metadata.image import Image
 from millstream_protocol.v1 import controller_service_pb2 as pb
 
@@ -15,9 +16,14 @@ def execute(
     *,
     defaults: ClusterDefaults | None = None,
     topic_id: bytes = NEW_TOPIC_ID,
+    logs: ReplicaLogs | None = None,
 ) -> tuple[Image, pb.ExecuteResponse]:
-    """Return the image after a request, and the response. Raises ServiceError."""
-    decision = decide(image, request, topic_id=topic_id, defaults=defaults or ClusterDefaults())
+    """Return the image after a request, and the response. Raises ServiceError. By default, every
+    broker reports empty logs."""
+    logs = logs or ReplicaLogs(image, {node_id: {} for node_id in image.nodes})
+    decision = decide(
+        image, request, topic_id=topic_id, defaults=defaults or ClusterDefaults(), logs=logs
+    )
     if not decision.commands:
         return image, decision.reply
     entry = encode_entry(

@@ -14,6 +14,7 @@ from millstream_metadata.decisions.decide import decide
 from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_metadata.decisions.nodes import decide_registration
 from millstream_metadata.decisions.reassignments import decommissioning
+from millstream_metadata.decisions.replica_logs import LogExtent, ReplicaLogs
 from millstream_metadata.delta import RECOVERED, Delta
 from millstream_metadata.image import FLUSH_FSYNC, PartitionState
 from millstream_protocol.errors import ServiceError
@@ -322,8 +323,16 @@ class ReplicaModel:
 
     def _execute(self, **kind: object) -> None:
         request = pb.ExecuteRequest(**kind)  # type: ignore[arg-type]
+        logs = ReplicaLogs(
+            self.image,
+            {
+                node_id: {(TOPIC, 0): LogExtent(*end_of(broker.log))}
+                for node_id, broker in self.brokers.items()
+                if broker.running
+            },
+        )
         with contextlib.suppress(ServiceError):
-            decision = decide(self.image, request, topic_id=TOPIC, defaults=_DEFAULTS)
+            decision = decide(self.image, request, topic_id=TOPIC, defaults=_DEFAULTS, logs=logs)
             if decision.commands:
                 self._commit(*decision.commands)
 

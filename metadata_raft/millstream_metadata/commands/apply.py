@@ -222,6 +222,8 @@ _APPLY: Mapping[str, Callable[[ImageBuilder, Any], None]] = {
     "remove_damaged_replica": partitions.apply_remove_damaged_replica,
     "note_recovered_log": partitions.apply_note_recovered_log,
     "elect_leader": partitions.apply_elect_leader,
+    "complete_handover": partitions.apply_complete_handover,
+    "record_trim": partitions.apply_record_trim,
     "reassign_partition": partitions.apply_reassign_partition,
     "cancel_reassignment": partitions.apply_cancel_reassignment,
     "change_decommissioning": nodes.apply_change_decommissioning,

@@ -23,6 +23,7 @@ from millstream_metadata.image import (
 )
 from millstream_metadata.image_codec import seal_partitions, sealed_topic
 from millstream_metadata.mappings import updated
+from millstream_metadata.metadata_version import HANDOVER_VERSION
 from millstream_metadata.partitions.placement import lease_shards
 from millstream_metadata.partitions.reassignments import carried_on
 
@@ -73,6 +74,11 @@ class ImageBuilder:
     def nodes(self) -> dict[int, NodeState]:
         """Registrations by node id. Change them only with ``put_node`` and ``remove_node``."""
         return self._nodes
+
+    @property
+    def hands_over(self) -> bool:
+        """True if planned changes of leader begin with a handover."""
+        return self.metadata_version >= HANDOVER_VERSION
 
     def put_node(self, node: NodeState) -> None:
         """Add or replace a registration."""
@@ -275,9 +281,12 @@ class ImageBuilder:
         own = self._partitions.get(topic_id)
         if own is None:
             own = self._partitions[topic_id] = list(self.partitions(topic_id))
+        hands_over = self.hands_over
         for partition in changed:
             before = own[partition.number]
-            after = own[partition.number] = carried_on(before, partition, self._nodes)
+            after = own[partition.number] = carried_on(
+                before, partition, self._nodes, hands_over=hands_over
+            )
             if after.leader_id not in (None, before.leader_id):
                 self._note_election(topic_id, after, before, election)
         self._changed_topics.add(topic_id)

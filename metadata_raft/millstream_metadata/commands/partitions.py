@@ -3,10 +3,12 @@ and is rejected if the partition has another one (invariant 1, partition changes
 
 from typing import Any
 
+from msgspec.structs import replace
+
 from millstream_metadata.commands.image_builder import ImageBuilder
-from millstream_metadata.delta import PREFERRED, UNCLEAN
-from millstream_metadata.image import PartitionState, RecoveredLog
-from millstream_metadata.partitions import elections, reassignments
+from millstream_metadata.delta import CLEAN, PREFERRED, UNCLEAN
+from millstream_metadata.image import PartitionState, RecoveredLog, Trim
+from millstream_metadata.partitions import elections, handovers, reassignments
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
@@ -62,7 +64,8 @@ def apply_note_recovered_log(builder: ImageBuilder, command: pb.NoteRecoveredLog
 
 
 def apply_elect_leader(builder: ImageBuilder, command: pb.ElectLeader) -> None:
-    """Elect the leader that was chosen (invariant 5, clean elections)."""
+    """Elect the leader that was chosen, or begin the handover to it (invariant 5, clean
+    elections)."""
     partition = _expected(builder, command)
     node = builder.nodes.get(command.leader_id)
     if node is None or not node.may_lead or command.leader_id not in partition.replicas:
@@ -71,9 +74,29 @@ def apply_elect_leader(builder: ImageBuilder, command: pb.ElectLeader) -> None:
         raise ServiceError(
             Reason.INVALID_REQUEST, f"replica {command.leader_id} may not be elected"
         )
+    if builder.hands_over and partition.leader_id not in (None, command.leader_id):
+        builder.put_partition(command.topic_id, handovers.begun(partition, command.leader_id))
+        return
     changed = elections.with_leader(partition, command.leader_id, unclean=command.unclean)
     kind = UNCLEAN if command.unclean else PREFERRED
     builder.put_partition(command.topic_id, changed, election=kind)
+
+
+def apply_complete_handover(builder: ImageBuilder, command: pb.CompleteHandover) -> None:
+    """Move the leadership at the end of a handover."""
+    partition = _expected(builder, command)
+    if partition.handover is None:
+        raise ServiceError(Reason.INVALID_REQUEST, "the partition is not being handed over")
+    changed = handovers.completed(partition, command.lagging_replica_ids, builder.nodes)
+    kind = PREFERRED if changed.leader_id == partition.handover.successor_id else CLEAN
+    builder.put_partition(command.topic_id, changed, election=kind)
+
+
+def apply_record_trim(builder: ImageBuilder, command: pb.RecordTrim) -> None:
+    """Store a trim for the partition's later leaders."""
+    partition = _expected(builder, command)
+    changed = replace(partition, trim=Trim(partition.leader_epoch, command.start_offset))
+    builder.put_partition(command.topic_id, elections.stepped(partition, changed))
 
 
 def apply_reassign_partition(builder: ImageBuilder, command: pb.ReassignPartition) -> None:

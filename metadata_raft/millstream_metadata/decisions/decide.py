@@ -20,6 +20,7 @@ from millstream_metadata.commands.image_builder import ImageBuilder
 from millstream_metadata.decisions import archive, elections, in_sync, reassignments, topics
 from millstream_metadata.decisions.decision import ClusterDefaults, Decision
 from millstream_metadata.decisions.nodes import decide_unregistration
+from millstream_metadata.decisions.replica_logs import NO_LOGS, ReplicaLogs
 from millstream_metadata.default_retention import setting_records
 from millstream_metadata.image import Image
 from millstream_metadata.local_names import users_losing_credentials
@@ -41,10 +42,15 @@ _OWNED_SESSIONS_MAX = SESSIONS_MAX - SESSIONS_MAX // 10
 
 
 def decide(
-    image: Image, request: pb.ExecuteRequest, *, topic_id: bytes, defaults: ClusterDefaults
+    image: Image,
+    request: pb.ExecuteRequest,
+    *,
+    topic_id: bytes,
+    defaults: ClusterDefaults,
+    logs: ReplicaLogs = NO_LOGS,
 ) -> Decision:
     """Decide what a request does to an image. ``topic_id`` is a new random id of 16 bytes, used if
-    the request creates a topic. Raises ServiceError."""
+    the request creates a topic. ``logs`` is used by unclean elections. Raises ServiceError."""
     kind = request.WhichOneof("kind")
     if kind is None:
         raise ServiceError(Reason.UNSUPPORTED, "this version does not know this kind of request")
@@ -58,7 +64,10 @@ def decide(
         known = answered(image, request_id.session_id, request_id.sequence)
         if known is not None:
             return Decision(pb.ExecuteResponse.FromString(known))
-    decision = _DECIDE[kind](image, body, topic_id, defaults)
+    if kind == "elect_leaders":
+        decision = elections.elect_leaders(image, body, logs)
+    else:
+        decision = _DECIDE[kind](image, body, topic_id, defaults)
     if kind != "create_restored_topic" and any(
         command.HasField("add_topic") for command in decision.commands
     ):
@@ -196,13 +205,14 @@ _DECIDE: Mapping[str, Callable[[Image, Any, bytes, ClusterDefaults], Decision]] 
     "ensure_share_groups_topic": topics.ensure_share_groups_topic,
     "auto_create_topic": topics.auto_create_topic,
     "unregister_node": _unregister_node,
-    "elect_leaders": elections.elect_leaders,
     "alter_partition_reassignments": reassignments.alter_partition_reassignments,
     "decommission_broker": reassignments.decommission_broker,
     "drain_broker": reassignments.drain_broker,
     "alter_partitions": in_sync.alter_partitions,
     "report_recovered_logs": in_sync.report_recovered_logs,
     "report_damaged_logs": in_sync.report_damaged_logs,
+    "report_handovers": in_sync.report_handovers,
+    "report_trims": in_sync.report_trims,
     "alter_security": _alter_security,
     "confirm_retention": _confirm_retention,
     "accept_clock": _accept_clock,

@@ -7,9 +7,10 @@ Like ``decide.py``, this module has only pure functions.
 
 from collections.abc import Collection, Iterator, Mapping
 from itertools import islice
-from typing import Any
+from typing import Any, NamedTuple
 
-from millstream_metadata.decisions.decision import ClusterDefaults, Decision
+from millstream_metadata.decisions.decision import Decision
+from millstream_metadata.decisions.replica_logs import ReplicaLogs, candidate_ids, most_complete
 from millstream_metadata.image import Image, PartitionState, TopicState
 from millstream_metadata.topics.tiering import is_tiered
 from millstream_protocol.errors import Reason, ServiceError
@@ -25,8 +26,15 @@ ELECTIONS_MAX = 1_000
 _Found = Iterator[tuple[TopicState, PartitionState]]
 
 
-def elect_leaders(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults) -> Decision:
-    """Elect preferred leaders, or with UNCLEAN any available replica, which may lose records
+class _Target(NamedTuple):
+    topic_id: bytes
+    partition: int
+    # The replica that the operator has named.
+    replica_id: int | None = None
+
+
+def elect_leaders(image: Image, body: Any, logs: ReplicaLogs) -> Decision:
+    """Elect preferred leaders, or with UNCLEAN the most complete logs, which may lack records
     (invariant 5, clean elections)."""
     if body.kind not in (_PREFERRED, _UNCLEAN):
         raise ServiceError(Reason.INVALID_REQUEST, "kind is neither PREFERRED nor UNCLEAN")
@@ -40,20 +48,60 @@ def elect_leaders(image: Image, body: Any, topic_id: bytes, defaults: ClusterDef
     reply = pb.ExecuteResponse()
     reply.elect_leaders.SetInParent()
     commands: list[command_pb.MetadataCommand] = []
+    targets, reply.elect_leaders.remaining = _targets(image, body)
+    seen: set[tuple[bytes, int]] = set()
+    for target in targets:
+        _answer(image, target, reply.elect_leaders, commands, seen, logs, unclean=unclean)
+    results = reply.elect_leaders.results
+    if not body.partitions:
+        # Clients take every result of such a request for a success.
+        failed = [result for result in results if result.error]
+        if failed and not commands:
+            name = f"{image.topics[failed[0].topic_id].name}-{failed[0].partition}"
+            raise ServiceError(Reason.of_number(failed[0].error), f"{name}: {failed[0].message}")
+        omit_failed(reply.elect_leaders)
+        reply.elect_leaders.remaining += len(failed)
+    return Decision(reply, () if body.validate_only else tuple(commands))
+
+
+def omit_failed(response: Any) -> None:
+    """Remove the results with an error from a ``millstream.v1.ElectLeadersResponse``."""
+    for index in reversed(range(len(response.results))):
+        if response.results[index].error:
+            del response.results[index]
+
+
+def logs_to_compare(image: Image, body: Any) -> dict[int, set[str]]:
+    """Return, by broker, the topics whose logs ``elect_leaders`` needs for this request."""
+    topics: dict[int, set[str]] = {}
+    if body.kind != _UNCLEAN:
+        return topics
+    targets, _ = _targets(image, body)
+    for target in targets:
+        partition = image.partition(target.topic_id, target.partition)
+        if partition is not None and partition.leader_id is None and target.replica_id is None:
+            for node_id in candidate_ids(image, partition):
+                topics.setdefault(node_id, set()).add(image.topics[target.topic_id].name)
+    return topics
+
+
+def _targets(image: Image, body: Any) -> tuple[list[_Target], int]:
+    """Return the partitions of a request, and the number of those left for another request."""
     if body.partitions:
-        seen: set[tuple[bytes, int]] = set()
-        for target in body.partitions:
-            _answer(image, target, reply.elect_leaders, commands, seen, unclean=unclean)
-        return Decision(reply, tuple(commands))
-    found = electable(image) if unclean else unbalanced(image)
-    for topic, partition in islice(found, ELECTIONS_MAX):
-        leader_id = _best(image, partition) if unclean else partition.preferred_leader_id
-        commands.append(_election(topic, partition, leader_id, unclean=unclean))
-        reply.elect_leaders.results.add(
-            topic_id=topic.topic_id, partition=partition.number, leader_id=leader_id
-        )
-    reply.elect_leaders.remaining = sum(1 for _ in found)
-    return Decision(reply, tuple(commands))
+        named = [
+            _Target(
+                target.topic_id,
+                target.partition,
+                target.replica_id if target.HasField("replica_id") else None,
+            )
+            for target in body.partitions
+        ]
+        return named, 0
+    found = electable(image) if body.kind == _UNCLEAN else unbalanced(image)
+    targets = [_Target(topic.topic_id, partition.number) for topic, partition in found]
+    # Repeating a validation would return the same partitions, and it has no commands to limit.
+    count = len(targets) if body.validate_only else ELECTIONS_MAX
+    return targets[:count], len(targets[count:])
 
 
 def unbalanced(image: Image) -> _Found:
@@ -69,7 +117,7 @@ def electable(image: Image) -> _Found:
     """Yield the leaderless partitions for which an unclean election would find a leader."""
     for topic in image.topics.values():
         for partition in topic.partitions:
-            if partition.leader_id is None and _best(image, partition):
+            if partition.leader_id is None and candidate_ids(image, partition):
                 yield topic, partition
 
 
@@ -82,7 +130,8 @@ def balancing(
     found = (
         (topic, partition)
         for topic, partition in unbalanced(image)
-        if partition.preferred_leader_id not in refusing
+        if partition.handover is None
+        and partition.preferred_leader_id not in refusing
         and (archive_usable.get(partition.preferred_leader_id) or not is_tiered(topic.configs))
     )
     return tuple(
@@ -116,6 +165,8 @@ def _successors(
         for topic, partition in image.partitions_of_node(node_id):
             if partition.leader_id != node_id or not (disk_refuses or is_tiered(topic.configs)):
                 continue
+            if partition.handover is not None:
+                continue
             # If a reassignment's target is in the ISR, the leadership would immediately return to
             # the target.
             there = set(partition.target).intersection(partition.isr)
@@ -144,10 +195,11 @@ def _may_be_balanced(image: Image, partition: PartitionState) -> bool:
 
 def _answer(
     image: Image,
-    target: Any,
+    target: _Target,
     answer: Any,
     commands: list[command_pb.MetadataCommand],
     seen: set[tuple[bytes, int]],
+    logs: ReplicaLogs,
     *,
     unclean: bool,
 ) -> None:
@@ -164,11 +216,10 @@ def _answer(
         seen.add(key)
         if partition.leader_id is not None:
             result.leader_id = partition.leader_id
-        chosen = target.replica_id if target.HasField("replica_id") else None
         if unclean:
-            leader_id = _unclean_leader(image, partition, chosen)
+            leader_id = _unclean_leader(image, partition, target, logs)
         else:
-            leader_id = _preferred_leader(image, partition, chosen)
+            leader_id = _preferred_leader(image, partition, target.replica_id)
     except ServiceError as refused:
         set_error(result, refused)
         return
@@ -185,60 +236,36 @@ def _preferred_leader(image: Image, partition: PartitionState, chosen: int | Non
     if partition.leader_id == preferred:
         raise ServiceError(Reason.ELECTION_NOT_NEEDED, f"replica {preferred} is already the leader")
     if not _may_be_balanced(image, partition):
+        advice = (
+            "; only an unclean election can choose a leader now"
+            if partition.leader_id is None
+            else ""
+        )
         raise ServiceError(
             Reason.ELIGIBLE_LEADERS_NOT_AVAILABLE,
-            f"replica {preferred} is not in the ISR or is unavailable",
+            f"replica {preferred} is not in the ISR or is unavailable{advice}",
         )
     return preferred
 
 
-def _unclean_leader(image: Image, partition: PartitionState, chosen: int | None) -> int:
+def _unclean_leader(
+    image: Image, partition: PartitionState, target: _Target, logs: ReplicaLogs
+) -> int:
+    chosen = target.replica_id
+    if chosen is not None and chosen not in partition.replicas:
+        raise ServiceError(Reason.INVALID_REPLICA_ASSIGNMENT, f"node {chosen} holds no replica")
     if partition.leader_id is not None:
         raise ServiceError(
             Reason.ELECTION_NOT_NEEDED, f"replica {partition.leader_id} is already the leader"
         )
     if chosen is None:
-        best = _best(image, partition)
-        if not best:
-            raise ServiceError(
-                Reason.ELIGIBLE_LEADERS_NOT_AVAILABLE,
-                "no replica with an intact log is available; to elect a replica with a corrupt "
-                "log, specify its id",
-            )
-        return best
-    if chosen not in partition.replicas:
-        raise ServiceError(Reason.INVALID_REPLICA_ASSIGNMENT, f"node {chosen} holds no replica")
+        return most_complete(image, target.topic_id, partition, logs)
     node = image.nodes.get(chosen)
     if node is None or not node.may_lead:
         raise ServiceError(
             Reason.ELIGIBLE_LEADERS_NOT_AVAILABLE, f"replica {chosen} is not available"
         )
     return chosen
-
-
-def _best(image: Image, partition: PartitionState) -> int:
-    """The available replica that probably lacks the fewest records; 0 if there is none. A replica
-    with a corrupt log is never chosen: leading would truncate its log, and only an operator may
-    order that, by naming the replica (invariant 34, recovery)."""
-    available = [
-        replica_id
-        for replica_id in partition.replicas
-        if replica_id not in partition.damaged
-        and (node := image.nodes.get(replica_id)) is not None
-        and node.may_lead
-    ]
-    if not available:
-        return 0
-    ends = {log.node_id: log.end for log in partition.recovered_logs}
-    return max(
-        available,
-        key=lambda replica_id: (
-            replica_id in ends,
-            ends.get(replica_id, (0, 0)),
-            replica_id in partition.last_known_elr,
-            -partition.replicas.index(replica_id),
-        ),
-    )
 
 
 def _election(

@@ -98,6 +98,66 @@ def report_damaged_logs(
     return _by_partition(image, body.logs, decide)
 
 
+def report_handovers(
+    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
+) -> Decision:
+    """Complete the handovers whose leaders have waited for their followers."""
+    sender = _sender(image, body)
+
+    def decide(report: Any, partition: PartitionState) -> command_pb.MetadataCommand | str:
+        if reason := _why_not_leader(sender, report, partition):
+            return reason
+        # In another partition epoch, the leader may have accepted writes again.
+        if report.partition_epoch != partition.partition_epoch:
+            return _other_epoch(report, partition)
+        if partition.handover is None:
+            return UP_TO_DATE
+        return handover_completion(report.topic_id, partition, report.lagging_replica_ids)
+
+    return _by_partition(image, body.handovers, decide)
+
+
+def handover_completion(
+    topic_id: bytes, partition: PartitionState, lagging_ids: Iterable[int] = ()
+) -> command_pb.MetadataCommand:
+    """Return the command that completes a partition's handover."""
+    return command_pb.MetadataCommand(
+        complete_handover=command_pb.CompleteHandover(
+            topic_id=topic_id,
+            partition=partition.number,
+            expected_partition_epoch=partition.partition_epoch,
+            lagging_replica_ids=lagging_ids,
+        )
+    )
+
+
+def report_trims(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults) -> Decision:
+    """Store the trims of current leaders, so that every later leader knows them when it is
+    elected."""
+    sender = _sender(image, body)
+
+    def decide(report: Any, partition: PartitionState) -> command_pb.MetadataCommand | str:
+        if reason := _why_not_leader(sender, report, partition):
+            return reason
+        known = partition.trim
+        if (
+            known is not None
+            and known.leader_epoch == report.leader_epoch
+            and known.start_offset >= report.start_offset
+        ):
+            return UP_TO_DATE
+        return command_pb.MetadataCommand(
+            record_trim=command_pb.RecordTrim(
+                topic_id=report.topic_id,
+                partition=report.partition,
+                expected_partition_epoch=partition.partition_epoch,
+                start_offset=report.start_offset,
+            )
+        )
+
+    return _by_partition(image, body.trims, decide)
+
+
 def _sender(image: Image, body: Any) -> NodeState:
     node = image.nodes.get(body.node_id)
     if node is None or node.epoch != body.node_epoch:
@@ -140,14 +200,19 @@ def _by_partition(image: Image, changes: Any, decide: _Decide) -> Decision:
     return Decision(reply, tuple(commands))
 
 
+def _why_not_leader(sender: NodeState, change: Any, partition: PartitionState) -> str:
+    """The reason why a change is not from the current leader, "" if there is none."""
+    if change.leader_epoch < partition.leader_epoch:
+        return Reason.FENCED_LEADER_EPOCH
+    if change.leader_epoch > partition.leader_epoch:
+        return NOT_CONTROLLER
+    return "" if partition.leader_id == sender.node_id else Reason.NOT_LEADER
+
+
 def _why_not(image: Image, sender: NodeState, proposal: Any, partition: PartitionState) -> str:
     """The reason to reject a proposal, "" if there is none (invariant 4, ISR changes)."""
-    if proposal.leader_epoch < partition.leader_epoch:
-        return Reason.FENCED_LEADER_EPOCH
-    if proposal.leader_epoch > partition.leader_epoch:
-        return NOT_CONTROLLER
-    if partition.leader_id != sender.node_id:
-        return Reason.NOT_LEADER
+    if reason := _why_not_leader(sender, proposal, partition):
+        return reason
     if proposal.partition_epoch != partition.partition_epoch:
         return _other_epoch(proposal, partition)
     members = [member.node_id for member in proposal.members]

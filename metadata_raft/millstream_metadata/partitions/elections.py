@@ -15,7 +15,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from millstream_metadata.image import FLUSH_FSYNC, NodeState, PartitionState, RecoveredLog
+from millstream_metadata.image import FLUSH_FSYNC, Handover, NodeState, PartitionState, RecoveredLog
 
 Nodes = Mapping[int, NodeState]
 
@@ -37,15 +37,18 @@ def without_replica(partition: PartitionState, node_id: int, nodes: Nodes) -> Pa
 
 
 def without_draining_leader(
-    partition: PartitionState, node_id: int, nodes: Nodes
+    partition: PartitionState, node_id: int, nodes: Nodes, *, hands_over: bool = False
 ) -> PartitionState:
     """The partition after one of its nodes began to drain. The node only loses the lead. It stays
     in the ISR because it may not know this yet, and then serves clients until its session ends.
     The new leader removes the node from the ISR once the node replicates from it (see
-    ``reassignments.py``)."""
+    ``reassignments.py``). With ``hands_over``, the node leads until its handover is complete."""
     if partition.leader_id != node_id:
         return partition
-    return stepped(partition, elected(partition, nodes))
+    changed = partition
+    if hands_over and partition.handover is None:
+        changed = replace(partition, handover=Handover())
+    return stepped(partition, elected(changed, nodes))
 
 
 def without_damaged_replica(
@@ -237,6 +240,8 @@ def elected(partition: PartitionState, nodes: Nodes) -> PartitionState:
     leader = nodes.get(partition.leader_id) if partition.leader_id is not None else None
     if leader is not None and leader.may_lead and leader.node_id in partition.isr:
         return partition
+    if partition.handover is not None and _may_hand_over(partition, nodes):
+        return partition
     if partition.isr and not _one_may_lead(partition.isr, nodes):
         # All replicas in the ISR are draining. Like the replicas in the ELR, they hold every
         # acknowledged record, so the first available replica of either set may lead.
@@ -271,6 +276,14 @@ def elected(partition: PartitionState, nodes: Nodes) -> PartitionState:
     if partition.leader_id is None:
         return partition
     return _copy(partition, None, partition.isr, partition.elr)
+
+
+def _may_hand_over(partition: PartitionState, nodes: Nodes) -> bool:
+    """Return True if the leader is still running, and has a follower that could succeed it."""
+    leader_id = partition.leader_id
+    if leader_id is None or leader_id not in partition.isr or not _is_there(nodes.get(leader_id)):
+        return False
+    return len(partition.isr) > 1 or _one_may_lead(partition.elr, nodes)
 
 
 def _one_may_lead(node_ids: tuple[int, ...], nodes: Nodes) -> bool:
@@ -367,6 +380,8 @@ def _copy(
         partition.damaged,
         partition.reassignment,
         partition.possible_loss,
+        partition.handover if leader_id == partition.leader_id else None,
+        partition.trim,
     )
 
 
@@ -393,6 +408,8 @@ def stepped(before: PartitionState, after: PartitionState) -> PartitionState:
         after.damaged,
         after.reassignment,
         after.possible_loss,
+        after.handover,
+        after.trim,
     )
 
 

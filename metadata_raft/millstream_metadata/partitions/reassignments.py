@@ -13,7 +13,7 @@ removes a replica from the ISR. The new leader does that, once the replica repli
 
 from msgspec.structs import replace
 
-from millstream_metadata.image import PartitionState, Reassignment
+from millstream_metadata.image import Handover, PartitionState, Reassignment
 from millstream_metadata.partitions.elections import Nodes, elected, stepped
 from millstream_protocol.errors import Reason, ServiceError
 
@@ -50,14 +50,19 @@ def cancelled(partition: PartitionState, nodes: Nodes) -> PartitionState:
     return _moved(partition, partition.settled, (), partition.min_isr, nodes)
 
 
-def carried_on(before: PartitionState, after: PartitionState, nodes: Nodes) -> PartitionState:
+def carried_on(
+    before: PartitionState, after: PartitionState, nodes: Nodes, *, hands_over: bool = False
+) -> PartitionState:
     """``after`` with the next step of its reassignment, if one is due. ``before`` is the partition
     before the command that changed it.
 
     Once enough replicas of the target are in the ISR, one of them becomes the leader. Once the ISR
     has no other members, the reassignment completes, which increments the leader epoch (invariant
     2, one leader per epoch). Any change of a partition can make a step possible. For example, an
-    election may leave only replicas of the target in the ISR."""
+    election may leave only replicas of the target in the ISR.
+
+    With ``hands_over``, a leader that has been serving is replaced only at the end of a
+    handover."""
     moved = after.reassignment
     if moved is None:
         return after
@@ -71,6 +76,8 @@ def carried_on(before: PartitionState, after: PartitionState, nodes: Nodes) -> P
         )
         leader_id = next(able, None)
         if leader_id is not None:
+            if hands_over and _awaits_handover(before, after):
+                return stepped(before, replace(after, handover=after.handover or Handover()))
             led = replace(after, leader_id=leader_id)
     if len(there) == len(led.isr):
         finished = replace(
@@ -90,6 +97,11 @@ def carried_on(before: PartitionState, after: PartitionState, nodes: Nodes) -> P
         leader_epoch=before.leader_epoch + 1,
         partition_epoch=before.partition_epoch + 1,
     )
+
+
+def _awaits_handover(before: PartitionState, after: PartitionState) -> bool:
+    has_just_completed = before.handover is not None and after.handover is None
+    return after.leader_id == before.leader_id and not has_just_completed
 
 
 def _moved(

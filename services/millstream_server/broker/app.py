@@ -52,6 +52,7 @@ from millstream_server.broker.produce.publish_handler import PublishHandler
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replication.followed_partitions import FollowedPartitions
+from millstream_server.broker.replication.handover_reports import HandoverReports
 from millstream_server.broker.replication.in_sync_keeper import InSyncKeeper
 from millstream_server.broker.replication.leader import Leader
 from millstream_server.broker.replication.servicer import ReplicationServicer
@@ -277,6 +278,7 @@ class BrokerApp:
             self._random,
         )
         self._keeper = InSyncKeeper(self.replicas)
+        self._handovers = HandoverReports(self.replicas)
         self._leader = Leader(self.replicas, self._identity.cluster_id, self._keeper)
         self._reports = LogReports(context)
         self._reconciler = Reconciler(
@@ -446,6 +448,7 @@ class BrokerApp:
                 self._reconciler.image_changed,
                 self._leader.image_changed,
                 self._keeper.image_changed,
+                self._handovers.image_changed,
                 self._evaluation.image_changed,
                 self._erasure.image_changed,
             )
@@ -462,6 +465,7 @@ class BrokerApp:
                 **self.sealing.loops(),
                 "broker-reports": self._reports.run,
                 "broker-keeps-in-sync-sets": self._keeper.run,
+                "broker-hands-over": self._handovers.run,
                 "broker-samples-traffic": self._usage.sample_traffic,
                 **self.archive.loops(),
                 **self.backup.loops(),

@@ -135,6 +135,7 @@ class MetadataApp:
             random,
             self._metrics,
             self._version_limits,
+            dial,
         )
         self.liveness = NodeLiveness(
             self.controller, identity, config, clock, probe or TcpReconnectProbe(), self._metrics
@@ -143,6 +144,7 @@ class MetadataApp:
             self.controller,
             replicated,
             config,
+            clock,
             self._metrics,
             self.liveness.refusing_disks,
             self.liveness.archive_usable,

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from millstream_metadata.commands.apply import encode_entry
 from millstream_metadata.decisions.decide import decide
 from millstream_metadata.decisions.decision import Decision
+from millstream_metadata.decisions.replica_logs import NO_LOGS, ReplicaLogs
 from millstream_metadata.decisions.version import VersionLimit, check_proposable
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
@@ -25,9 +26,11 @@ from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_raft.consensus import Consensus, NotProposed, OutcomeUnknown
 from millstream_server.metadata.config import MetadataConfig
+from millstream_server.metadata.log_survey import survey_logs
 from millstream_server.metadata.metrics import MetadataMetrics
 from millstream_server.metadata.replicated_image import ReplicatedImage
 from millstream_server.runtime.identity import NodeIdentity
+from millstream_server.runtime.network.channels import Dial
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
@@ -51,9 +54,11 @@ class Controller:
         random: random.Random,
         metrics: MetadataMetrics,
         version_limits: Callable[[], list[VersionLimit]],
+        dial: Dial,
     ) -> None:
         """``version_limits`` returns the members that hold the metadata version back."""
         self._version_limits = version_limits
+        self._dial = dial
         self._consensus = consensus
         self._replicated = replicated
         self._identity = identity
@@ -132,8 +137,11 @@ class Controller:
         try:
             if request.WhichOneof("kind") in _CANNOT_CONFLICT:
                 return await self._decide_and_commit(request)
+            logs = NO_LOGS
+            if request.HasField("elect_leaders") and self.is_active:
+                logs = await survey_logs(self._dial, self.image, request.elect_leaders)
             async with self._deciding:
-                return await self._decide_and_commit(request)
+                return await self._decide_and_commit(request, logs)
         finally:
             self._executes_pending -= 1
 
@@ -190,14 +198,16 @@ class Controller:
             raise ServiceError(Reason.QUORUM_UNAVAILABLE, str(error)) from None
         return self.image.version
 
-    async def _decide_and_commit(self, request: pb.ExecuteRequest) -> pb.ExecuteResponse:
+    async def _decide_and_commit(
+        self, request: pb.ExecuteRequest, logs: ReplicaLogs = NO_LOGS
+    ) -> pb.ExecuteResponse:
         # A deposed controller may decide on an old image. So a rejection, or a response without a
         # commit, is only returned for an image that a barrier has shown to be current.
         proven = False
         for _ in range(self._config.conflict_retries_max):
             image = self.image
             try:
-                decision = self._decide(request)
+                decision = self._decide(request, logs)
             except ServiceError as refusal:
                 if not proven and refusal.reason != Reason.NOT_CONTROLLER:
                     proven = True
@@ -220,11 +230,15 @@ class Controller:
             return decision.reply
         raise ServiceError(Reason.VERSION_CONFLICT, "the metadata keeps changing; try again")
 
-    def _decide(self, request: pb.ExecuteRequest) -> Decision:
+    def _decide(self, request: pb.ExecuteRequest, logs: ReplicaLogs) -> Decision:
         if self._epoch is None:
             raise self.not_controller()
         return decide(
-            self.image, request, topic_id=self._random.randbytes(16), defaults=self._defaults
+            self.image,
+            request,
+            topic_id=self._random.randbytes(16),
+            defaults=self._defaults,
+            logs=logs,
         )
 
     async def _commit_decision(self, decision: Decision) -> pb.ExecuteResponse:

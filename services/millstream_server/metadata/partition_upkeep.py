@@ -2,7 +2,7 @@
 
 It makes preferred leaders leaders again, moves leadership away from brokers whose disks reject
 appends or that cannot use the archive, and moves replicas away from decommissioned brokers. It also
-logs and counts elections after which records may be missing.
+completes overdue handovers, and logs and counts elections after which records may be missing.
 """
 
 import asyncio
@@ -11,20 +11,28 @@ from functools import partial
 
 import structlog
 
-from millstream_metadata.decisions.elections import balancing, impaired_leader_elections
+from millstream_metadata.decisions.elections import (
+    ELECTIONS_MAX,
+    balancing,
+    impaired_leader_elections,
+)
+from millstream_metadata.decisions.in_sync import handover_completion
 from millstream_metadata.decisions.reassignments import Commands, decommissioning
 from millstream_metadata.delta import UNCLEAN, Delta
 from millstream_metadata.image import Image
+from millstream_metadata.pending_handovers import PendingHandovers
 from millstream_protocol.errors import ServiceError
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.metrics import MetadataMetrics
 from millstream_server.metadata.replicated_image import ReplicatedImage
+from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
 # The maximum number of consecutive batches of one kind. Client writes are decided between two
 # batches, and each batch is decided on a new image.
 _BATCHES_MAX = 100
+_HANDOVER_CHECK_MS = 500
 
 
 class PartitionUpkeep:
@@ -35,6 +43,7 @@ class PartitionUpkeep:
         controller: Controller,
         replicated: ReplicatedImage,
         config: MetadataConfig,
+        clock: Clock,
         metrics: MetadataMetrics,
         refusing: Collection[int],
         archive_usable: Mapping[int, bool],
@@ -47,6 +56,10 @@ class PartitionUpkeep:
         self._config = config
         self._metrics = metrics
         self._tasks: list[asyncio.Task[None]] = []
+        self._clock = clock
+        self._handovers = PendingHandovers()
+        # Leaders could not report while there was no controller.
+        controller.on_activity(lambda _: self._handovers.restart(clock.monotonic_ms()))
         replicated.subscribe(self._image_changed)
 
     def start(self) -> None:
@@ -54,6 +67,7 @@ class PartitionUpkeep:
         config = self._config
         self._spawn(config.decommission_interval_ms, self.move_replicas_away)
         self._spawn(config.impaired_leader_interval_ms, self.replace_impaired_leaders)
+        self._spawn(_HANDOVER_CHECK_MS, self.complete_overdue_handovers)
         if config.auto_leader_rebalance:
             self._spawn(config.leader_imbalance_check_interval_ms, self.balance_leaders)
 
@@ -92,6 +106,24 @@ class PartitionUpkeep:
         )
         await self._commit_batches(decide)
 
+    async def complete_overdue_handovers(self) -> None:
+        """Replace leaders that have a session, but do not report. Raises ServiceError."""
+        if self._handovers:
+            await self._commit_batches(self._overdue_completions)
+
+    def _overdue_completions(self, _: Image) -> Commands:
+        commands = [
+            handover_completion(topic_id, state)
+            for topic_id, state, waited_ms in self._handovers.durations(self._clock.monotonic_ms())
+            if waited_ms >= self._config.handover_timeout_ms
+        ]
+        if commands:
+            _log.warning(
+                "leaders did not hand over in time, records with acks=1 may be lost",
+                partition_count=len(commands),
+            )
+        return tuple(commands[:ELECTIONS_MAX])
+
     async def _commit_batches(self, decide: Callable[[Image], Commands]) -> None:
         for _ in range(_BATCHES_MAX):
             if not await self._controller.decide_and_commit(decide):
@@ -111,6 +143,7 @@ class PartitionUpkeep:
                 _log.info("moving leaders or replicas failed, retrying", reason=str(error))
 
     def _image_changed(self, delta: Delta) -> None:
+        self._handovers.update(delta, self._clock.monotonic_ms())
         if not self._controller.is_active:
             return
         for kind, count in delta.elections.items():

@@ -147,6 +147,8 @@ def _check_sender(request: pb.ExecuteRequest, caller: Caller) -> None:
         "alter_partitions",
         "report_recovered_logs",
         "report_damaged_logs",
+        "report_handovers",
+        "report_trims",
         "commit_archive_pointers",
     ):
         caller.check_is_node(getattr(request, kind).node_id)

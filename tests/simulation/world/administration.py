@@ -12,6 +12,7 @@ from millstream._errors import MillstreamError
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import metadata_service_pb2 as metadata
 from millstream.v1 import transaction_service_pb2 as transaction
+from millstream_metadata.metadata_version import HANDOVER_VERSION
 from millstream_protocol.errors import ServiceError
 from tests.checker.history import History
 from tests.simulation.world.clients import Writer, client_process, opener
@@ -245,8 +246,22 @@ class Operator:
         self.deleted_below[key] = max(before, self.deleted_below.get(key, 0))
         request = broker.DeleteRecordsRequest()
         request.deletions.add(topic=topic, partition=partition, before_offset=before)
-        if await self._try(self._client.call(methods.DELETE_RECORDS, request)):
+        if await self._try(self._trim(request)):
             self._world.count("deletions")
+
+    async def _trim(self, request: broker.DeleteRecordsRequest) -> None:
+        world = self._world
+        is_lasting = all(
+            machine.view.image.metadata_version >= HANDOVER_VERSION
+            for machine in world.brokers
+            if machine.serves
+        )
+        (result,) = (await self._client.call(methods.DELETE_RECORDS, request)).results
+        is_lasting &= world.decisions.newest.metadata_version >= HANDOVER_VERSION
+        if is_lasting and not result.error:
+            key = (result.topic, result.partition)
+            before = request.deletions[0].before_offset
+            world.trimmed_below[key] = max(before, world.trimmed_below.get(key, 0))
 
     def abort_transaction(self, transactional_id: str) -> None:
         """Abort the open transaction of a transactional id."""

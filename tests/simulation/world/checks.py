@@ -303,6 +303,11 @@ class Invariants:
         if state.end_offset < acknowledged and self._is_newest(key, state.leader_epoch):
             text = f"{machine.host} lacks what was acknowledged below {acknowledged}: {state}"
             raise Violation("leader-incomplete", text)
+        trimmed = self._world.trimmed_below.get((state.topic, key[1]), 0)
+        start_offset = machine.app.replicas.by_key[key].log.start_offset
+        if start_offset < trimmed and self._is_newest(key, state.leader_epoch):
+            text = f"{machine.host} serves from {start_offset}, after a trim to {trimmed}: {state}"
+            raise Violation("trim-undone", text)
 
     def _is_newest(self, key: LogKey, leader_epoch: int) -> bool:
         """Return True if no later epoch has had a leader. A deposed leader that is not yet aware of

@@ -2,7 +2,8 @@
 
 Links and disks have uneven speeds, and writers are fast. So a new leader lacks records that other
 replicas have, and those replicas must truncate. A broker also becomes the leader again while it
-still has state from an earlier leadership.
+still has state from an earlier leadership. Handovers prevent most truncations, so half of the
+schedules run without them.
 """
 
 from random import Random
@@ -51,6 +52,7 @@ def draw_leader_plan(seed: int) -> Plan:
         lose_entry=0.05 if disturbed else 0.0,
         lag_ms=random.choice((10_000, 500)),
         voter_lag_s=random.choice((0.02, 0.5)),
+        hands_over=random.random() < 0.5,
     )
 
 

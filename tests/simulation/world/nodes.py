@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
 from millstream_metadata.decisions.decision import ClusterDefaults
+from millstream_metadata.metadata_version import HANDOVER_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_server.broker.app import BrokerApp
 from millstream_server.broker.resources.config import BrokerConfig
@@ -460,7 +461,9 @@ class MetadataMachine(Machine):
         held_back = world.seed <= LAST_HELD_BACK_SEED and not (
             needs_features or world.tokens.are_sent or world.queues or settings.has_wrong_clocks
         )
-        version_max = 1 if held_back else 0
+        version_max = 0 if world.hands_over else HANDOVER_VERSION - 1
+        if held_back:
+            version_max = 1
 
         def consensus(machine: Any) -> ModelConsensus:
             judged = JudgedMachine(machine, world.decisions)
@@ -477,6 +480,7 @@ class MetadataMachine(Machine):
             random=process.random,
             metrics=CollectorRegistry(),
             probe=SimReconnectProbe(world, self.host),
+            dial=partial(self.dial, process),
             restore_store=world.archive.connect(process),
         )
         self._server = server

@@ -230,6 +230,9 @@ class Plan:
     # True if its writers send values that policies mask and drop.
     has_policies: bool = False
     queue: QueuePlan | None = None
+    # False holds the metadata version back, as during an upgrade, so that leaders move abruptly.
+    # Logs then diverge, and leaders are deposed without knowing it.
+    hands_over: bool = True
 
     @property
     def erases(self) -> bool:

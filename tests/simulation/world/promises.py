@@ -6,7 +6,8 @@ The answer depends on the durability that the acknowledgement named:
 - Replicated in memory: if, since the record was sent, ``min.insync.replicas`` of the partition's
   brokers were down at once, and one of them lost its page cache. The others are not asked for their
   records, since they cannot prove that they lost nothing (invariant 7, unclean restarts).
-- On the leader only: if the partition's leader has changed since.
+- On the leader only: if the partition's leader has changed since, except in a planned move whose
+  handover did not time out.
 """
 
 from collections import defaultdict
@@ -14,6 +15,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from millstream_metadata.image import Image, PartitionState
+from millstream_metadata.metadata_version import HANDOVER_VERSION
 from tests.checker.history import Send
 from tests.simulation.world.logs_on_disk import LogKey
 from tests.simulation.world.nodes import BrokerMachine
@@ -23,6 +25,8 @@ from tests.simulation.world.world import World
 # A deposed leader may acknowledge records until its session expires.
 _DEPOSED_S = 5.0
 _ALWAYS = 1 << 62
+# A leader waits four seconds for its followers, by a clock that may run fast.
+_HANDOVER_S = 3.99
 
 
 class _Event(NamedTuple):
@@ -50,7 +54,9 @@ class Promises:
         self._sorted: dict[LogKey, tuple[tuple[int, int, int], list[_Event]]] = {}
         # Every broker that the partition was ever assigned to.
         self._replicas: dict[LogKey, set[int]] = defaultdict(set)
-        # When each partition last changed its leader, and when it last had an unclean election.
+        # When the current handover of each partition began.
+        self._handover_at: dict[LogKey, float] = {}
+        # When each partition last lost its leader, and when it last had an unclean election.
         self._led_at: dict[LogKey, float] = {}
         self._operated_at: dict[LogKey, float] = {}
         self._died_at: dict[int, float] = {}
@@ -116,11 +122,30 @@ class Promises:
     ) -> None:
         at = self._world.loop.now
         self._replicas[key] |= set(now.replicas)
-        if was is None or was.leader_epoch != now.leader_epoch:
+        if was is None:
+            self._led_at[key] = -_DEPOSED_S
+        elif was.leader_id != now.leader_id and not self._is_lossless(key, was, now, after):
             self._led_at[key] = at
+        if now.handover is None:
+            self._handover_at.pop(key, None)
+        else:
+            self._handover_at.setdefault(key, at)
         for node_id in set(now.isr) - set(was.isr if was is not None else ()):
             event = _Event(at, node_id, after.nodes[node_id].epoch, joins=True)
             self._joined[key].append(event)
+
+    def _is_lossless(
+        self, key: LogKey, was: PartitionState, now: PartitionState, after: Image
+    ) -> bool:
+        """Return True if a change of leader was planned, and the successor could catch up."""
+        is_planned = was.leader_id in now.isr and now.leader_id in was.isr
+        if not is_planned or after.metadata_version < HANDOVER_VERSION:
+            return False
+        former = next(one for one in self._world.brokers if one.node_id == was.leader_id)
+        if former.serves and former.app.replicas.context.disk.refuses:
+            return False
+        at = self._world.loop.now
+        return at - self._handover_at.get(key, at) < _HANDOVER_S
 
     # Conclusions
 

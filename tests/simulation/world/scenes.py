@@ -130,7 +130,31 @@ def _leads_again(random: Random) -> Plan:
     back = random.uniform(2.3, 2.6)
     faults = [link(1.0, "cut", _A, _C, 1.2), *leads(2.0, _C), *leads(back, _A)]
     faults.append(link(back, "cut", _A, _B, 2.0))
-    return scene_plan(faults, _HASTY, _STEADY, lag_ms=10_000)
+    return scene_plan(faults, _HASTY, _STEADY, lag_ms=10_000, hands_over=False)
+
+
+def _planned_moves(random: Random) -> Plan:
+    """An election, a reassignment, a drain and a shutdown each replace a leader whose followers
+    lack acknowledged records."""
+    moves = {
+        2.0: leads(2.0, _B),
+        5.0: [Fault(5.0, "reassign", second=_C, amount=0.3)],
+        10.0: [Fault(10.0, "terminate", _A, lasts_s=0.5)],
+        16.0: [Fault(16.0, "drain", _B, 1)],
+    }
+    faults = leads(7.5, _A) + leads(8.5, _A)
+    for (at, move), leader in zip(moves.items(), (_A, _B, _A, _B), strict=True):
+        lasts_s = random.uniform(0.8, 1.2)
+        followers = [broker for broker in _BROKERS if broker != leader]
+        faults += [link(at - 0.3, "cut_one_way", leader, one, lasts_s) for one in followers]
+        faults += move
+    return scene_plan(faults, replace(_HASTY, pause_s=0.05), lag_ms=10_000)
+
+
+def _trim_missed(random: Random) -> Plan:
+    """A deletes records while it is the only ISR member, and dies."""
+    trim = Fault(random.uniform(3.5, 4.0), "delete_records", amount=0.5)
+    return scene_plan([*_alone_in_sync(4.5), trim, Fault(5.0, "kill", _A, lasts_s=_FENCED_S)])
 
 
 def _leads_with_old_watermark(random: Random) -> Plan:
@@ -147,7 +171,7 @@ def _moved_unawares(random: Random) -> Plan:
     for at in (1.0, 6.0, 11.0):
         faults.append(Fault(at + random.uniform(0, 0.5), "reassign", lasts_s=2.5))
         faults += leads(at + 3.5, _A)
-    return scene_plan(faults, _STEADY, _STEADY)
+    return scene_plan(faults, _STEADY, _STEADY, hands_over=False)
 
 
 def _drained_unawares(random: Random) -> Plan:
@@ -335,6 +359,8 @@ SCENES: dict[str, Callable[[Random], Plan]] = {
         _classic_rebalances,
         _polling_rebalances,
         _rejected_batch_overtaken,
+        _planned_moves,
+        _trim_missed,
     )
 }
 

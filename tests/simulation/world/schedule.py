@@ -139,6 +139,7 @@ def _new_world(plan: Plan, *, restores: bool = False) -> World:
         backup=plan.backup,
         restores=restores,
         queues=plan.queue is not None,
+        hands_over=plan.hands_over,
     )
 
 

@@ -49,12 +49,16 @@ class World:
         backup: BackupPlan | None = None,
         restores: bool = False,
         queues: bool = False,
+        hands_over: bool = True,
     ) -> None:
         self.seed = seed
         # True if brokers and coordinators have a Kafka port.
         self.kafka = kafka
         # True if they serve queues.
         self.queues = queues
+        self.hands_over = hands_over
+        # The offsets below which a trim has succeeded, by topic and partition.
+        self.trimmed_below: dict[tuple[str, int], int] = {}
         self.loop = SimLoop()
         self.network = Network(self.loop, self.part_random("network"))
         self.faults_random = self.part_random("faults")

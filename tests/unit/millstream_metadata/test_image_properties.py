@@ -112,6 +112,8 @@ COMMANDS = {
     "reassign_partition": built(
         pb.ReassignPartition, **CHANGE, target_replica_ids=REPLICAS, min_isr=st.integers(0, 3)
     ),
+    "complete_handover": built(pb.CompleteHandover, **CHANGE, lagging_replica_ids=REPLICAS),
+    "record_trim": built(pb.RecordTrim, **CHANGE, start_offset=st.integers(0, 5)),
     "cancel_reassignment": built(pb.CancelReassignment, **CHANGE),
     "unregister_node": built(pb.UnregisterNode, **NODE_EVENT),
     "change_decommissioning": built(

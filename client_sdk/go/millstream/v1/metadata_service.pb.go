@@ -2966,7 +2966,9 @@ type ElectLeadersRequest struct {
 	// The type of the elections.
 	Kind ElectionKind `protobuf:"varint,2,opt,name=kind,proto3,enum=millstream.v1.ElectionKind" json:"kind,omitempty"`
 	// The partitions. Empty: all partitions that need this type of election.
-	Partitions    []*ElectionTarget `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions []*ElectionTarget `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// If true, the response names the replicas that would be elected, and nothing changes.
+	ValidateOnly  bool `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3022,6 +3024,13 @@ func (x *ElectLeadersRequest) GetPartitions() []*ElectionTarget {
 	return nil
 }
 
+func (x *ElectLeadersRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
 // A partition to elect a leader for.
 type ElectionTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3030,7 +3039,7 @@ type ElectionTarget struct {
 	// Partition number.
 	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	// For unclean elections only: node id of the replica to elect. It is required to elect a replica with a corrupt log, which then
-	// truncates its log at the start of the corruption. Unset: the replica with the longest known log.
+	// truncates its log at the start of the corruption. Unset: the available replica with the most complete log.
 	ReplicaId     *uint32 `protobuf:"varint,3,opt,name=replica_id,json=replicaId,proto3,oneof" json:"replica_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4446,14 +4455,15 @@ const file_millstream_v1_metadata_service_proto_rawDesc = "" +
 	"request_id\x18\x01 \x01(\v2\x18.millstream.v1.RequestIdR\trequestId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\rR\x06nodeId\"2\n" +
 	"\x16UnregisterNodeResponse\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\x04R\aversion\"\xbe\x01\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\"\xe3\x01\n" +
 	"\x13ElectLeadersRequest\x127\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\v2\x18.millstream.v1.RequestIdR\trequestId\x12/\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1b.millstream.v1.ElectionKindR\x04kind\x12=\n" +
 	"\n" +
 	"partitions\x18\x03 \x03(\v2\x1d.millstream.v1.ElectionTargetR\n" +
-	"partitions\"|\n" +
+	"partitions\x12#\n" +
+	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\"|\n" +
 	"\x0eElectionTarget\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\"\n" +

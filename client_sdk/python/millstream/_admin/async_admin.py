@@ -208,6 +208,8 @@ class AsyncAdmin:
         self,
         kind: str = "preferred",
         partitions: Mapping[TopicPartition, int | None] | Iterable[TopicPartition] | None = None,
+        *,
+        validate_only: bool = False,
     ) -> dict[TopicPartition, int]:
         """Elect leaders for partitions and return the leader of each.
 
@@ -215,11 +217,12 @@ class AsyncAdmin:
         election makes the first replica the leader if it is in the ISR. An "unclean" election
         applies to partitions without a leader. It elects the available replica with the longest
         log, which can lack acknowledged records. Pass a mapping to choose another replica.
+        With ``validate_only``, the call only returns the replicas that would be elected.
 
         Raises EligibleLeadersNotAvailableError, or ElectionNotNeededError for an unclean election
         of a partition that has a leader.
         """
-        return await _replicas.elect_leaders(self._operation(), kind, partitions)
+        return await _replicas.elect_leaders(self._operation(), kind, partitions, validate_only)
 
     async def alter_partition_reassignments(
         self,

@@ -1,40 +1,35 @@
-"""Finds the replica that an unclean election should make the leader.
+"""Chooses the leaders of unclean elections for servers up to release 0.5.0.
 
-The controller does not know the logs of replicas that have left the ISR, and could choose an empty
-replica. The client therefore asks the brokers, and names the replica with the longest log.
+Their controllers do not compare logs, and could choose an empty replica. The client therefore asks
+the brokers, and names the replica with the longest log.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 
 from millstream._admin.cluster import describe_cluster
 from millstream._admin.log_dirs import describe_log_dirs
 from millstream._admin.operation import Operation
-from millstream._admin.topics import describe_topics
+from millstream._admin.topics import list_topics
 from millstream._admin.types import LogDirPartitionInfo
-from millstream._client.cluster import PartitionInfo, TopicInfo
 from millstream._client.offsets import TopicPartition
 
 
-def leaderless_partitions(topics: Iterable[TopicInfo]) -> dict[TopicPartition, PartitionInfo]:
-    """Return the partitions of these topics that have no leader."""
-    return {
-        TopicPartition(topic.name, partition.partition): partition
-        for topic in topics
-        for partition in topic.partitions
-        if partition.leader_id is None
-    }
-
-
 async def find_longest_logs(
-    operation: Operation, wanted: Collection[TopicPartition]
+    operation: Operation, wanted: Collection[TopicPartition] | None
 ) -> dict[TopicPartition, int]:
-    """Return the available broker with the longest intact log of each leaderless partition.
+    """Return the available broker with the longest intact log of each leaderless partition. None
+    selects all partitions.
 
     The call fails if a live broker does not respond, because its log could be the longest.
     """
-    names = sorted({tp.topic for tp in wanted})
-    leaderless = leaderless_partitions(await describe_topics(operation, names))
-    partitions = {tp: info for tp, info in leaderless.items() if tp in wanted}
+    partitions = {
+        TopicPartition(topic.name, info.partition): info
+        for topic in await list_topics(operation, include_internal=True)
+        for info in topic.partitions
+        if info.leader_id is None
+        and (wanted is None or TopicPartition(topic.name, info.partition) in wanted)
+    }
+    names = sorted({tp.topic for tp in partitions})
     if not partitions:
         return {}
     replica_ids = {node_id for info in partitions.values() for node_id in info.replica_ids}

@@ -1,15 +1,23 @@
 """Admin operations on replicas: leader elections and partition reassignments."""
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from millstream._admin.longest_logs import find_longest_logs, leaderless_partitions
+from millstream._admin.cluster import describe_cluster
+from millstream._admin.longest_logs import find_longest_logs
 from millstream._admin.operation import Operation, raise_failures
+from millstream._admin.quorum import describe_quorum
 from millstream._admin.topics import LINEARIZABLE, list_topics, resolve
 from millstream._admin.types import PartitionReassignments, ReassignmentInfo
 from millstream._client import methods
 from millstream._client.offsets import TopicPartition
-from millstream._errors import ElectionNotNeededError, InvalidRequestError, MillstreamError
+from millstream._errors import (
+    ElectionNotNeededError,
+    InvalidRequestError,
+    MillstreamError,
+    UnsupportedError,
+)
 from millstream._errors.status import from_reason
 from millstream.v1 import errors_pb2
 from millstream.v1 import metadata_service_pb2 as pb
@@ -18,6 +26,8 @@ _KINDS = {"preferred": pb.ELECTION_KIND_PREFERRED, "unclean": pb.ELECTION_KIND_U
 # The maximum number of partitions in one request.
 _PARTITIONS_PER_CALL = 1_000
 _PAGE_SIZE = 1_000
+# From this release on, controllers compare logs and can validate elections.
+_COMPARING_RELEASE = (0, 6)
 
 Targets = Mapping[TopicPartition, "Sequence[int] | int | None"]
 
@@ -26,29 +36,45 @@ async def elect_leaders(
     operation: Operation,
     kind: str,
     partitions: Mapping[TopicPartition, int | None] | Iterable[TopicPartition] | None,
+    validate_only: bool,
 ) -> dict[TopicPartition, int]:
     """Elect leaders for the given partitions, or for all that need one, and return the leaders."""
     if kind not in _KINDS:
         raise InvalidRequestError(f"kind {kind!r} is neither preferred nor unclean")
+    is_older = (kind == "unclean" or validate_only) and await _has_older_nodes(operation)
+    if is_older and validate_only:
+        # The oldest releases would ignore the field, and hold the election.
+        raise UnsupportedError("validating an election needs release 0.6.0 or later on all nodes")
+    request = pb.ElectLeadersRequest(kind=_KINDS[kind], validate_only=validate_only)
     if partitions is None:
-        return await _elect_all(operation, kind)
+        elected = await _elect_longest_logs(operation, request) if is_older else {}
+        return elected | await _elect_all(operation, request)
     chosen = partitions if isinstance(partitions, Mapping) else dict.fromkeys(partitions)
-    ids = await _topic_ids(operation, chosen)
-    if kind == "unclean":
+    if is_older:
         undecided = {tp for tp, replica_id in chosen.items() if replica_id is None}
         chosen = {**chosen, **await find_longest_logs(operation, undecided)}
-    elected, failures = await _elect_chosen(operation, kind, chosen, ids)
+    elected, failures = await _elect_chosen(operation, request, chosen)
     raise_failures(failures)
     return elected
 
 
+async def _has_older_nodes(operation: Operation) -> bool:
+    """Return True if a running node may have a release before ``_COMPARING_RELEASE``."""
+    nodes = (await describe_cluster(operation)).nodes
+    voters = (await describe_quorum(operation)).nodes
+    versions = [node.version for node in nodes if node.version and not node.fenced]
+    versions += [voter.version for voter in voters if voter.version]
+    releases = [tuple(map(int, re.findall(r"\d+", version)[:2])) for version in versions]
+    return min(releases, default=()) < _COMPARING_RELEASE
+
+
 async def _elect_chosen(
     operation: Operation,
-    kind: str,
+    request: pb.ElectLeadersRequest,
     chosen: Mapping[TopicPartition, int | None],
-    ids: Mapping[str, bytes],
 ) -> tuple[dict[TopicPartition, int], dict[TopicPartition, MillstreamError]]:
     """Return the elected leaders, and the errors of the other partitions."""
+    ids = await _topic_ids(operation, chosen)
     elected: dict[TopicPartition, int] = {}
     failures: dict[TopicPartition, MillstreamError] = {}
     for batch in _batches(list(chosen.items())):
@@ -56,11 +82,12 @@ async def _elect_chosen(
             pb.ElectionTarget(topic_id=ids[tp.topic], partition=tp.partition, replica_id=replica_id)
             for tp, replica_id in batch
         ]
-        response = await _elect(operation, kind, targets)
+        response = await _elect(operation, request, targets)
         for (tp, _), result in zip(batch, response.results, strict=True):
             # It counts as a success if the preferred replica is already the leader.
             done = (
-                kind == "preferred" and result.error == errors_pb2.ERROR_REASON_ELECTION_NOT_NEEDED
+                request.kind == pb.ELECTION_KIND_PREFERRED
+                and result.error == errors_pb2.ERROR_REASON_ELECTION_NOT_NEEDED
             )
             if result.error and not done:
                 failures[tp] = from_reason(result.error, result.message, result.retry)
@@ -69,11 +96,13 @@ async def _elect_chosen(
     return elected, failures
 
 
-async def _elect_all(operation: Operation, kind: str) -> dict[TopicPartition, int]:
-    elected = await _elect_longest_logs(operation) if kind == "unclean" else {}
+async def _elect_all(
+    operation: Operation, request: pb.ElectLeadersRequest
+) -> dict[TopicPartition, int]:
+    elected: dict[TopicPartition, int] = {}
     names: dict[bytes, str] = {}
     while True:
-        response = await _elect(operation, kind, [])
+        response = await _elect(operation, request, [])
         if not {result.topic_id for result in response.results} <= names.keys():
             topics = await list_topics(operation, include_internal=True)
             names = {topic.topic_id: topic.name for topic in topics}
@@ -86,12 +115,12 @@ async def _elect_all(operation: Operation, kind: str) -> dict[TopicPartition, in
             return elected
 
 
-async def _elect_longest_logs(operation: Operation) -> dict[TopicPartition, int]:
+async def _elect_longest_logs(
+    operation: Operation, request: pb.ElectLeadersRequest
+) -> dict[TopicPartition, int]:
     """Give all leaderless partitions to their longest logs, unless they find a leader meanwhile."""
-    topics = await list_topics(operation, include_internal=True)
-    longest = await find_longest_logs(operation, leaderless_partitions(topics))
-    ids = {topic.name: topic.topic_id for topic in topics}
-    elected, failures = await _elect_chosen(operation, "unclean", longest, ids)
+    longest = await find_longest_logs(operation, None)
+    elected, failures = await _elect_chosen(operation, request, longest)
     raise_failures(
         {
             tp: error
@@ -103,12 +132,15 @@ async def _elect_longest_logs(operation: Operation) -> dict[TopicPartition, int]
 
 
 async def _elect(
-    operation: Operation, kind: str, targets: list[pb.ElectionTarget]
+    operation: Operation, request: pb.ElectLeadersRequest, targets: list[pb.ElectionTarget]
 ) -> pb.ElectLeadersResponse:
     return await operation.write(
         methods.ELECT_LEADERS,
         lambda request_id: pb.ElectLeadersRequest(
-            request_id=request_id, kind=_KINDS[kind], partitions=targets
+            request_id=request_id,
+            kind=request.kind,
+            partitions=targets,
+            validate_only=request.validate_only,
         ),
     )
 

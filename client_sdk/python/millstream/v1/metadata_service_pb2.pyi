@@ -1577,8 +1577,11 @@ class ElectLeadersRequest(_message.Message):
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     KIND_FIELD_NUMBER: _builtins.int
     PARTITIONS_FIELD_NUMBER: _builtins.int
+    VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
     kind: Global___ElectionKind.ValueType
     """The type of the elections."""
+    validate_only: _builtins.bool
+    """If true, the response names the replicas that would be elected, and nothing changes."""
     @_builtins.property
     def request_id(self) -> Global___RequestId:
         """Identifies the request across retries."""
@@ -1593,10 +1596,11 @@ class ElectLeadersRequest(_message.Message):
         request_id: Global___RequestId | None = ...,
         kind: Global___ElectionKind.ValueType = ...,
         partitions: _abc.Iterable[Global___ElectionTarget] | None = ...,
+        validate_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["request_id", b"request_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "partitions", b"partitions", "request_id", b"request_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "partitions", b"partitions", "request_id", b"request_id", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1617,7 +1621,7 @@ class ElectionTarget(_message.Message):
     """Partition number."""
     replica_id: _builtins.int
     """For unclean elections only: node id of the replica to elect. It is required to elect a replica with a corrupt log, which then
-    truncates its log at the start of the corruption. Unset: the replica with the longest known log.
+    truncates its log at the start of the corruption. Unset: the available replica with the most complete log.
     """
     def __init__(
         self,

@@ -478,6 +478,8 @@ class ExecuteRequest(_message.Message):
     CREATE_RESTORED_TOPIC_FIELD_NUMBER: _builtins.int
     IMPORT_BACKUP_FIELD_NUMBER: _builtins.int
     ENSURE_SHARE_GROUPS_TOPIC_FIELD_NUMBER: _builtins.int
+    REPORT_HANDOVERS_FIELD_NUMBER: _builtins.int
+    REPORT_TRIMS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def open_request_session(self) -> _metadata_service_pb2.OpenRequestSessionRequest:
         """See `millstream.v1.MetadataService`."""
@@ -606,6 +608,14 @@ class ExecuteRequest(_message.Message):
     def ensure_share_groups_topic(self) -> Global___EnsureShareGroupsTopic:
         """Creates `__share_group_state` unless it exists."""
 
+    @_builtins.property
+    def report_handovers(self) -> Global___ReportHandovers:
+        """See `ReportHandovers`. The response is `altered_partitions`."""
+
+    @_builtins.property
+    def report_trims(self) -> Global___ReportTrims:
+        """See `ReportTrims`. The response is `altered_partitions`."""
+
     def __init__(
         self,
         *,
@@ -641,12 +651,14 @@ class ExecuteRequest(_message.Message):
         create_restored_topic: Global___CreateRestoredTopic | None = ...,
         import_backup: Global___ImportBackup | None = ...,
         ensure_share_groups_topic: Global___EnsureShareGroupsTopic | None = ...,
+        report_handovers: Global___ReportHandovers | None = ...,
+        report_trims: Global___ReportTrims | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "change_backups", b"change_backups", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_restored_topic", b"create_restored_topic", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_erasures_topic", b"ensure_erasures_topic", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_share_groups_topic", b"ensure_share_groups_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "import_backup", b"import_backup", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "change_backups", b"change_backups", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_restored_topic", b"create_restored_topic", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_erasures_topic", b"ensure_erasures_topic", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_share_groups_topic", b"ensure_share_groups_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "import_backup", b"import_backup", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_handovers", b"report_handovers", "report_recovered_logs", b"report_recovered_logs", "report_trims", b"report_trims", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "change_backups", b"change_backups", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_restored_topic", b"create_restored_topic", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_erasures_topic", b"ensure_erasures_topic", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_share_groups_topic", b"ensure_share_groups_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "import_backup", b"import_backup", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "change_backups", b"change_backups", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_restored_topic", b"create_restored_topic", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_erasures_topic", b"ensure_erasures_topic", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_share_groups_topic", b"ensure_share_groups_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "import_backup", b"import_backup", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_handovers", b"report_handovers", "report_recovered_logs", b"report_recovered_logs", "report_trims", b"report_trims", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "ensure_transactions_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "create_assigned_topic", "create_assigned_partitions", "alter_security", "open_owned_session", "confirm_retention", "accept_clock", "alter_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics", "change_backups", "ensure_erasures_topic", "create_restored_topic", "import_backup", "ensure_share_groups_topic"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "ensure_transactions_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "create_assigned_topic", "create_assigned_partitions", "alter_security", "open_owned_session", "confirm_retention", "accept_clock", "alter_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics", "change_backups", "ensure_erasures_topic", "create_restored_topic", "import_backup", "ensure_share_groups_topic", "report_handovers", "report_trims"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -1022,6 +1034,144 @@ class InSyncProposal(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___InSyncProposal: _TypeAlias = InSyncProposal  # noqa: Y015
+
+@_typing.final
+class ReportHandovers(_message.Message):
+    """A leader reports the partitions whose leadership may move now."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    NODE_EPOCH_FIELD_NUMBER: _builtins.int
+    HANDOVERS_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.int
+    """Id of the sending node."""
+    node_epoch: _builtins.int
+    """Node epoch of the sending node."""
+    @_builtins.property
+    def handovers(self) -> _containers.RepeatedCompositeFieldContainer[Global___HandoverReport]:
+        """The reports, at most one per partition."""
+
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.int = ...,
+        node_epoch: _builtins.int = ...,
+        handovers: _abc.Iterable[Global___HandoverReport] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["handovers", b"handovers", "node_epoch", b"node_epoch", "node_id", b"node_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReportHandovers: _TypeAlias = ReportHandovers  # noqa: Y015
+
+@_typing.final
+class HandoverReport(_message.Message):
+    """The leader of a partition accepts no more writes, and has waited for its followers."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    PARTITION_FIELD_NUMBER: _builtins.int
+    LEADER_EPOCH_FIELD_NUMBER: _builtins.int
+    PARTITION_EPOCH_FIELD_NUMBER: _builtins.int
+    LAGGING_REPLICA_IDS_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    """Id of the topic."""
+    partition: _builtins.int
+    """Partition number."""
+    leader_epoch: _builtins.int
+    """The sender's leader epoch."""
+    partition_epoch: _builtins.int
+    """Partition epoch that the report is based on."""
+    @_builtins.property
+    def lagging_replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """Node ids of the replicas that did not catch up in time."""
+
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        partition: _builtins.int = ...,
+        leader_epoch: _builtins.int = ...,
+        partition_epoch: _builtins.int = ...,
+        lagging_replica_ids: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["lagging_replica_ids", b"lagging_replica_ids", "leader_epoch", b"leader_epoch", "partition", b"partition", "partition_epoch", b"partition_epoch", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HandoverReport: _TypeAlias = HandoverReport  # noqa: Y015
+
+@_typing.final
+class ReportTrims(_message.Message):
+    """A leader reports trims that a replica has missed."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    NODE_EPOCH_FIELD_NUMBER: _builtins.int
+    TRIMS_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.int
+    """Id of the sending node."""
+    node_epoch: _builtins.int
+    """Node epoch of the sending node."""
+    @_builtins.property
+    def trims(self) -> _containers.RepeatedCompositeFieldContainer[Global___TrimReport]:
+        """The reports, at most one per partition."""
+
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.int = ...,
+        node_epoch: _builtins.int = ...,
+        trims: _abc.Iterable[Global___TrimReport] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_epoch", b"node_epoch", "node_id", b"node_id", "trims", b"trims"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReportTrims: _TypeAlias = ReportTrims  # noqa: Y015
+
+@_typing.final
+class TrimReport(_message.Message):
+    """The leader of a partition has deleted the records below an offset."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    PARTITION_FIELD_NUMBER: _builtins.int
+    LEADER_EPOCH_FIELD_NUMBER: _builtins.int
+    START_OFFSET_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    """Id of the topic."""
+    partition: _builtins.int
+    """Partition number."""
+    leader_epoch: _builtins.int
+    """The sender's leader epoch."""
+    start_offset: _builtins.int
+    """The log start offset after the trim."""
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        partition: _builtins.int = ...,
+        leader_epoch: _builtins.int = ...,
+        start_offset: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["leader_epoch", b"leader_epoch", "partition", b"partition", "start_offset", b"start_offset", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TrimReport: _TypeAlias = TrimReport  # noqa: Y015
 
 @_typing.final
 class InSyncMember(_message.Message):

@@ -152,6 +152,8 @@ class MetadataCommand(_message.Message):
     CHANGE_BACKUPS_FIELD_NUMBER: _builtins.int
     ATTACH_SOURCES_FIELD_NUMBER: _builtins.int
     SET_NODE_LOG_TOPICS_FIELD_NUMBER: _builtins.int
+    COMPLETE_HANDOVER_FIELD_NUMBER: _builtins.int
+    RECORD_TRIM_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def controller_elected(self) -> Global___ControllerElected:
         """See `ControllerElected`."""
@@ -292,6 +294,14 @@ class MetadataCommand(_message.Message):
     def set_node_log_topics(self) -> Global___SetNodeLogTopics:
         """See `SetNodeLogTopics`."""
 
+    @_builtins.property
+    def complete_handover(self) -> Global___CompleteHandover:
+        """See `CompleteHandover`."""
+
+    @_builtins.property
+    def record_trim(self) -> Global___RecordTrim:
+        """See `RecordTrim`."""
+
     def __init__(
         self,
         *,
@@ -330,12 +340,14 @@ class MetadataCommand(_message.Message):
         change_backups: _backup_metadata_pb2.ChangeBackups | None = ...,
         attach_sources: _backup_metadata_pb2.AttachSources | None = ...,
         set_node_log_topics: Global___SetNodeLogTopics | None = ...,
+        complete_handover: Global___CompleteHandover | None = ...,
+        record_trim: Global___RecordTrim | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "attach_sources", b"attach_sources", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_backups", b"change_backups", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_clock", b"set_clock", "set_node_listeners", b"set_node_listeners", "set_node_log_topics", b"set_node_log_topics", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "attach_sources", b"attach_sources", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_backups", b"change_backups", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "complete_handover", b"complete_handover", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "record_trim", b"record_trim", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_clock", b"set_clock", "set_node_listeners", b"set_node_listeners", "set_node_log_topics", b"set_node_log_topics", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "attach_sources", b"attach_sources", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_backups", b"change_backups", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_clock", b"set_clock", "set_node_listeners", b"set_node_listeners", "set_node_log_topics", b"set_node_log_topics", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "attach_sources", b"attach_sources", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_backups", b"change_backups", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "complete_handover", b"complete_handover", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "record_trim", b"record_trim", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_clock", b"set_clock", "set_node_listeners", b"set_node_listeners", "set_node_log_topics", b"set_node_log_topics", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle", "raise_metadata_version", "change_security", "set_node_listeners", "report_retention", "confirm_retention", "set_clock", "change_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics", "change_backups", "attach_sources", "set_node_log_topics"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle", "raise_metadata_version", "change_security", "set_node_listeners", "report_retention", "confirm_retention", "set_clock", "change_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics", "change_backups", "attach_sources", "set_node_log_topics", "complete_handover", "record_trim"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -1094,6 +1106,76 @@ class ElectLeader(_message.Message):
 Global___ElectLeader: _TypeAlias = ElectLeader  # noqa: Y015
 
 @_typing.final
+class CompleteHandover(_message.Message):
+    """Ends a handover, and moves the leadership. It needs metadata version 16."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    PARTITION_FIELD_NUMBER: _builtins.int
+    EXPECTED_PARTITION_EPOCH_FIELD_NUMBER: _builtins.int
+    LAGGING_REPLICA_IDS_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    """Id of the topic."""
+    partition: _builtins.int
+    """Partition number."""
+    expected_partition_epoch: _builtins.int
+    """Partition epoch at the time of the decision. The command is rejected if it has changed."""
+    @_builtins.property
+    def lagging_replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """Node ids of the replicas that did not catch up in time."""
+
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        partition: _builtins.int = ...,
+        expected_partition_epoch: _builtins.int = ...,
+        lagging_replica_ids: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expected_partition_epoch", b"expected_partition_epoch", "lagging_replica_ids", b"lagging_replica_ids", "partition", b"partition", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CompleteHandover: _TypeAlias = CompleteHandover  # noqa: Y015
+
+@_typing.final
+class RecordTrim(_message.Message):
+    """Stores a trim of the current leader that a replica has missed. It needs metadata version 16."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    PARTITION_FIELD_NUMBER: _builtins.int
+    EXPECTED_PARTITION_EPOCH_FIELD_NUMBER: _builtins.int
+    START_OFFSET_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    """Id of the topic."""
+    partition: _builtins.int
+    """Partition number."""
+    expected_partition_epoch: _builtins.int
+    """Partition epoch at the time of the decision. The command is rejected if it has changed."""
+    start_offset: _builtins.int
+    """The log start offset after the trim."""
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        partition: _builtins.int = ...,
+        expected_partition_epoch: _builtins.int = ...,
+        start_offset: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expected_partition_epoch", b"expected_partition_epoch", "partition", b"partition", "start_offset", b"start_offset", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RecordTrim: _TypeAlias = RecordTrim  # noqa: Y015
+
+@_typing.final
 class ReassignPartition(_message.Message):
     """Starts a reassignment. The new replicas are added first, and the old ones are removed once all target replicas are in the ISR."""
 
@@ -1760,6 +1842,8 @@ class PartitionRecord(_message.Message):
     TARGET_REPLICA_IDS_FIELD_NUMBER: _builtins.int
     TARGET_MIN_ISR_FIELD_NUMBER: _builtins.int
     POSSIBLE_LOSS_FIELD_NUMBER: _builtins.int
+    HANDOVER_SUCCESSOR_ID_FIELD_NUMBER: _builtins.int
+    TRIM_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """Number."""
     leader_id: _builtins.int
@@ -1782,6 +1866,8 @@ class PartitionRecord(_message.Message):
     """True if acknowledged records may be missing from the log of a recovering leader, or of the next leader that is elected from the
     last known ELR.
     """
+    handover_successor_id: _builtins.int
+    """Set while the leader hands the partition over: node id of the successor, or zero if no election has named one."""
     @_builtins.property
     def replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Node ids of the replicas."""
@@ -1816,6 +1902,10 @@ class PartitionRecord(_message.Message):
     def target_replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Node ids of the target replicas. Empty: there is no reassignment."""
 
+    @_builtins.property
+    def trim(self) -> Global___TrimRecord:
+        """The last trim that a replica missed. Unset: none."""
+
     def __init__(
         self,
         *,
@@ -1837,14 +1927,44 @@ class PartitionRecord(_message.Message):
         target_replica_ids: _abc.Iterable[_builtins.int] | None = ...,
         target_min_isr: _builtins.int = ...,
         possible_loss: _builtins.bool = ...,
+        handover_successor_id: _builtins.int | None = ...,
+        trim: Global___TrimRecord | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_handover_successor_id", b"_handover_successor_id", "handover_successor_id", b"handover_successor_id", "trim", b"trim"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_handover_successor_id", b"_handover_successor_id", "adding_replica_ids", b"adding_replica_ids", "damaged_replica_ids", b"damaged_replica_ids", "eligible_leader_replica_ids", b"eligible_leader_replica_ids", "fsync_after_node_epoch", b"fsync_after_node_epoch", "handover_successor_id", b"handover_successor_id", "in_sync_replica_ids", b"in_sync_replica_ids", "last_known_eligible_leader_ids", b"last_known_eligible_leader_ids", "leader_epoch", b"leader_epoch", "leader_id", b"leader_id", "min_isr", b"min_isr", "number", b"number", "page_cache", b"page_cache", "partition_epoch", b"partition_epoch", "possible_loss", b"possible_loss", "recovered_logs", b"recovered_logs", "recovering", b"recovering", "replica_ids", b"replica_ids", "target_min_isr", b"target_min_isr", "target_replica_ids", b"target_replica_ids", "trim", b"trim"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__handover_successor_id: _TypeAlias = _typing.Literal["handover_successor_id"]  # noqa: Y015
+    _WhichOneofArgType__handover_successor_id: _TypeAlias = _typing.Literal["_handover_successor_id", b"_handover_successor_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__handover_successor_id) -> _WhichOneofReturnType__handover_successor_id | None: ...
+
+Global___PartitionRecord: _TypeAlias = PartitionRecord  # noqa: Y015
+
+@_typing.final
+class TrimRecord(_message.Message):
+    """A deletion of records that every later leader of a partition must repeat."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LEADER_EPOCH_FIELD_NUMBER: _builtins.int
+    START_OFFSET_FIELD_NUMBER: _builtins.int
+    leader_epoch: _builtins.int
+    """The leader epoch in which the records were deleted. Records of later epochs are not affected."""
+    start_offset: _builtins.int
+    """The log start offset after the deletion."""
+    def __init__(
+        self,
+        *,
+        leader_epoch: _builtins.int = ...,
+        start_offset: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["adding_replica_ids", b"adding_replica_ids", "damaged_replica_ids", b"damaged_replica_ids", "eligible_leader_replica_ids", b"eligible_leader_replica_ids", "fsync_after_node_epoch", b"fsync_after_node_epoch", "in_sync_replica_ids", b"in_sync_replica_ids", "last_known_eligible_leader_ids", b"last_known_eligible_leader_ids", "leader_epoch", b"leader_epoch", "leader_id", b"leader_id", "min_isr", b"min_isr", "number", b"number", "page_cache", b"page_cache", "partition_epoch", b"partition_epoch", "possible_loss", b"possible_loss", "recovered_logs", b"recovered_logs", "recovering", b"recovering", "replica_ids", b"replica_ids", "target_min_isr", b"target_min_isr", "target_replica_ids", b"target_replica_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["leader_epoch", b"leader_epoch", "start_offset", b"start_offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___PartitionRecord: _TypeAlias = PartitionRecord  # noqa: Y015
+Global___TrimRecord: _TypeAlias = TrimRecord  # noqa: Y015
 
 @_typing.final
 class RecoveredLogRecord(_message.Message):

@@ -21,7 +21,8 @@ async def describe_log_dirs(
         if (wanted and name not in wanted) or not access.permits(TOPIC, name):
             continue
         reason = str(log.failure) if log.failure is not None else ""
-        if (topic_id, number) not in replicas.by_key and not reason:
+        state = image.partition(topic_id, number)
+        if not reason and (state is None or context.node_id not in state.replicas):
             reason = "the metadata does not assign this log to this broker; it is kept, not served"
         partitions.append(
             pb.LogDirPartition(

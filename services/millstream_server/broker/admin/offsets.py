@@ -7,6 +7,7 @@ from typing import Any
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.admin.missed_trims import MissedTrims
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
 from millstream_server.broker.replicas.context import BrokerContext
@@ -40,6 +41,7 @@ class Offsets:
         self._reader = replicas.reader
         self._routing = routing
         self._peers = peers
+        self._missed_trims = MissedTrims(replicas.context)
 
     # ListOffsets
 
@@ -181,6 +183,7 @@ class Offsets:
                 Reason.OFFSET_OUT_OF_RANGE, f"offset {before} is beyond the high watermark {latest}"
             )
         start = await self.delete_in_isr(replica, before)
+        await self._missed_trims.store_if_missed(replica.state, start)
         return pb.RecordDeletionResult(
             topic=topic.name, partition=deletion.partition, log_start_offset=start
         )

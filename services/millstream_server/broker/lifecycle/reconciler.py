@@ -24,10 +24,12 @@ from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image, PartitionState, TopicState
 from millstream_metadata.topics.topic_config import TopicSettings, settings
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.admin.missed_trims import repeat_trim
 from millstream_server.broker.lifecycle.log_reports import Damage, LogEnd, LogReports
 from millstream_server.broker.lifecycle.log_settings import fitted_to_disk, log_config
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.replicas.writer_jobs import run_on_writer
 from millstream_server.broker.replication.followed_partitions import FollowedPartitions
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.broker.state.partition import Partition, Role
@@ -441,6 +443,8 @@ class Reconciler:
         log = replica.log
         self._followed.leave((own.topic_id, own.number))
         replica.deliver(own.elect(state, log.end_offset, log.synced_end_offset))
+        if state.trim is not None and state.trim.start_offset > log.start_offset:
+            await run_on_writer(self._context.writer, log, partial(repeat_trim, log, state.trim))
         begun: asyncio.Future[tuple[int | None, StorageError | None]] = (
             asyncio.get_running_loop().create_future()
         )

@@ -148,6 +148,10 @@ class Replica:
             context.check_session()
         elif context.expiry.stalled:
             context.expiry.check(self)
+        # Without a controller, the handover cannot end. Only acks=all is accepted then, and a
+        # change of leader loses no such record.
+        if state.handing_over and (not append.acks_all or context.cluster.in_session()):
+            raise ServiceError(Reason.NOT_LEADER, "the leadership is moving to another broker")
         if state.waiting >= context.config.waiters_max:
             raise ServiceError(
                 Reason.THROTTLED,

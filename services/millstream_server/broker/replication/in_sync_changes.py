@@ -92,7 +92,9 @@ def _stays(
     lag_ms = partition.lag_ms(node_id, now_ms)
     if not _has_reported(partition, node_id):
         return lag_ms <= max(lag_ms_max, brokers.session_ms.get(node_id, 0))
-    return lag_ms <= lag_ms_max and node_id not in brokers.draining
+    # If the whole cluster stops, a draining follower may be the next leader after the restart.
+    is_released = node_id in brokers.draining and not partition.handing_over
+    return lag_ms <= lag_ms_max and not is_released
 
 
 def _has_reported(partition: Partition, node_id: int) -> bool:

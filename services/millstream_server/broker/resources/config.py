@@ -114,6 +114,9 @@ class BrokerConfig(Struct, frozen=True):
     # was rejected or whose outcome is unknown.
     in_sync_timeout_ms: int = 5_000
     in_sync_retry_ms: int = 500
+    # How long a leader waits for its followers in a handover. By default, a frozen follower is
+    # fenced before then, and a `Publish` waits longer for the next leader.
+    handover_wait_ms: int = 4_000
     # Maximum log files that stay open between appends.
     log_files_open_max: int = 1_000
     # Threads for cold reads and for offset lookups by timestamp.

@@ -79,6 +79,8 @@ class Partition:
         # True if the leader was elected although it may lack records (invariant 7, unclean
         # restarts).
         self.recovering = False
+        # True while the leader waits for its followers before a planned move.
+        self.handing_over = False
         self.end_offset = 0
         self.written_end_offset = 0
         self.synced_end_offset = 0
@@ -198,6 +200,7 @@ class Partition:
         self.target = frozenset(state.target)
         self.target_in_sync_min = state.target_in_sync_min
         self.recovering = state.recovering
+        self.handing_over = state.handover is not None
         self.fsync = state.flush_mode == FLUSH_FSYNC
         self.followers.count_synced(self.fsync)
 
@@ -394,6 +397,13 @@ class Partition:
         """Propose a new ISR. Return the partition epoch for the request (invariant 4, ISR
         changes)."""
         return self.in_sync.propose(members)
+
+    def lagging(self, node_ids: Iterable[int]) -> list[int]:
+        """Return those of these ISR and ELR members that may lack some of this leader's records."""
+        if self.high_watermark >= self.end_offset:
+            return []
+        ends = self.followers.ends
+        return [node_id for node_id in node_ids if ends.get(node_id, NO_END) < self.end_offset]
 
     def lag_records(self, node_id: int) -> int:
         """Return how many records a replica is behind the log end offset, by its last report."""

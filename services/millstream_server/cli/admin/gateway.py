@@ -61,7 +61,11 @@ def decommission_broker(admin: "Admin", node_id: int, *, cancel: bool) -> int:
 
 
 def elect_leaders(
-    admin: "Admin", kind: str, partition_ids: Mapping[PartitionId, int | None] | None
+    admin: "Admin",
+    kind: str,
+    partition_ids: Mapping[PartitionId, int | None] | None,
+    *,
+    validate_only: bool = False,
 ) -> list[dict[str, Any]]:
     """Elect leaders for these partitions, or for all that need one. Returns the new leaders."""
     from millstream import TopicPartition
@@ -72,7 +76,7 @@ def elect_leaders(
             TopicPartition(*partition_id): replica
             for partition_id, replica in partition_ids.items()
         }
-    elected = admin.elect_leaders(kind, wanted)
+    elected = admin.elect_leaders(kind, wanted, validate_only=validate_only)
     return [
         {"topic": partition.topic, "partition": partition.partition, "leaderId": leader_id}
         for partition, leader_id in elected.items()

@@ -20,6 +20,7 @@ from millstream_server.cluster.node_retention import NodeRetention
 from millstream_server.cluster.session.controller_client import ControllerClient
 from millstream_server.cluster.session.followed_image import FollowedImage
 from millstream_server.cluster.session.image_follower import ImageFollower
+from millstream_server.cluster.session.leader_moves import await_leader_moves
 from millstream_server.cluster.session.metadata_channels import MetadataChannels
 from millstream_server.cluster.session.node_session import NodeSessionClient
 from millstream_server.cluster.session.partition_quota import within_quota
@@ -136,8 +137,15 @@ class ClusterView:
         the caller's quota. Raises ServiceError."""
         execute = partial(self._requests.execute, request, self._timeout_ms(timeout_ms), caller)
         if caller is None or not caller.account.limited:
-            return await execute()
-        return await within_quota(request, caller, self.image, execute, self.wait_for_version)
+            response = await execute()
+        else:
+            response = await within_quota(
+                request, caller, self.image, execute, self.wait_for_version
+            )
+        await await_leader_moves(
+            request, response, partial(self.wait_for_version, timeout_ms=timeout_ms)
+        )
+        return response
 
     async def read_barrier(self, *, timeout_ms: int | None = None) -> Image:
         """Return an image with every write that was acknowledged before this call. Raises

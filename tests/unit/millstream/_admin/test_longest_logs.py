@@ -1,4 +1,4 @@
-"""The replica that the admin clients name in an unclean election."""
+"""The replica that the admin clients name in an unclean election of an older server."""
 
 import pytest
 
@@ -26,7 +26,7 @@ class FakeOperation:
         if method is methods.DESCRIBE_CLUSTER:
             return metadata.DescribeClusterResponse(nodes=self.nodes.values())
         topic = metadata.Topic(name="orders", partitions=[self.partition])
-        return metadata.DescribeTopicsResponse(topics=[topic])
+        return metadata.ListTopicsResponse(topics=[topic])
 
     async def call_node(self, node, method, request):
         if node.node_id not in self.log_dirs:

@@ -10,8 +10,10 @@ from millstream_metadata.decisions.elections import (
     ELECTIONS_MAX,
     balancing,
     impaired_leader_elections,
+    logs_to_compare,
     unbalanced,
 )
+from millstream_metadata.decisions.replica_logs import LogExtent, ReplicaLogs
 from millstream_metadata.delta import CLEAN, PREFERRED, RECOVERED, UNCLEAN, LossyElection
 from millstream_metadata.image import Image, PartitionState
 from millstream_metadata.topics.stored_configs import TIERED
@@ -162,29 +164,58 @@ def test_after_an_unclean_election_only_the_leader_has_a_place() -> None:
     assert partition(image).elr == ()
 
 
-def test_unless_one_is_named_the_first_available_replica_is_elected() -> None:
-    image, reply = execute(lost(), elect("UNCLEAN"))
-    assert [one.leader_id for one in reply.elect_leaders.results] == [2]
-    assert partition(image).leader_id == 2
-
-
-def test_unless_one_is_named_the_longest_known_log_is_elected() -> None:
-    image = fenced(cluster((1, 2, 3), min_isr=2, flush_mode="page_cache"), 1, 2, 3)
-    for node_id in (2, 3):
-        known = image.nodes[node_id].epoch
-        image = images.after(image, images.register(node_id, incarnation=5, previous_epoch=known))
-        image = unfenced(image, node_id)
-    note = command_pb.NoteRecoveredLog(
-        topic_id=TOPIC,
-        expected_partition_epoch=partition(image).partition_epoch,
-        replica=command_pb.ReplicaRegistration(node_id=3, node_epoch=image.nodes[3].epoch),
-        synced_end_offset=1,
+def reported(image: Image, *extents: tuple[int | None, int] | None) -> ReplicaLogs:
+    """The logs of partition 0 on brokers 2, 3 and so on."""
+    return ReplicaLogs(
+        image,
+        {
+            node_id: {(TOPIC, 0): extent and LogExtent(*extent)}
+            for node_id, extent in enumerate(extents, 2)
+        },
     )
-    image = images.after(image, images.command(note_recovered_log=note))
-    image = fenced(unfenced(image, 1), 2)
-    assert partition(image).leader_id is None
-    image, _ = execute(image, elect("UNCLEAN"))
-    assert partition(image).leader_id == 3
+
+
+@pytest.mark.parametrize("targets", [[], [(0, None)]])
+@pytest.mark.parametrize(
+    ("extents", "expected_id"),
+    [
+        pytest.param([(2, 50), (2, 70)], 3, id="highest offset"),
+        pytest.param([(1, 900), (2, 50)], 3, id="latest epoch"),
+        pytest.param([(3, 0), (2, 50)], 3, id="empty log with a later epoch"),
+        pytest.param([(2, 50), (2, 50)], 2, id="first among equals"),
+        pytest.param([(2, 50), (None, 70)], 3, id="broker that reports no epoch"),
+        pytest.param([None, (0, 0)], 3, id="offline log"),
+    ],
+)
+def test_unless_one_is_named_the_most_complete_log_is_elected(
+    targets, extents, expected_id
+) -> None:
+    image = lost()
+    request = elect("UNCLEAN", *targets)
+    assert logs_to_compare(image, request.elect_leaders) == {2: {"topic-1"}, 3: {"topic-1"}}
+    after, _ = execute(image, request, logs=reported(image, *extents))
+    assert partition(after).leader_id == expected_id
+    request.elect_leaders.validate_only = True
+    same, reply = execute(image, request, logs=reported(image, *extents))
+    assert same is image
+    assert [one.leader_id for one in reply.elect_leaders.results] == [expected_id]
+
+
+def test_only_a_named_replica_is_elected_while_the_log_of_a_live_broker_is_unknown() -> None:
+    image = lost()
+    logs = reported(image, (0, 0))
+    _, reply = execute(image, elect("UNCLEAN", (0, None)), logs=logs)
+    assert errors(reply) == ["ELIGIBLE_LEADERS_NOT_AVAILABLE"]
+    with pytest.raises(ServiceError, match="topic-1-0: broker 3 has not reported its log"):
+        execute(image, elect("UNCLEAN"), logs=logs)
+    assert partition(execute(image, elect("UNCLEAN", (0, 2)), logs=logs)[0]).leader_id == 2
+
+
+def test_a_log_that_was_reported_before_a_restart_is_not_trusted() -> None:
+    image = lost()
+    logs = reported(image, (2, 50), (2, 70))
+    image = unfenced(images.after(fenced(image, 3), images.register(3, incarnation=5)), 3)
+    assert execute(image, elect("UNCLEAN", (0, None)), logs=logs)[0] is image
 
 
 def test_an_unclean_election_is_refused_if_not_needed_or_not_possible() -> None:

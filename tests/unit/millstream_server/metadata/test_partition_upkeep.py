@@ -7,6 +7,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from millstream.v1 import metadata_service_pb2 as public
+from millstream_metadata.commands.apply import encode_entry
 from millstream_metadata.image import PartitionState
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
@@ -73,6 +74,24 @@ async def test_preferred_leaders_that_are_in_sync_lead_again(metadata: Metadata)
     assert (metadata.elections("unclean"), metadata.elections("recovered")) == (0, 0)
 
 
+async def test_a_handover_completes_without_its_leader_after_the_timeout(
+    metadata: Metadata,
+) -> None:
+    await metadata.commit(images.add_topic(1, (1, 2)))
+    image = metadata.controller.image
+    entry = encode_entry([images.raise_version(image)], controller_epoch=image.controller_epoch)
+    await metadata.consensus.propose(entry, 1_000)
+    await metadata.controller.execute(pb.ExecuteRequest(drain_broker={"node_id": 1}))
+    metadata.clock.advance(6_999)
+    await metadata.app.upkeep.complete_overdue_handovers()
+    assert metadata.partition().leader_id == 1
+    metadata.clock.advance(1)
+    with capture_logs() as lines:
+        await metadata.app.upkeep.complete_overdue_handovers()
+    assert metadata.partition().leader_id == 2
+    assert any("may be lost" in line["event"] for line in lines)
+
+
 async def test_replicas_move_away_from_a_decommissioned_broker(metadata: Metadata) -> None:
     await metadata.commit(images.add_topic(1, (1, 2)))
     request = public.DecommissionBrokerRequest(node_id=1)
@@ -93,7 +112,8 @@ async def test_an_unclean_election_is_counted_and_logged(metadata: Metadata) -> 
     await metadata.fence(1)
     assert metadata.sample("leaderless_partitions") == 1
     order = public.ElectLeadersRequest(
-        kind=public.ELECTION_KIND_UNCLEAN, partitions=[public.ElectionTarget(topic_id=TOPIC)]
+        kind=public.ELECTION_KIND_UNCLEAN,
+        partitions=[public.ElectionTarget(topic_id=TOPIC, replica_id=2)],
     )
     with capture_logs() as lines:
         await metadata.app.controller.execute(pb.ExecuteRequest(elect_leaders=order))

@@ -1,7 +1,7 @@
 """``millstream partition``: elect leaders, reassign replicas, list reassignments."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Annotated, Any
 
 import typer
@@ -77,7 +77,8 @@ def elect(
     """Run a preferred or an unclean leader election.
 
     By default, leadership moves to the preferred leader, which is the first replica of the
-    partition. Specify either partitions or `--all`.
+    partition. An unclean election chooses the available replica with the most complete log.
+    Specify either partitions or `--all`. `--dry-run` names the replicas that would be elected.
     """
     if bool(partitions) == all_:
         raise UsageError("specify either partitions or --all")
@@ -87,8 +88,7 @@ def elect(
     with invocation.admin() as admin:
         chosen = None if all_ else dict.fromkeys(_partition_ids(admin, partitions or ()), replica)
         if invocation.dry_run:
-            count = "all" if chosen is None else str(len(chosen))
-            invocation.output.note(f"would elect {kind} leaders of {count} partitions")
+            _preview_election(invocation, admin, kind, chosen)
             return
         if unclean:
             invocation.confirm(
@@ -96,6 +96,23 @@ def elect(
             )
         rows = gateway.elect_leaders(admin, kind, chosen)
     table = Table(_ELECTED_COLUMNS, rows, empty="No partition needed an election.")
+    invocation.output.show(rows, table)
+
+
+def _preview_election(
+    invocation: Invocation, admin: Any, kind: str, chosen: Mapping[PartitionId, int | None] | None
+) -> None:
+    from millstream import UnsupportedError
+
+    count = "all" if chosen is None else str(len(chosen))
+    summary = f"would elect {kind} leaders of {count} partitions"
+    try:
+        rows = gateway.elect_leaders(admin, kind, chosen, validate_only=True)
+    except UnsupportedError as error:
+        invocation.output.note(f"{summary}, but cannot name them: {error.message}")
+        return
+    invocation.output.note(summary)
+    table = Table(_ELECTED_COLUMNS, rows, empty="No partition needs an election.")
     invocation.output.show(rows, table)
 
 

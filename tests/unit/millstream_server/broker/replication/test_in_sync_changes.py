@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from millstream_metadata.image import PartitionState, Reassignment
+from millstream_metadata.image import Handover, PartitionState, Reassignment
 from millstream_server.broker.replication.in_sync_changes import Brokers, wanted_in_sync
 from millstream_server.broker.state.partition import Partition
 
@@ -94,6 +94,12 @@ def test_rule_3_who_is_drained_leaves_once_it_copies() -> None:
     assert wanted_in_sync(partition, brokers, 0, LAG_MS) is None
     report(partition, 3, 10)
     assert wanted_in_sync(partition, brokers, 0, LAG_MS) == (1, 2)
+
+
+def test_a_draining_follower_stays_in_the_isr_during_a_handover() -> None:
+    partition = leading(handover=Handover())
+    report(partition, 3, 5)
+    assert wanted_in_sync(partition, Brokers({2: 20}, frozenset((1, 3))), 0, LAG_MS) is None
 
 
 def moved(*target: int, **changes: object) -> Partition:

@@ -1,0 +1,40 @@
+"""A planned move loses no record, and a failover brings back no trimmed record."""
+
+import pytest
+
+from millstream_server.broker.lifecycle import reconciler
+from millstream_server.broker.state.partition import Partition
+from tests.simulation.world.nodes import LAST_HELD_BACK_SEED
+from tests.simulation.world.scenes import draw_scene
+from tests.simulation.world.schedule import play
+from tests.simulation.world.shrink import tell
+
+SEED = LAST_HELD_BACK_SEED + 1
+
+
+def test_planned_moves_keep_records_with_acks_1() -> None:
+    plan = draw_scene("planned-moves", SEED)
+    report = play(plan)
+    assert report.violations == [], tell(plan, report)
+    assert report.branches["2: leader changed"] >= 5
+    assert "14: log cut to agree with its leader" not in report.branches
+
+
+def test_a_leader_that_does_not_wait_for_its_followers_is_detected(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(Partition, "lagging", lambda *_: [])
+    report = play(draw_scene("planned-moves", SEED))
+    assert "lost-write" in dict(report.violations)
+
+
+def test_a_trim_survives_a_failover_to_a_replica_that_missed_it() -> None:
+    plan = draw_scene("trim-missed", SEED)
+    report = play(plan)
+    assert report.violations == [], tell(plan, report)
+
+
+def test_a_leader_that_does_not_repeat_a_trim_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(reconciler, "repeat_trim", lambda *_: None)
+    report = play(draw_scene("trim-missed", SEED))
+    assert [name for name, _ in report.violations] == ["trim-undone"]
