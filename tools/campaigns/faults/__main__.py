@@ -128,6 +128,7 @@ def _result(campaign: Campaign, verdict: Verdict, skipped: dict[str, str]) -> di
         "queue": verdict.queue,
         "lost": verdict.lost,
         "lost_places": dict(verdict.lost_places),
+        "unread": dict(verdict.unread),
         "duplicated": verdict.anomalies["duplicate"],
         "reordered": verdict.reordered,
         "anomalies": dict(verdict.anomalies),

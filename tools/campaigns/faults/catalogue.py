@@ -59,6 +59,8 @@ CLASSES: dict[str, tuple[type[Fault], ...]] = {
 }
 # These classes run only when they are named, because they need an otherwise healthy cluster.
 CLASSES_ALONE = ("F1-leader", "F1-all", "F4-leader")
+# These classes move leaders only in a planned way, if at all, so they excuse no lost record.
+CLASSES_WITHOUT_FAILOVER = ("F2", "F19", "F20", "F21", "F22")
 _NEED_DISKS = ("F8", "F13")
 _NEED_ARCHIVE = ("F22", "F23")
 _NEED_TRACING = ("F10", "F11")

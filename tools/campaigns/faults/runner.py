@@ -14,7 +14,7 @@ from tools.campaigns.faults.alerts.workload import Alerts
 from tools.campaigns.faults.archive import Archive
 from tools.campaigns.faults.archive_checks import archive_backlog, awaited_eviction
 from tools.campaigns.faults.backups.workload import Backups
-from tools.campaigns.faults.catalogue import CLASSES
+from tools.campaigns.faults.catalogue import CLASSES, CLASSES_WITHOUT_FAILOVER
 from tools.campaigns.faults.client_faults import complete_replicas, group_lag
 from tools.campaigns.faults.fault import Fault, NotPossibleNow
 from tools.campaigns.faults.queues.workload import Queue
@@ -22,7 +22,7 @@ from tools.campaigns.faults.schedule import Plan, Planned, draw
 from tools.campaigns.faults.transaction_ends import note_final_state, unstable_offsets
 from tools.campaigns.faults.unclean_elections import UncleanElections
 from tools.campaigns.faults.verdict import Verdict, reach_verdict
-from tools.campaigns.faults.world import FSYNC, GROUP, INPUT, PROCESSORS, World
+from tools.campaigns.faults.world import FSYNC, GROUP, INPUT, PROCESSORS, RETIRED_READER, World
 
 _TICK_S = 0.05
 _ACTIVE_MAX = 3
@@ -92,9 +92,6 @@ class Campaign:
             self._heal_all()
             settled_s, problems = self._settle()
             self.healed_s = time.monotonic()
-            if world.disturbed:
-                # Leadership returns to a recovered broker, however long its recovery took.
-                world.disturbed.append((self.healed_s - settled_s, self.healed_s))
             if backups:
                 backups.begin_checks()
             self.say("stopping the clients")
@@ -170,7 +167,8 @@ class Campaign:
         for active in list(self._active):
             if now_s >= active.until_s and active.fault.heal():
                 self._active.remove(active)
-                self.world.disturbed.append((active.begun_s, time.monotonic()))
+                if active.name not in CLASSES_WITHOUT_FAILOVER:
+                    self.world.failures.append((active.begun_s, time.monotonic()))
 
     def _heal_all(self) -> None:
         self.world.ending = True
@@ -215,13 +213,19 @@ class Campaign:
         problems += _wait_for_none("the lag of the group", lag)
         stuck += fleet.end("member") + fleet.end("reader")
         problems += [f"{name} did not exit and had to be killed" for name in stuck]
-        fleet.start("final-1", "final", topics=self.world.topic_list)
-        fleet.wait("final-1", _FINAL_S)
-        if fleet.exit_code("final-1") != 0:
-            problems.append(f"the final reader exited with code {fleet.exit_code('final-1')}")
-        with contextlib.suppress(ProcessLookupError):
-            fleet.kill("final-1")
+        problems += self._read_to_end("final-1", self.world.topic_list)
+        if self.world.retired:
+            problems += self._read_to_end(RETIRED_READER, self.world.retired_list)
         return problems
+
+    def _read_to_end(self, name: str, topics: str) -> list[str]:
+        fleet = self.world.fleet
+        fleet.start(name, "final", topics=topics)
+        fleet.wait(name, _FINAL_S)
+        code = fleet.exit_code(name)
+        with contextlib.suppress(ProcessLookupError):
+            fleet.kill(name)
+        return [] if code == 0 else [f"the final reader of {topics} exited with code {code}"]
 
     def _end_transactions(self) -> list[str]:
         """Let the processors finish their input, and wait until no transaction is open."""

@@ -26,18 +26,17 @@ from tools.campaigns.faults.archive_checks import archived_entries
 from tools.campaigns.faults.backups.workload import Backups
 from tools.campaigns.faults.queues.workload import Queue
 from tools.campaigns.faults.schedule import Plan
+from tools.campaigns.faults.unread import UNEXPLAINED, Excuses, explain_unread
 from tools.campaigns.faults.world import (
     ARCHIVE_READER,
     FSYNC,
     FSYNC_TOPICS,
     LEADER_ONLY,
+    RETIRED_READER,
     LeaderLoss,
     World,
 )
 
-# A record acknowledged with acks=1 is safe only after it is replicated. Its loss is excused if a
-# fault or the final recovery was in progress within this many seconds.
-_ALONE_S = 20.0
 _LOST = ("lost-write", "unseen")
 _REORDERED = (
     "nonmonotonic-send",
@@ -78,6 +77,8 @@ class Verdict:
     gaps: dict[str, "Gaps"] = field(default_factory=dict)
     lag_ms: dict[str, float] = field(default_factory=dict)
     lost_places: Counter[str] = field(default_factory=Counter)
+    # The acknowledged records that no reader received, by their explanation.
+    unread: Counter[str] = field(default_factory=Counter)
     per_second_min: float = 0.0
     bytes_compared: int = 0
     sealed_segments: int = 0
@@ -125,10 +126,12 @@ def reach_verdict(
             file.writelines(f"{line}\n" for line in lines)
     verdict = Verdict(seconds, errors=reading.errors)
     _count(verdict, reading.history)
-    excuse = _Excuse(world)
+    excuse = Excuses(world.ids.keys() | world.recreations_read, world.retired, world.failures)
     anomalies = judge(reading.history, Expectations(excused=excuse, visible=_is_replicated))
+    anomalies = [anomaly for anomaly in anomalies if not _is_cut_off(anomaly, world)]
     for anomaly in anomalies:
-        _take(verdict, anomaly, world)
+        _take(verdict, anomaly)
+    _explain_unread(verdict, world, reading.history, excuse)
     if backups:
         _take_named(verdict, backups.anomalies(reading.history))
     if alerts:
@@ -167,45 +170,20 @@ def _is_replicated(send: Send) -> bool:
     return send.durability.startswith("REPLICATED")
 
 
-class _Excuse:
-    """Decides whether the guarantee of an acknowledged send allows it to be lost."""
-
-    def __init__(self, world: World) -> None:
-        self._kept = world.ids.keys() | world.recreations_read
-        self._retired = world.retired
-        self._begins, self._ends = _merged(world.disturbed)
-
-    def __call__(self, send: Send) -> bool:
-        topic = send.key[0]  # type: ignore[index]
-        if topic == LEADER_ONLY:
-            return self._disturbed(send.completed_at)
-        if send.transactional and topic in self._retired:
-            return True  # The rest of its transaction must survive.
-        # A topic that was deleted before it was read to the end.
-        return topic not in self._kept
-
-    def _disturbed(self, at_s: float) -> bool:
-        index = bisect_left(self._ends, at_s - _ALONE_S)
-        return index < len(self._ends) and self._begins[index] <= at_s + _ALONE_S
-
-
-def _merged(spans: Iterable[tuple[float, float]]) -> tuple[list[float], list[float]]:
-    begins: list[float] = []
-    ends: list[float] = []
-    for begin, end in sorted(spans):
-        if ends and begin <= ends[-1]:
-            ends[-1] = max(ends[-1], end)
-        else:
-            begins.append(begin)
-            ends.append(end)
-    return begins, ends
-
-
-def _take(verdict: Verdict, anomaly: Anomaly, world: World) -> None:
+def _is_cut_off(anomaly: Anomaly, world: World) -> bool:
+    """The history of a retired topic ends early, so ``_explain_unread`` checks its last records."""
     topic = anomaly.key[0] if isinstance(anomaly.key, tuple) else None
-    # A retired topic is never read to its end.
-    if topic in world.retired and anomaly.name == "unseen":
-        return
+    return topic in world.retired and anomaly.name == "unseen"
+
+
+def _explain_unread(verdict: Verdict, world: World, history: History, excuses: Excuses) -> None:
+    later = read_notes(path for path in world.fleet.notes if path.name.startswith(RETIRED_READER))
+    verdict.unread = explain_unread(history, later.history, excuses)
+    if count := verdict.unread[UNEXPLAINED]:
+        verdict.problems.append(f"nothing explains {count} acknowledged records that were not read")
+
+
+def _take(verdict: Verdict, anomaly: Anomaly) -> None:
     verdict.anomalies[anomaly.name] += 1
     if len(verdict.shown) < _SHOWN:
         verdict.shown.append(str(anomaly)[:400])

@@ -40,6 +40,7 @@ TIERED_TOPICS = {FSYNC: {"local.retention.ms": "8000"}, INPUT: {"local.retention
 _PARTITIONS = {FSYNC: 4, PAGE_CACHE: 3, LEADER_ONLY: 2, INPUT: 3, OUTPUT: 2}
 _PAGE_CACHE_WRITER, _PAGE_CACHE_TRANSACTOR, _READER = "writer-3", "transactor-2", "reader-1"
 ARCHIVE_READER = "reader-2"
+RETIRED_READER = "final-2"
 # Every record that is read goes into the history, which must not grow quadratically.
 _REREADS_MAX = 5
 GROUP, PROCESSORS = "readers", "processors"
@@ -86,9 +87,8 @@ class World:
     # For each held process, the fault that holds it.
     held: dict[str, str] = field(default_factory=dict)
     leader_losses: list[LeaderLoss] = field(default_factory=list)
-    # The start and end of every fault and of the final recovery in monotonic seconds, for the
-    # guarantees that hold only without faults.
-    disturbed: list[tuple[float, float]] = field(default_factory=list)
+    # The start and end, in monotonic seconds, of every fault that may lose acks=1 records.
+    failures: list[tuple[float, float]] = field(default_factory=list)
     ended_alone: Counter[str] = field(default_factory=Counter)
     # Clients that crashed without a fault, because the SDK raised an unexpected exception type.
     crashed_clients: list[str] = field(default_factory=list)
@@ -191,6 +191,11 @@ class World:
     def topic_list(self) -> str:
         """The topics in use, in the format of the clients' ``topics`` option."""
         return ",".join(map(self._whole, list(self.topics)))
+
+    @property
+    def retired_list(self) -> str:
+        """Like ``topic_list``, for the retired page-cache topics."""
+        return ",".join(f"{topic}/{_PARTITIONS[PAGE_CACHE]}" for topic in self.retired)
 
     def _create(self, topic: str) -> None:
         configs = {"flush.mode": "page_cache"} if topic.startswith(PAGE_CACHE) else {}
