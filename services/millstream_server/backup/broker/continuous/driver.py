@@ -198,7 +198,7 @@ class BackupDriver:
 
     def _note_retry(self, reason: str) -> None:
         """Report the failure at once, because all attempts of a round can take minutes."""
-        if not self._retried:
+        if reason != self._retried:
             _log.info("a round of the continuous backup is retried", reason=reason)
         self._retried = reason
         self._report()

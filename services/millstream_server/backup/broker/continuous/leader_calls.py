@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec import json
 
-from millstream_protocol.errors import ServiceError
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import continuous_backup_service_pb2 as pb
 from millstream_server.backup.broker.continuous.partition_copier import PartitionCopier
 from millstream_server.backup.format.point import PartitionBackup
@@ -20,6 +20,7 @@ from millstream_server.storage.model.log_key import LogKey
 _TASKS_PER_CALL = 250
 _CALL_TIMEOUT_S = 7 * 24 * 3600.0
 _PROBE_S = 5.0
+_RECONNECT_S = 0.2
 CopyResults = dict[LogKey, PartitionBackup | str]
 
 
@@ -54,13 +55,23 @@ class LeaderCalls:
                 if node_id == self._context.node_id:
                     response = await self._own.copy(request)
                 else:
-                    response = await self._call(node_id, "CopyPartitions", request)
+                    response = await self._copy_remotely(node_id, request)
             except ServiceError as error:
                 problem = f"the copy failed on broker {node_id}: {error.message}"
                 return results | {task.key: problem for task in tasks[first:]}
             for task, result in zip(batch, response.results, strict=True):
                 results[task.key] = json.decode(result, type=PartitionBackup | str)
         return results
+
+    async def _copy_remotely(self, node_id: int, request: pb.CopyPartitionsRequest) -> Any:
+        """Retry once, because the leader's captures outlive a broken connection."""
+        try:
+            return await self._call(node_id, "CopyPartitions", request)
+        except ServiceError as error:
+            if error.reason is not Reason.UNAVAILABLE:
+                raise
+        await asyncio.sleep(_RECONNECT_S)
+        return await self._call(node_id, "CopyPartitions", request)
 
     async def request_round(self, driver_id: int, lost_keys: Sequence[str], *, force: bool) -> None:
         """Have another broker run a round. Raises ServiceError."""

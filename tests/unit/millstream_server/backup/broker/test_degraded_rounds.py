@@ -1,12 +1,17 @@
 """A round adapts to a slow cluster and to an unreliable archive, and reports its retries."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import continuous_backup_service_pb2 as pb
 from millstream_server.archive.store.errors import StoreError, StoreErrorCause
+from millstream_server.backup.broker.continuous.leader_calls import LeaderCalls
 from millstream_server.backup.broker.continuous.store_retries import StoreRetries
 from millstream_server.backup.broker.rules.time_limits import AdaptiveLimit
-from millstream_server.backup.rounds.round import BackupRound
+from millstream_server.backup.rounds.round import BackupRound, CopyTask
+from millstream_server.storage.model.log_key import LogKey
 from tests.fakes.manual_clock import ManualClock
 
 
@@ -66,3 +71,22 @@ async def test_a_round_reports_a_failed_attempt_before_it_retries():
     with pytest.raises(ServiceError):
         await backup_round.run()
     assert reported == ["no cut"]
+
+
+@pytest.mark.parametrize(
+    ("resets", "result"), [(1, "the leader's result"), (2, "the copy failed on broker 2: reset")]
+)
+async def test_a_copy_survives_one_broken_connection_to_its_leader(resets, result):
+    errors = [ServiceError(Reason.UNAVAILABLE, "reset")] * resets
+
+    async def copy_partitions(request, **options):
+        if errors:
+            raise errors.pop()
+        return pb.CopyPartitionsResponse(results=[b'"the leader\'s result"'])
+
+    stub = SimpleNamespace(CopyPartitions=copy_partitions)
+    peers = SimpleNamespace(continuous_backup_stub=lambda image, node_id: stub)
+    context = SimpleNamespace(node_id=1, cluster=SimpleNamespace(image=None))
+    task = CopyTask(LogKey(bytes(16), 0), "logs", None, leader_id=2)
+    results = await LeaderCalls(context, peers, None).copy(pb.CopyPartitionsRequest(), [task])
+    assert results == {task.key: result}
