@@ -120,6 +120,16 @@ class Catalog(Struct, frozen=True):
             updated(self.dashboards, change.removed_dashboards, dashboards),
         )
 
+    def with_mutes_shifted(self, shift_ms: int) -> "Catalog":
+        """Move the end of each mute with a jump of the clock, so that it keeps its duration."""
+        muted = [record for record in self.rules.values() if record.muted_until_ms]
+        if not (shift_ms and muted):
+            return self
+        change = pb.ChangeCatalog(revision=self.revision + 1, rules=muted)
+        for record in change.rules:
+            record.muted_until_ms = max(0, record.muted_until_ms + shift_ms)
+        return self.changed(change)
+
     def snapshot(self) -> pb.ChangeCatalog:
         """Return the change that builds this catalog. Equal catalogs give equal messages."""
         return pb.ChangeCatalog(

@@ -189,6 +189,11 @@ def check_queues_allowed(version: int) -> None:
     _check_allowed("queues", QUEUES_VERSION, version)
 
 
+def check_clock_jumps_allowed(version: int) -> None:
+    """Raise ServiceError UNSUPPORTED if this version cannot store the jumps of a clock."""
+    _check_allowed("backups of a cluster whose clock has jumped", CLOCK_VERSION, version)
+
+
 def _check_allowed(features: str, needed: int, version: int) -> None:
     if version < needed:
         raise ServiceError(

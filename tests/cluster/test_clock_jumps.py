@@ -32,7 +32,7 @@ class Server:
         monkeypatch.setattr(
             SystemClock, "wall_ms", lambda _: int((time.time() + self.error_s) * 1000)
         )
-        self.cluster = stack.enter_context(
+        cluster = stack.enter_context(
             Cluster(
                 broker_heartbeat_interval_ms=100,
                 archive_url=f"file://{folder}",
@@ -43,10 +43,14 @@ class Server:
                 alerts_interval_ms=1000,
             )
         )
+        self.connect(cluster, stack)
+        self.admin.create_topics([NewTopic("brief", 1, configs={"retention.ms": "200"})])
+
+    def connect(self, cluster, stack):
+        self.cluster = cluster
         self.address = {"bootstrap_servers": self.cluster.bootstrap_servers}
         self.admin = stack.enter_context(Admin(**self.address))
         self.producer = stack.enter_context(Producer(**self.address))
-        self.admin.create_topics([NewTopic("brief", 1, configs={"retention.ms": "200"})])
 
     def findings(self):
         findings = self.admin.describe_health().findings
@@ -142,28 +146,61 @@ def test_a_long_downtime_counts_only_after_the_command_that_health_names(server,
     assert (server.count("during"), server.findings()) == (1, {})
 
 
-def test_a_jump_neither_hastens_nor_strands_delayed_jobs(server):
-    server.producer.send("jobs", b"tomorrow", delay="1d").result()
+@pytest.mark.parametrize("is_accepted", [False, True])
+def test_a_jump_neither_hastens_nor_strands_delayed_jobs(server, is_accepted):
+    def send(value, delay_s):
+        now_ms = SystemClock().wall_ms()
+        headers = [("millstream-not-before", b"%d" % (now_ms + delay_s * 1000))]
+        server.producer.send_and_wait("jobs", value, headers=headers, timestamp_ms=now_ms)
+
+    def expect(value):
+        (job,) = wait_until(lambda: queue.receive(10, timeout=0.2))
+        assert job.value == value
+        job.accept()
+
+    server.admin.create_topics([NewTopic("jobs", 1, configs={"retention.ms": "-1"})])
+    send(b"before", 3600)
     with QueueConsumer("jobs", group="workers", **server.address) as queue:
-
-        def receive():
-            (job,) = wait_until(lambda: queue.receive(10, timeout=0.2))
-            return job
-
         server.set_clock(YEAR_S)
-        # The second sender's clock has jumped too.
-        for delay_s in (0.3, YEAR_S + 0.3):
-            due_ms = int((time.time() + delay_s) * 1000)
-            headers = [("millstream-not-before", str(due_ms).encode())]
-            server.producer.send_and_wait("jobs", b"soon", headers=headers)
-            job = receive()
-            assert job.value == b"soon"
-            job.release(delay=3600) if delay_s < 1 else job.accept()
-        server.set_clock(0)
-        server.cluster.advance(3600)
-        assert receive().value == b"soon"
+        send(b"during", DAY_S)
+        server.producer.send("jobs", b"right clock", delay=0.3)
+        expect(b"right clock")
+        if is_accepted:
+            server.admin.accept_clock()
+        else:
+            server.set_clock(0)
+            server.cluster.advance(3600)
+        expect(b"before")
+        send(b"soon", 0.3)
+        expect(b"soon")
         server.cluster.advance(DAY_S)
-        assert receive().value == b"tomorrow"
+        expect(b"during")
+
+
+def test_a_backup_from_a_wrong_time_is_restored_with_its_real_ages(server, tmp_path):
+    server.set_clock(-YEAR_S)
+    server.write("behind")
+    server.set_clock(YEAR_S)
+    wait_until(lambda: "ahead" in server.findings()["CLOCK_JUMPED"].text)
+    server.run("backup")
+    server.error_s = 0
+    with ExitStack() as stack:
+        server.connect(stack.enter_context(Cluster(restore_from=tmp_path.as_uri())), stack)
+        wait_until(lambda: server.count("behind"))
+        server.let_retention_run()
+        assert server.count("behind") == 1
+        server.cluster.advance(8 * DAY_S)
+        wait_until(lambda: not server.count("behind"))
+
+
+def test_a_mute_keeps_its_duration(server):
+    server.write("logs")
+    server.admin.create_alert(AlertRule("errors", ["logs"], "level=error", above=0))
+    server.set_clock(YEAR_S)
+    server.run("alert mute errors --for 1d")
+    server.set_clock(0)
+    (alert,) = server.admin.list_alerts()
+    assert round((alert.muted_until_ms / 1000 - time.time()) / DAY_S) == 1
 
 
 def test_a_rule_fires_during_and_after_a_jump(server):

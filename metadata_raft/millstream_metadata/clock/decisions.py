@@ -12,7 +12,9 @@ plus an offset, and follows the clocks of the majority of the nodes. When those 
   fits into an allowance of four days. A longer gap is unexplained as a whole.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from itertools import pairwise
+from statistics import median_high, median_low
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -21,9 +23,10 @@ from millstream_metadata.clock.state import ClockState
 from millstream_metadata.clock.timeline import (
     CHECKPOINT_MS,
     TOLERANCE_MS,
-    UNRECORDED_MS,
     ClockJump,
+    Timeline,
     unexplained_ms,
+    went_back,
 )
 
 #: The sum of the unverifiable gaps that count as real. It covers a long weekend.
@@ -34,8 +37,8 @@ _RESTORED_PER_MS = 4
 RUNNING_PROBATION_MS = 600_000
 #: After a restart, the other nodes have this long to contradict the first node.
 RESTART_PROBATION_MS = 30_000
-#: Older jumps are merged, which only delays deletions. The number is arbitrary.
-JUMPS_MAX = 64
+#: Older jumps are merged, which forgets the period between them. The number is arbitrary.
+JUMPS_MAX = 256
 
 
 class ClockEvidence(Struct, frozen=True, kw_only=True):
@@ -67,10 +70,12 @@ def observe(stored: ClockState, evidence: ClockEvidence) -> ClockState | None:
     own_steady_ms = steady_now_ms(stored, evidence.boot_id, evidence.elapsed_ms)
     if own_steady_ms is not None:
         steady_ms = own_steady_ms
-    elif stored.revision:
+    elif stored.has_time:
         steady_ms = max(stored.steady_ms, evidence.sender_steady_ms or 0)
+    elif evidence.silent_count:
+        return None
     else:
-        steady_ms = min(evidence.walls_ms.values())  # An early clock deletes nothing.
+        steady_ms = median_low(evidence.walls_ms.values())  # An early clock deletes nothing.
     verified_ms = steady_ms - stored.steady_ms
     checkpoint = replace(
         stored,
@@ -92,7 +97,18 @@ def accept(stored: ClockState, *, keep_ages: bool) -> ClockState:
     """Return the state after an operator has confirmed that the clock is right. With ``keep_ages``,
     the jumps have corrected the clock, and no time has passed during them."""
     real_ms = 0 if keep_ages else max(0, unexplained_ms(stored.jumps))
-    return replace(_explain(stored, real_ms), revision=stored.revision + 1, unverified_ms=0)
+    jumps = tuple(_explained(stored.jumps, real_ms))
+    return replace(
+        stored, revision=stored.revision + 1, jumps=jumps, unverified_ms=0, probation_end_ms=0
+    )
+
+
+def inherited_jumps(backup: Timeline, restore_ms: int) -> tuple[ClockJump, ...]:
+    """Return the jumps with which a restored cluster dates the records of a backup."""
+    jumps = tuple(_explained(backup.jumps, real_ms=0))
+    if went_back(backup.wall_ms, restore_ms):
+        return *jumps, ClockJump(backup.wall_ms, restore_ms, restore_ms - backup.wall_ms)
+    return jumps
 
 
 def _follow_majority(state: ClockState, evidence: ClockEvidence) -> ClockState:
@@ -109,32 +125,47 @@ def _follow_majority(state: ClockState, evidence: ClockEvidence) -> ClockState:
 
 def _majority_step_ms(steps_ms: Collection[int]) -> int:
     """Return the largest step that more than half of the clocks have taken."""
-    ordered = sorted(steps_ms)
-    lower_median = ordered[(len(ordered) - 1) // 2]
-    upper_median = ordered[len(ordered) // 2]
-    return min(max(0, lower_median), upper_median)
+    return min(max(0, median_low(steps_ms)), median_high(steps_ms))
 
 
 def _jump(state: ClockState, step_ms: int, evidence: ClockEvidence) -> ClockState:
-    before_ms = unexplained_ms(state.jumps)
-    total_ms = before_ms + step_ms
-    jump = ClockJump(state.wall_ms, state.wall_ms + step_ms, step_ms, is_unexplained=True)
+    jump = ClockJump(
+        from_ms=state.wall_ms,
+        to_ms=state.wall_ms + step_ms,
+        skipped_ms=step_ms,
+        is_unexplained=True,
+        may_be_real=evidence.is_restart or evidence.is_single_node,
+    )
     state = replace(
         state,
         offset_ms=state.offset_ms + step_ms,
         jumps=_limited((*state.jumps, jump)),
         probation_end_ms=0,
     )
-    if not _fits_allowance(state, total_ms):
+    plausible = state.jumps[first_plausible(state) :]
+    if not plausible:
         return state
-    if total_ms <= TOLERANCE_MS or (evidence.is_restart and evidence.is_single_node):
+    has_returned = unexplained_ms(plausible) <= TOLERANCE_MS
+    if has_returned or (evidence.is_restart and evidence.is_single_node):
         return _count_as_real(state)
-    if evidence.is_restart:
-        return replace(state, probation_end_ms=state.steady_ms + RESTART_PROBATION_MS)
-    # After a start with a wrong clock, its correction leaves the downtime as a remainder.
-    if evidence.is_single_node or total_ms < abs(before_ms):
-        return replace(state, probation_end_ms=state.steady_ms + RUNNING_PROBATION_MS)
-    return state
+    probation_ms = RESTART_PROBATION_MS if evidence.is_restart else RUNNING_PROBATION_MS
+    return replace(state, probation_end_ms=state.steady_ms + probation_ms)
+
+
+def first_plausible(state: ClockState) -> int:
+    """Return the index from which the jumps need no operator, because they cancel out or leave a
+    gap that may be real. A boot in 1970 and its correction, for example, leave the downtime."""
+    jumps = state.jumps
+    gap_ms = unexplained_ms(jumps)
+    for index, jump in enumerate(jumps):
+        if not jump.is_unexplained:
+            continue
+        is_corrected_in_gap = jumps[-1].may_be_real and gap_ms < abs(jump.skipped_ms)
+        is_plausible = gap_ms <= TOLERANCE_MS or jump.may_be_real or is_corrected_in_gap
+        if is_plausible and _fits_allowance(state, gap_ms):
+            return index
+        gap_ms -= jump.skipped_ms
+    return len(jumps)
 
 
 def _fits_allowance(state: ClockState, gap_ms: int) -> bool:
@@ -142,33 +173,40 @@ def _fits_allowance(state: ClockState, gap_ms: int) -> bool:
 
 
 def _count_as_real(state: ClockState) -> ClockState:
-    real_ms = max(0, unexplained_ms(state.jumps))
-    return replace(_explain(state, real_ms), unverified_ms=state.unverified_ms + real_ms)
+    first = first_plausible(state)
+    real_ms = max(0, unexplained_ms(state.jumps[first:]))
+    return replace(
+        state,
+        jumps=(*state.jumps[:first], *_explained(state.jumps[first:], real_ms)),
+        unverified_ms=state.unverified_ms + real_ms,
+        probation_end_ms=0,
+    )
 
 
-def _explain(state: ClockState, real_ms: int) -> ClockState:
-    """Distribute the time that has really passed over the unexplained jumps. A jump back receives
-    all of the remainder, so that the records since then do not age."""
-    jumps = []
-    for jump in state.jumps:
+def _explained(jumps: Iterable[ClockJump], real_ms: int) -> Iterator[ClockJump]:
+    """Distribute the time that has really passed over the unexplained jumps, and omit those that
+    it fills. A jump back receives all of the remainder, so that later records do not age."""
+    for jump in jumps:
         share_ms = 0
         if jump.is_unexplained:
             share_ms = min(jump.skipped_ms, real_ms) if jump.skipped_ms > 0 else real_ms
         real_ms -= share_ms
-        if jump.skipped_ms != share_ms or not jump.is_unexplained:
-            jumps.append(ClockJump(jump.from_ms, jump.to_ms, jump.skipped_ms - share_ms))
-    return replace(state, jumps=tuple(jumps), probation_end_ms=0)
+        if jump.skipped_ms != share_ms:
+            yield ClockJump(jump.from_ms, jump.to_ms, jump.skipped_ms - share_ms)
 
 
 def _limited(jumps: tuple[ClockJump, ...]) -> tuple[ClockJump, ...]:
-    """Merge the two oldest jumps if there are too many. The merged jump skips all the readings
-    between them, which then count from the later jump."""
-    if len(jumps) <= JUMPS_MAX:
-        return jumps
-    first, second, *others = jumps
-    from_ms = min(first.from_ms, first.to_ms - TOLERANCE_MS - UNRECORDED_MS)
-    skipped_ms = first.skipped_ms + second.skipped_ms
-    return ClockJump(from_ms, second.to_ms, skipped_ms, first.is_unexplained), *others
+    """If there are too many jumps, add an old one to its successor. The totals stay the same."""
+    if len(jumps) > JUMPS_MAX:
+        for index, (first, second) in enumerate(pairwise(jumps)):
+            if first.is_unexplained == second.is_unexplained:
+                merged = replace(
+                    second,
+                    from_ms=second.from_ms - first.skipped_ms,
+                    skipped_ms=first.skipped_ms + second.skipped_ms,
+                )
+                return *jumps[:index], merged, *jumps[index + 2 :]
+    return jumps
 
 
 def _note_wrong_clocks(state: ClockState, walls_ms: Mapping[int, int]) -> ClockState:

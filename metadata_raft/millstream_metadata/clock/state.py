@@ -1,6 +1,6 @@
 """The cluster's clock, as the metadata stores it."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from msgspec import Struct, field
 from msgspec.structs import asdict
@@ -23,14 +23,18 @@ class ClockState(Struct, frozen=True):
     wrong_clocks_ms: Mapping[int, int] = field(default_factory=dict)
 
     @property
+    def has_time(self) -> bool:
+        """True once a controller has stored the time."""
+        return bool(self.boot_id)
+
+    @property
     def wall_ms(self) -> int:
         """The last stored wall-clock time."""
         return self.steady_ms + self.offset_ms
 
     def record(self) -> pb.ClockRecord:
         """Return the stored form."""
-        jumps = [pb.ClockJumpRecord(**asdict(jump)) for jump in self.jumps]
-        return pb.ClockRecord(**(asdict(self) | {"jumps": jumps}))
+        return pb.ClockRecord(**(asdict(self) | {"jumps": jump_records(self.jumps)}))
 
     @classmethod
     def of(cls, record: pb.ClockRecord) -> "ClockState":
@@ -42,10 +46,20 @@ class ClockState(Struct, frozen=True):
             elapsed_ms=record.elapsed_ms,
             offset_ms=record.offset_ms,
             unverified_ms=record.unverified_ms,
-            jumps=tuple(
-                ClockJump(jump.from_ms, jump.to_ms, jump.skipped_ms, jump.is_unexplained)
-                for jump in record.jumps
-            ),
+            jumps=jumps_of(record.jumps),
             probation_end_ms=record.probation_end_ms,
             wrong_clocks_ms=dict(record.wrong_clocks_ms),
         )
+
+
+def jump_records(jumps: Iterable[ClockJump]) -> list[pb.ClockJumpRecord]:
+    """Return the stored form of jumps."""
+    return [pb.ClockJumpRecord(**asdict(jump)) for jump in jumps]
+
+
+def jumps_of(records: Iterable[pb.ClockJumpRecord]) -> tuple[ClockJump, ...]:
+    """Return the jumps that records store."""
+    return tuple(
+        ClockJump(jump.from_ms, jump.to_ms, jump.skipped_ms, jump.is_unexplained, jump.may_be_real)
+        for jump in records
+    )

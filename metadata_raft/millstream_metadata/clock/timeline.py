@@ -14,7 +14,7 @@ therefore younger, and is deleted later.
 """
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from msgspec import Struct
@@ -25,6 +25,8 @@ TOLERANCE_MS = 60_000
 CHECKPOINT_MS = 600_000
 #: By how much a period's readings can exceed its known end, because a crash ended it.
 UNRECORDED_MS = CHECKPOINT_MS + TOLERANCE_MS
+# An older timestamp says nothing about its sender's clock. The value is arbitrary.
+_SENDING_MS_MAX = 3_600_000
 
 
 class ClockJump(Struct, frozen=True):
@@ -36,6 +38,8 @@ class ClockJump(Struct, frozen=True):
     skipped_ms: int
     #: True until the clock returns, or the jump is accepted.
     is_unexplained: bool = False
+    #: True if no monotonic clock can refute it.
+    may_be_real: bool = False
 
 
 class _Period(NamedTuple):
@@ -44,6 +48,9 @@ class _Period(NamedTuple):
     # Adding this converts a reading of this period to the current period.
     correction_ms: int
 
+    def contains(self, reading_ms: int) -> bool:
+        return self.start_ms - TOLERANCE_MS <= reading_ms <= self.end_ms + TOLERANCE_MS
+
 
 class Timeline(Struct, frozen=True):
     """The current wall-clock time, with the jumps before it, oldest first. The two belong together,
@@ -51,11 +58,12 @@ class Timeline(Struct, frozen=True):
 
     wall_ms: int
     jumps: tuple[ClockJump, ...] = ()
+    #: True if a jump may be missing. All stored times then count as recent, so nothing expires.
+    is_stale: bool = False
 
-    @classmethod
-    def unverified(cls, wall_ms: int) -> "Timeline":
-        """Return a timeline on which all stored times are recent, so that nothing expires."""
-        return cls(wall_ms, (ClockJump(0, wall_ms, wall_ms),))
+    def as_known(self) -> "Timeline":
+        """Return the timeline for monitoring, which must not hide an age when it is stale."""
+        return Timeline(self.wall_ms, self.jumps)
 
     def age_ms(self, stored_ms: int) -> int:
         """Return the time that has really passed since a stored time. It is negative for a time in
@@ -64,6 +72,8 @@ class Timeline(Struct, frozen=True):
 
     def corrected(self, stored_ms: int) -> int:
         """Return a stored time as the current clock would have read it."""
+        if self.is_stale:
+            return self.wall_ms
         if not self.jumps:
             return stored_ms
         converted_ms = self._converted(stored_ms)
@@ -74,7 +84,12 @@ class Timeline(Struct, frozen=True):
 
     def at(self, stored_ms: int) -> "Timeline":
         """Return the timeline that measures ages up to a recent stored time."""
-        return Timeline(self.corrected(stored_ms), self.jumps)
+        return Timeline(self.as_known().corrected(stored_ms), self.jumps, self.is_stale)
+
+    def has_jumped(self, earlier_ms: int, later_ms: int) -> bool:
+        """Return True if the difference of two consecutive readings is not the time between."""
+        real_ms = self._converted(later_ms) - self._converted(earlier_ms)
+        return went_back(earlier_ms, later_ms) or later_ms - earlier_ms > real_ms + UNRECORDED_MS
 
     def explains(self, earlier_ms: int, later_ms: int) -> bool:
         """Return True if a known jump lies between two consecutive readings that decrease."""
@@ -92,23 +107,38 @@ class Timeline(Struct, frozen=True):
             if period.end_ms + period.correction_ms >= self.wall_ms - max(0, age_ms)
         )
 
+    def is_certain(self, stored_ms: int) -> bool:
+        """Return False if a time is in the future, or if the clock has shown it more than once. A
+        machine without a battery shows the same times after every boot, so the age of such a record
+        must also be derived from later records."""
+        count = sum(period.contains(stored_ms) for period in self._periods())
+        return count <= 1 and self.age_ms(stored_ms) >= 0
+
     @property
     def reached_ms(self) -> int:
-        """The latest deadline that has passed, whether or not the unexplained jumps are real."""
-        return self.wall_ms - max(0, unexplained_ms(self.jumps))
+        """The latest date that has passed, whether or not the unexplained jumps are real."""
+        return 0 if self.is_stale else self.wall_ms - max(0, unexplained_ms(self.jumps))
 
-    def reached_since_jumps(self) -> list[range]:
-        """Return the deadlines after ``reached_ms`` that have passed too, because they were set by
-        the clock after an unexplained jump."""
-        return [
-            range(period.start_ms - TOLERANCE_MS, self.wall_ms - period.correction_ms + 1)
-            for jump, period in zip(reversed(self.jumps), self._periods(), strict=False)
-            if jump.is_unexplained and period.correction_ms >= 0
-        ]
+    @property
+    def continuous_ms(self) -> int:
+        """The time that the clock would show without its jumps. Due times use this scale."""
+        return self.wall_ms - skipped_ms(self.jumps)
+
+    def due_ms(self, deadline_ms: int, *, sent_ms: int, appended_ms: int) -> int:
+        """Convert a sender's deadline to the scale of ``continuous_ms``. The timestamp of its
+        record shows whether the sender's clock has jumped together with the cluster's."""
+        if not self.jumps:
+            return deadline_ms
+        arrival_ms = self._converted(appended_ms)
+        corrections_ms = (period.correction_ms for period in self._periods())
+        correction_ms = min(corrections_ms, key=lambda ms: abs(sent_ms + ms - arrival_ms))
+        if abs(sent_ms + correction_ms - arrival_ms) > _SENDING_MS_MAX:
+            correction_ms = arrival_ms - appended_ms
+        return deadline_ms + correction_ms - skipped_ms(self.jumps)
 
     def _converted(self, stored_ms: int) -> int:
         for period in self._periods():
-            if period.start_ms - TOLERANCE_MS <= stored_ms <= period.end_ms + TOLERANCE_MS:
+            if period.contains(stored_ms):
                 return stored_ms + period.correction_ms
             if period.end_ms < stored_ms <= period.end_ms + UNRECORDED_MS:
                 return period.end_ms + period.correction_ms
@@ -129,9 +159,14 @@ class Timeline(Struct, frozen=True):
         yield _Period(-sys.maxsize, end_ms, correction_ms)
 
 
-def unexplained_ms(jumps: tuple[ClockJump, ...]) -> int:
+def skipped_ms(jumps: Iterable[ClockJump]) -> int:
+    """Return how far these jumps have moved the clock ahead of the time that has passed."""
+    return sum(jump.skipped_ms for jump in jumps)
+
+
+def unexplained_ms(jumps: Iterable[ClockJump]) -> int:
     """Return how far the unexplained jumps have moved the clock ahead, in total."""
-    return sum(jump.skipped_ms for jump in jumps if jump.is_unexplained)
+    return skipped_ms(jump for jump in jumps if jump.is_unexplained)
 
 
 def went_back(earlier_ms: int, later_ms: int) -> bool:

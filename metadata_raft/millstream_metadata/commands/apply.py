@@ -19,6 +19,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from millstream_metadata.clock.state import ClockState
+from millstream_metadata.clock.timeline import skipped_ms
 from millstream_metadata.commands import archive, backups, nodes, partitions, topics
 from millstream_metadata.commands.image_builder import ImageBuilder
 from millstream_metadata.default_retention import report_of, settings_of
@@ -201,7 +202,10 @@ def _confirm_retention(builder: ImageBuilder, command: pb.ConfirmRetention) -> N
 def _set_clock(builder: ImageBuilder, command: ClockRecord) -> None:
     if command.revision != builder.clock.revision + 1:
         raise ServiceError(Reason.VERSION_CONFLICT, "the cluster's clock has changed meanwhile")
-    builder.clock = ClockState.of(command)
+    state = ClockState.of(command)
+    shift_ms = skipped_ms(state.jumps) - skipped_ms(builder.clock.jumps)
+    builder.clock = state
+    builder.catalog = builder.catalog.with_mutes_shifted(shift_ms)
 
 
 _APPLY: Mapping[str, Callable[[ImageBuilder, Any], None]] = {

@@ -7,6 +7,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from millstream_metadata.backups import unreported_brokers
+from millstream_metadata.clock.state import jumps_of
 from millstream_metadata.commands.image_builder import ImageBuilder
 from millstream_metadata.mappings import updated
 from millstream_protocol.errors import Reason, ServiceError
@@ -116,10 +117,15 @@ def _set_origin(builder: ImageBuilder, origin: pb.RestoreOrigin) -> None:
         builder.next_producer_id = max(builder.next_producer_id, origin.next_producer_id)
         _put_erasures(builder, map(deepcopy, origin.erasures))
         builder.retention = replace(builder.retention, remembered=dict(origin.retention))
+        if origin.clock_jumps:
+            clock = builder.clock
+            jumps = (*jumps_of(origin.clock_jumps), *clock.jumps)
+            builder.clock = replace(clock, revision=clock.revision + 1, jumps=jumps)
     else:  # The end offsets of many topics need several entries.
         listed = {ends.topic_id for ends in origin.ends}
         origin.ends.extend(e for e in builder.backups.origin.ends if e.topic_id not in listed)
     del origin.erasures[:]
+    del origin.clock_jumps[:]
     builder.backups = replace(builder.backups, origin=origin)
     builder.settle_retention()
 

@@ -17,6 +17,9 @@ from millstream_server.metadata.controller import Controller
 from millstream_server.runtime.system.interfaces import MachineClock
 
 _log = structlog.get_logger()
+# Running nodes find a new controller within this time.
+_RECONNECT_MS = 2_000
+_POLL_S = 0.05
 
 
 class Timekeeper:
@@ -29,14 +32,21 @@ class Timekeeper:
         # The wall clock of each running node, minus this machine's elapsed time.
         self._wall_bases_ms: dict[int, int] = {}
         self._storing = asyncio.Lock()
-        controller.on_activity(lambda _: self._wall_bases_ms.clear())
+        self._elected_ms = 0
+        controller.on_activity(self._activity_changed)
+
+    def _activity_changed(self, is_active: bool) -> None:
+        self._wall_bases_ms.clear()
+        self._elected_ms = self._clock.monotonic_ms()
 
     async def note(self, node_id: int, report: ClockReport) -> None:
         """Take note of a node's clocks, and store the time if necessary. Raises ServiceError if
         the node cannot get a reading."""
         if self._controller.image.metadata_version < CLOCK_VERSION:
             return
-        if self._storing.locked() and report.HasField("steady_ms"):
+        if not report.HasField("steady_ms"):
+            await self._await_running_nodes(node_id, report)
+        elif self._storing.locked():
             return  # A running node keeps the time itself, so its heartbeat need not wait.
         async with self._storing:
             stored = self._controller.image.clock
@@ -67,10 +77,25 @@ class Timekeeper:
     def _remember(self, node_id: int, report: ClockReport) -> None:
         """A delayed report is ignored, because it would look like a clock that is behind."""
         steady_ms = self._steady_ms()
-        if not report.HasField("steady_ms"):
+        if report.HasField("steady_ms"):
+            is_timely = steady_ms is None or abs(steady_ms - report.steady_ms) <= DELAY_MS_MAX
+        else:
             self._wall_bases_ms.pop(node_id, None)
-        elif steady_ms is not None and abs(steady_ms - report.steady_ms) <= DELAY_MS_MAX:
+            is_timely = not self._controller.image.clock.has_time
+        if is_timely:
             self._wall_bases_ms[node_id] = report.wall_ms - self._clock.elapsed_ms()
+
+    async def _await_running_nodes(self, node_id: int, report: ClockReport) -> None:
+        """To a new controller, a failover looks like a restart of the whole cluster until a running
+        node has reported. Wait for such a node before storing a gap."""
+        while self._clock.monotonic_ms() < self._elected_ms + _RECONNECT_MS:
+            image = self._controller.image
+            if all(node.fenced or node.node_id == node_id for node in image.nodes.values()):
+                return
+            state = observe(image.clock, self._evidence(node_id, report))
+            if state is None or state.offset_ms == image.clock.offset_ms:
+                return
+            await asyncio.sleep(_POLL_S)
 
     def _evidence(self, sender_id: int, report: ClockReport) -> ClockEvidence:
         nodes = self._controller.image.nodes

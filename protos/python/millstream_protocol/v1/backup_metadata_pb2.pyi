@@ -7,6 +7,7 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from millstream_protocol.v1 import clock_pb2 as _clock_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -351,6 +352,7 @@ class RestoreOrigin(_message.Message):
     ERASURES_FIELD_NUMBER: _builtins.int
     ENDS_FIELD_NUMBER: _builtins.int
     TIME_MS_FIELD_NUMBER: _builtins.int
+    CLOCK_JUMPS_FIELD_NUMBER: _builtins.int
     url: _builtins.str
     """URL of the store."""
     root: _builtins.str
@@ -379,6 +381,10 @@ class RestoreOrigin(_message.Message):
     def ends(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestoredEnds]:
         """The end offsets of the restored partitions, to which committed offsets are clamped. A change adds to them."""
 
+    @_builtins.property
+    def clock_jumps(self) -> _containers.RepeatedCompositeFieldContainer[_clock_pb2.ClockJumpRecord]:
+        """The jumps of the original's clock. They are not stored as part of the origin. Requires metadata version 16."""
+
     def __init__(
         self,
         *,
@@ -393,10 +399,11 @@ class RestoreOrigin(_message.Message):
         erasures: _abc.Iterable[Global___Erasure] | None = ...,
         ends: _abc.Iterable[Global___RestoredEnds] | None = ...,
         time_ms: _builtins.int = ...,
+        clock_jumps: _abc.Iterable[_clock_pb2.ClockJumpRecord] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "cut_ms", b"cut_ms", "ends", b"ends", "erasures", b"erasures", "is_imported", b"is_imported", "next_producer_id", b"next_producer_id", "retention", b"retention", "root", b"root", "sequence", b"sequence", "time_ms", b"time_ms", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clock_jumps", b"clock_jumps", "cluster_id", b"cluster_id", "cut_ms", b"cut_ms", "ends", b"ends", "erasures", b"erasures", "is_imported", b"is_imported", "next_producer_id", b"next_producer_id", "retention", b"retention", "root", b"root", "sequence", b"sequence", "time_ms", b"time_ms", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -54,11 +54,11 @@ class ClockRecord(_message.Message):
     PROBATION_END_MS_FIELD_NUMBER: _builtins.int
     WRONG_CLOCKS_MS_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
-    """Increases by one with every change. Zero: no time has been stored yet."""
+    """Increases by one with every change."""
     steady_ms: _builtins.int
     """The steady time, which advances with the nodes' monotonic clocks and never jumps."""
     boot_id: _builtins.str
-    """Identifies the monotonic clock of the controller that stored `steady_ms`."""
+    """Identifies the monotonic clock of the controller that stored `steady_ms`. Empty: no time has been stored yet."""
     elapsed_ms: _builtins.int
     """The reading of that monotonic clock."""
     offset_ms: _builtins.int
@@ -66,7 +66,7 @@ class ClockRecord(_message.Message):
     unverified_ms: _builtins.int
     """The used part of the allowance for gaps that nothing can verify."""
     probation_end_ms: _builtins.int
-    """The steady time at which the unexplained jumps begin to count as real. Zero: only an operator can accept them."""
+    """The steady time at which the latest gap begins to count as real. Zero: no gap waits for that."""
     @_builtins.property
     def jumps(self) -> _containers.RepeatedCompositeFieldContainer[Global___ClockJumpRecord]:
         """The jumps that affect ages, oldest first."""
@@ -106,6 +106,7 @@ class ClockJumpRecord(_message.Message):
     TO_MS_FIELD_NUMBER: _builtins.int
     SKIPPED_MS_FIELD_NUMBER: _builtins.int
     IS_UNEXPLAINED_FIELD_NUMBER: _builtins.int
+    MAY_BE_REAL_FIELD_NUMBER: _builtins.int
     from_ms: _builtins.int
     """The reading before the step, in milliseconds since 1970."""
     to_ms: _builtins.int
@@ -114,6 +115,8 @@ class ClockJumpRecord(_message.Message):
     """The step, less the time that has really passed during it."""
     is_unexplained: _builtins.bool
     """True until the clock returns, or the jump is accepted."""
+    may_be_real: _builtins.bool
+    """True if no monotonic clock can refute the jump."""
     def __init__(
         self,
         *,
@@ -121,10 +124,11 @@ class ClockJumpRecord(_message.Message):
         to_ms: _builtins.int = ...,
         skipped_ms: _builtins.int = ...,
         is_unexplained: _builtins.bool = ...,
+        may_be_real: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_ms", b"from_ms", "is_unexplained", b"is_unexplained", "skipped_ms", b"skipped_ms", "to_ms", b"to_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_ms", b"from_ms", "is_unexplained", b"is_unexplained", "may_be_real", b"may_be_real", "skipped_ms", b"skipped_ms", "to_ms", b"to_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

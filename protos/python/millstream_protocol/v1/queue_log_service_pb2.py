@@ -26,41 +26,49 @@ from millstream.v1 import broker_service_pb2 as millstream_dot_v1_dot_broker__se
 from millstream.v1 import errors_pb2 as millstream_dot_v1_dot_errors__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n,millstream_server/v1/queue_log_service.proto\x12\x14millstream_server.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\"\xf2\x01\n\x10ScanQueueRequest\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x10\n\x08group_id\x18\x03 \x01(\t\x12\x0e\n\x06offset\x18\x04 \x01(\x04\x12\x17\n\nlast_epoch\x18\x05 \x01(\rH\x00\x88\x01\x01\x12\x36\n\x0fisolation_level\x18\x06 \x01(\x0e\x32\x1d.millstream.v1.IsolationLevel\x12\x13\n\x0bmax_records\x18\x07 \x01(\r\x12\x11\n\tmax_bytes\x18\x08 \x01(\r\x12\x0f\n\x07wait_ms\x18\t \x01(\rB\r\n\x0b_last_epoch\"\xab\x02\n\x11ScanQueueResponse\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x12\n\nend_offset\x18\x02 \x01(\x04\x12\x1d\n\x10truncated_offset\x18\x03 \x01(\x04H\x00\x88\x01\x01\x12\x13\n\x0bnext_offset\x18\x04 \x01(\x04\x12\x14\n\x0cleader_epoch\x18\x05 \x01(\r\x12\x30\n\x07records\x18\x06 \x03(\x0b\x32\x1f.millstream.v1.SubscribedRecord\x12\x0f\n\x07offsets\x18\x07 \x03(\x04\x12\r\n\x05sizes\x18\x08 \x03(\r\x12\x17\n\x0f\x64\x65layed_offsets\x18\t \x03(\x04\x12\x0e\n\x06\x64ue_ms\x18\n \x03(\x03\x12\x12\n\nbatch_ends\x18\x0b \x03(\x04\x42\x13\n\x11_truncated_offset\"_\n\x14LookUpRecordsRequest\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x0f\n\x07offsets\x18\x03 \x03(\x04\x12\x11\n\tmax_bytes\x18\x04 \x01(\r\"x\n\x15LookUpRecordsResponse\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x30\n\x07records\x18\x02 \x03(\x0b\x32\x1f.millstream.v1.SubscribedRecord\x12\x17\n\x0fmissing_offsets\x18\x03 \x03(\x04\"\xb9\x01\n\x15LocatePositionRequest\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12)\n\x08position\x18\x03 \x01(\x0b\x32\x17.millstream.v1.Position\x12\x36\n\x0fisolation_level\x18\x04 \x01(\x0e\x32\x1d.millstream.v1.IsolationLevel\x12\x18\n\x10with_append_time\x18\x05 \x01(\x08\"\x8c\x01\n\x16LocatePositionResponse\x12\x0e\n\x06offset\x18\x01 \x01(\x04\x12\x14\n\x0cstart_offset\x18\x02 \x01(\x04\x12\x12\n\nend_offset\x18\x03 \x01(\x04\x12 \n\x13\x61ppend_timestamp_ms\x18\x04 \x01(\x03H\x00\x88\x01\x01\x42\x16\n\x14_append_timestamp_ms\"\x9e\x01\n\x17WriteDeadLettersRequest\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x10\n\x08group_id\x18\x03 \x01(\t\x12\x19\n\x11\x64\x65\x61\x64_letter_topic\x18\x04 \x01(\t\x12\x31\n\x07letters\x18\x05 \x03(\x0b\x32 .millstream_server.v1.DeadLetter\"C\n\nDeadLetter\x12\x0e\n\x06offset\x18\x01 \x01(\x04\x12\x16\n\x0e\x64\x65livery_count\x18\x02 \x01(\r\x12\r\n\x05\x65rror\x18\x03 \x01(\t\"b\n\x18WriteDeadLettersResponse\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x17\n\x0fwritten_offsets\x18\x02 \x03(\x04\x12\x17\n\x0fmissing_offsets\x18\x03 \x03(\x04\"J\n\x0f\x45xchangeRequest\x12\x37\n\x08requests\x18\x01 \x03(\x0b\x32%.millstream_server.v1.QueueLogRequest\"M\n\x10\x45xchangeResponse\x12\x39\n\tresponses\x18\x01 \x03(\x0b\x32&.millstream_server.v1.QueueLogResponse\"\xca\x02\n\x0fQueueLogRequest\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12\x14\n\x0cleader_epoch\x18\x02 \x01(\r\x12\x36\n\x04scan\x18\x03 \x01(\x0b\x32&.millstream_server.v1.ScanQueueRequestH\x00\x12=\n\x07look_up\x18\x04 \x01(\x0b\x32*.millstream_server.v1.LookUpRecordsRequestH\x00\x12=\n\x06locate\x18\x05 \x01(\x0b\x32+.millstream_server.v1.LocatePositionRequestH\x00\x12K\n\x12write_dead_letters\x18\x06 \x01(\x0b\x32-.millstream_server.v1.WriteDeadLettersRequestH\x00\x42\x06\n\x04kind\"\xef\x02\n\x10QueueLogResponse\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12\x34\n\x05\x65rror\x18\x02 \x01(\x0b\x32#.millstream_server.v1.QueueLogErrorH\x00\x12\x37\n\x04scan\x18\x03 \x01(\x0b\x32\'.millstream_server.v1.ScanQueueResponseH\x00\x12>\n\x07look_up\x18\x04 \x01(\x0b\x32+.millstream_server.v1.LookUpRecordsResponseH\x00\x12>\n\x06locate\x18\x05 \x01(\x0b\x32,.millstream_server.v1.LocatePositionResponseH\x00\x12L\n\x12write_dead_letters\x18\x06 \x01(\x0b\x32..millstream_server.v1.WriteDeadLettersResponseH\x00\x42\x06\n\x04kind\"L\n\rQueueLogError\x12*\n\x06reason\x18\x01 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x02 \x01(\t2p\n\x0fQueueLogService\x12]\n\x08\x45xchange\x12%.millstream_server.v1.ExchangeRequest\x1a&.millstream_server.v1.ExchangeResponse(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n,millstream_server/v1/queue_log_service.proto\x12\x14millstream_server.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\"\xf2\x01\n\x10ScanQueueRequest\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x10\n\x08group_id\x18\x03 \x01(\t\x12\x0e\n\x06offset\x18\x04 \x01(\x04\x12\x17\n\nlast_epoch\x18\x05 \x01(\rH\x00\x88\x01\x01\x12\x36\n\x0fisolation_level\x18\x06 \x01(\x0e\x32\x1d.millstream.v1.IsolationLevel\x12\x13\n\x0bmax_records\x18\x07 \x01(\r\x12\x11\n\tmax_bytes\x18\x08 \x01(\r\x12\x0f\n\x07wait_ms\x18\t \x01(\rB\r\n\x0b_last_epoch\"\xab\x02\n\x11ScanQueueResponse\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x12\n\nend_offset\x18\x02 \x01(\x04\x12\x1d\n\x10truncated_offset\x18\x03 \x01(\x04H\x00\x88\x01\x01\x12\x13\n\x0bnext_offset\x18\x04 \x01(\x04\x12\x14\n\x0cleader_epoch\x18\x05 \x01(\r\x12\x30\n\x07records\x18\x06 \x03(\x0b\x32\x1f.millstream.v1.SubscribedRecord\x12\x0f\n\x07offsets\x18\x07 \x03(\x04\x12\r\n\x05sizes\x18\x08 \x03(\r\x12\x17\n\x0f\x64\x65layed_offsets\x18\t \x03(\x04\x12\x0e\n\x06\x64ue_ms\x18\n \x03(\x03\x12\x12\n\nbatch_ends\x18\x0b \x03(\x04\x42\x13\n\x11_truncated_offset\"_\n\x14LookUpRecordsRequest\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x0f\n\x07offsets\x18\x03 \x03(\x04\x12\x11\n\tmax_bytes\x18\x04 \x01(\r\"\xee\x01\n\x15LookUpRecordsResponse\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x30\n\x07records\x18\x02 \x03(\x0b\x32\x1f.millstream.v1.SubscribedRecord\x12\x17\n\x0fmissing_offsets\x18\x03 \x03(\x04\x12\x46\n\x06\x64ue_ms\x18\x04 \x03(\x0b\x32\x36.millstream_server.v1.LookUpRecordsResponse.DueMsEntry\x1a,\n\nDueMsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x04\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"\xb9\x01\n\x15LocatePositionRequest\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12)\n\x08position\x18\x03 \x01(\x0b\x32\x17.millstream.v1.Position\x12\x36\n\x0fisolation_level\x18\x04 \x01(\x0e\x32\x1d.millstream.v1.IsolationLevel\x12\x18\n\x10with_append_time\x18\x05 \x01(\x08\"\x8c\x01\n\x16LocatePositionResponse\x12\x0e\n\x06offset\x18\x01 \x01(\x04\x12\x14\n\x0cstart_offset\x18\x02 \x01(\x04\x12\x12\n\nend_offset\x18\x03 \x01(\x04\x12 \n\x13\x61ppend_timestamp_ms\x18\x04 \x01(\x03H\x00\x88\x01\x01\x42\x16\n\x14_append_timestamp_ms\"\x9e\x01\n\x17WriteDeadLettersRequest\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x10\n\x08group_id\x18\x03 \x01(\t\x12\x19\n\x11\x64\x65\x61\x64_letter_topic\x18\x04 \x01(\t\x12\x31\n\x07letters\x18\x05 \x03(\x0b\x32 .millstream_server.v1.DeadLetter\"C\n\nDeadLetter\x12\x0e\n\x06offset\x18\x01 \x01(\x04\x12\x16\n\x0e\x64\x65livery_count\x18\x02 \x01(\r\x12\r\n\x05\x65rror\x18\x03 \x01(\t\"\xdb\x01\n\x18WriteDeadLettersResponse\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x17\n\x0fwritten_offsets\x18\x02 \x03(\x04\x12\x17\n\x0fmissing_offsets\x18\x03 \x03(\x04\x12I\n\x06\x64ue_ms\x18\x04 \x03(\x0b\x32\x39.millstream_server.v1.WriteDeadLettersResponse.DueMsEntry\x1a,\n\nDueMsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x04\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"J\n\x0f\x45xchangeRequest\x12\x37\n\x08requests\x18\x01 \x03(\x0b\x32%.millstream_server.v1.QueueLogRequest\"M\n\x10\x45xchangeResponse\x12\x39\n\tresponses\x18\x01 \x03(\x0b\x32&.millstream_server.v1.QueueLogResponse\"\xca\x02\n\x0fQueueLogRequest\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12\x14\n\x0cleader_epoch\x18\x02 \x01(\r\x12\x36\n\x04scan\x18\x03 \x01(\x0b\x32&.millstream_server.v1.ScanQueueRequestH\x00\x12=\n\x07look_up\x18\x04 \x01(\x0b\x32*.millstream_server.v1.LookUpRecordsRequestH\x00\x12=\n\x06locate\x18\x05 \x01(\x0b\x32+.millstream_server.v1.LocatePositionRequestH\x00\x12K\n\x12write_dead_letters\x18\x06 \x01(\x0b\x32-.millstream_server.v1.WriteDeadLettersRequestH\x00\x42\x06\n\x04kind\"\xef\x02\n\x10QueueLogResponse\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12\x34\n\x05\x65rror\x18\x02 \x01(\x0b\x32#.millstream_server.v1.QueueLogErrorH\x00\x12\x37\n\x04scan\x18\x03 \x01(\x0b\x32\'.millstream_server.v1.ScanQueueResponseH\x00\x12>\n\x07look_up\x18\x04 \x01(\x0b\x32+.millstream_server.v1.LookUpRecordsResponseH\x00\x12>\n\x06locate\x18\x05 \x01(\x0b\x32,.millstream_server.v1.LocatePositionResponseH\x00\x12L\n\x12write_dead_letters\x18\x06 \x01(\x0b\x32..millstream_server.v1.WriteDeadLettersResponseH\x00\x42\x06\n\x04kind\"L\n\rQueueLogError\x12*\n\x06reason\x18\x01 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x02 \x01(\t2p\n\x0fQueueLogService\x12]\n\x08\x45xchange\x12%.millstream_server.v1.ExchangeRequest\x1a&.millstream_server.v1.ExchangeResponse(\x01\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'millstream_protocol.v1.queue_log_service_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
+  _globals['_LOOKUPRECORDSRESPONSE_DUEMSENTRY']._loaded_options = None
+  _globals['_LOOKUPRECORDSRESPONSE_DUEMSENTRY']._serialized_options = b'8\001'
+  _globals['_WRITEDEADLETTERSRESPONSE_DUEMSENTRY']._loaded_options = None
+  _globals['_WRITEDEADLETTERSRESPONSE_DUEMSENTRY']._serialized_options = b'8\001'
   _globals['_SCANQUEUEREQUEST']._serialized_start=135
   _globals['_SCANQUEUEREQUEST']._serialized_end=377
   _globals['_SCANQUEUERESPONSE']._serialized_start=380
   _globals['_SCANQUEUERESPONSE']._serialized_end=679
   _globals['_LOOKUPRECORDSREQUEST']._serialized_start=681
   _globals['_LOOKUPRECORDSREQUEST']._serialized_end=776
-  _globals['_LOOKUPRECORDSRESPONSE']._serialized_start=778
-  _globals['_LOOKUPRECORDSRESPONSE']._serialized_end=898
-  _globals['_LOCATEPOSITIONREQUEST']._serialized_start=901
-  _globals['_LOCATEPOSITIONREQUEST']._serialized_end=1086
-  _globals['_LOCATEPOSITIONRESPONSE']._serialized_start=1089
-  _globals['_LOCATEPOSITIONRESPONSE']._serialized_end=1229
-  _globals['_WRITEDEADLETTERSREQUEST']._serialized_start=1232
-  _globals['_WRITEDEADLETTERSREQUEST']._serialized_end=1390
-  _globals['_DEADLETTER']._serialized_start=1392
-  _globals['_DEADLETTER']._serialized_end=1459
-  _globals['_WRITEDEADLETTERSRESPONSE']._serialized_start=1461
-  _globals['_WRITEDEADLETTERSRESPONSE']._serialized_end=1559
-  _globals['_EXCHANGEREQUEST']._serialized_start=1561
-  _globals['_EXCHANGEREQUEST']._serialized_end=1635
-  _globals['_EXCHANGERESPONSE']._serialized_start=1637
-  _globals['_EXCHANGERESPONSE']._serialized_end=1714
-  _globals['_QUEUELOGREQUEST']._serialized_start=1717
-  _globals['_QUEUELOGREQUEST']._serialized_end=2047
-  _globals['_QUEUELOGRESPONSE']._serialized_start=2050
-  _globals['_QUEUELOGRESPONSE']._serialized_end=2417
-  _globals['_QUEUELOGERROR']._serialized_start=2419
-  _globals['_QUEUELOGERROR']._serialized_end=2495
-  _globals['_QUEUELOGSERVICE']._serialized_start=2497
-  _globals['_QUEUELOGSERVICE']._serialized_end=2609
+  _globals['_LOOKUPRECORDSRESPONSE']._serialized_start=779
+  _globals['_LOOKUPRECORDSRESPONSE']._serialized_end=1017
+  _globals['_LOOKUPRECORDSRESPONSE_DUEMSENTRY']._serialized_start=973
+  _globals['_LOOKUPRECORDSRESPONSE_DUEMSENTRY']._serialized_end=1017
+  _globals['_LOCATEPOSITIONREQUEST']._serialized_start=1020
+  _globals['_LOCATEPOSITIONREQUEST']._serialized_end=1205
+  _globals['_LOCATEPOSITIONRESPONSE']._serialized_start=1208
+  _globals['_LOCATEPOSITIONRESPONSE']._serialized_end=1348
+  _globals['_WRITEDEADLETTERSREQUEST']._serialized_start=1351
+  _globals['_WRITEDEADLETTERSREQUEST']._serialized_end=1509
+  _globals['_DEADLETTER']._serialized_start=1511
+  _globals['_DEADLETTER']._serialized_end=1578
+  _globals['_WRITEDEADLETTERSRESPONSE']._serialized_start=1581
+  _globals['_WRITEDEADLETTERSRESPONSE']._serialized_end=1800
+  _globals['_WRITEDEADLETTERSRESPONSE_DUEMSENTRY']._serialized_start=973
+  _globals['_WRITEDEADLETTERSRESPONSE_DUEMSENTRY']._serialized_end=1017
+  _globals['_EXCHANGEREQUEST']._serialized_start=1802
+  _globals['_EXCHANGEREQUEST']._serialized_end=1876
+  _globals['_EXCHANGERESPONSE']._serialized_start=1878
+  _globals['_EXCHANGERESPONSE']._serialized_end=1955
+  _globals['_QUEUELOGREQUEST']._serialized_start=1958
+  _globals['_QUEUELOGREQUEST']._serialized_end=2288
+  _globals['_QUEUELOGRESPONSE']._serialized_start=2291
+  _globals['_QUEUELOGRESPONSE']._serialized_end=2658
+  _globals['_QUEUELOGERROR']._serialized_start=2660
+  _globals['_QUEUELOGERROR']._serialized_end=2736
+  _globals['_QUEUELOGSERVICE']._serialized_start=2738
+  _globals['_QUEUELOGSERVICE']._serialized_end=2850
 # @@protoc_insertion_point(module_scope)

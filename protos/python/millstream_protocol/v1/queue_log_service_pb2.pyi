@@ -121,7 +121,7 @@ class ScanQueueResponse(_message.Message):
 
     @_builtins.property
     def due_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """When each of those is due, in milliseconds since 1970 UTC."""
+        """When each of those is due, in milliseconds since 1970 UTC, less the jumps of the cluster's clock."""
 
     @_builtins.property
     def batch_ends(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
@@ -194,9 +194,30 @@ class LookUpRecordsResponse(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class DueMsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.int
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.int = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     START_OFFSET_FIELD_NUMBER: _builtins.int
     RECORDS_FIELD_NUMBER: _builtins.int
     MISSING_OFFSETS_FIELD_NUMBER: _builtins.int
+    DUE_MS_FIELD_NUMBER: _builtins.int
     start_offset: _builtins.int
     """The log start offset."""
     @_builtins.property
@@ -207,16 +228,21 @@ class LookUpRecordsResponse(_message.Message):
     def missing_offsets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The offsets that certainly hold no record, because of retention, compaction, an erasure or a truncation."""
 
+    @_builtins.property
+    def due_ms(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
+        """The due times of the records that their producers have delayed, by offset, as in `ScanQueueResponse.due_ms`."""
+
     def __init__(
         self,
         *,
         start_offset: _builtins.int = ...,
         records: _abc.Iterable[_broker_service_pb2.SubscribedRecord] | None = ...,
         missing_offsets: _abc.Iterable[_builtins.int] | None = ...,
+        due_ms: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["missing_offsets", b"missing_offsets", "records", b"records", "start_offset", b"start_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["due_ms", b"due_ms", "missing_offsets", b"missing_offsets", "records", b"records", "start_offset", b"start_offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -374,9 +400,30 @@ class WriteDeadLettersResponse(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class DueMsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.int
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.int = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     START_OFFSET_FIELD_NUMBER: _builtins.int
     WRITTEN_OFFSETS_FIELD_NUMBER: _builtins.int
     MISSING_OFFSETS_FIELD_NUMBER: _builtins.int
+    DUE_MS_FIELD_NUMBER: _builtins.int
     start_offset: _builtins.int
     """The log start offset of the records' partition."""
     @_builtins.property
@@ -387,16 +434,21 @@ class WriteDeadLettersResponse(_message.Message):
     def missing_offsets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The offsets that certainly hold no record."""
 
+    @_builtins.property
+    def due_ms(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
+        """The due times of the records that their producers have delayed, by offset, as in `ScanQueueResponse.due_ms`."""
+
     def __init__(
         self,
         *,
         start_offset: _builtins.int = ...,
         written_offsets: _abc.Iterable[_builtins.int] | None = ...,
         missing_offsets: _abc.Iterable[_builtins.int] | None = ...,
+        due_ms: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["missing_offsets", b"missing_offsets", "start_offset", b"start_offset", "written_offsets", b"written_offsets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["due_ms", b"due_ms", "missing_offsets", b"missing_offsets", "start_offset", b"start_offset", "written_offsets", b"written_offsets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

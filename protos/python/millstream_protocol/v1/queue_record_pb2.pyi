@@ -517,7 +517,7 @@ class DelayedRecordsValue(_message.Message):
     DELIVERY_COUNTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def due_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """When each record is due, in milliseconds since 1970 UTC."""
+        """When each record is due, in milliseconds since 1970 UTC, less the jumps of the cluster's clock."""
 
     @_builtins.property
     def offsets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:

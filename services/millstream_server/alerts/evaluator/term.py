@@ -173,7 +173,7 @@ class EvaluatorTerm:
                 await log.append(batch, self._epoch)
             erasures = self._context.cluster.image.backups.erasures.values()
             begun_ids = {erasure.erasure_id for erasure in erasures}
-            for note in notes.carried_over(begun_ids, self._erased.erased, self._clock.wall_ms()):
+            for note in notes.carried_over(begun_ids, self._erased.erased, self._clock.timeline()):
                 await log.append([note], self._epoch)
             self._erased = None
             self.obsolete_end = offsets.stop

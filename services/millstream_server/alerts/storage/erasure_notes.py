@@ -6,6 +6,7 @@ A note is a record of ``__alert_state`` with the key ``erasure/ID``. Its value i
 
 from collections.abc import Collection, Iterable
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.v1.broker_erasure_service_pb2 import AlertErasureNote
 from millstream_server.alerts.storage.records import StateRecord
 from millstream_server.erasure.follow_ups import follow_up_id
@@ -34,13 +35,13 @@ class ErasureNotes:
                 self.by_erasure_id[note.erasure_id] = note
 
     def carried_over(
-        self, begun_ids: Collection[bytes], erased_groups: set[int], now_ms: int
+        self, begun_ids: Collection[bytes], erased_groups: set[int], now: Timeline
     ) -> list[StateRecord]:
         """Return the records of the notes that are still needed, because a follow-up is about to
         erase all earlier records. The digests of its ``erased_groups`` are left out."""
         records = []
         for erasure_id, note in self.by_erasure_id.items():
-            may_begin = now_ms < note.created_ms + _UNCONFIRMED_MS
+            may_begin = now.age_ms(note.created_ms) < _UNCONFIRMED_MS
             if follow_up_id(erasure_id) not in begun_ids and (erasure_id in begun_ids or may_begin):
                 note.kept_groups[:] = sorted(set(note.kept_groups) - erased_groups)
                 records.append(note_record(note))

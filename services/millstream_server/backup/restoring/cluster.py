@@ -10,8 +10,12 @@ from collections.abc import Iterator, MutableSequence
 from copy import deepcopy
 from typing import TypeVar
 
+from millstream_metadata.clock.decisions import inherited_jumps
+from millstream_metadata.clock.state import jump_records
+from millstream_metadata.clock.timeline import Timeline
 from millstream_metadata.default_retention import LOG_RETENTION_MS, OFFSETS_RETENTION_MINUTES
 from millstream_metadata.image import ERASURES_TOPIC, TRANSACTIONS_TOPIC, Image, TopicState
+from millstream_metadata.metadata_version import check_clock_jumps_allowed
 from millstream_metadata.security_records import snapshot_of
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_protocol.v1 import controller_service_pb2 as controller_pb
@@ -39,7 +43,10 @@ class ClusterImport:
         """Raises ServiceError if this release cannot read the point's metadata."""
         self._restore = restore
         self.original = exported_image(restore.point.metadata)
-        self._age = BackupAge.of(restore, self.original, restore.point.cut_ms)
+        cut_ms = restore.point.cut_ms
+        jumps = self.original.clock.jumps
+        self._clock_jumps = jumps and inherited_jumps(Timeline(cut_ms, jumps), restore.time_ms)
+        self._age = BackupAge.of(restore, self.original, cut_ms, self._clock_jumps)
         self._backups = {
             bytes.fromhex(backup.topic_id): backup
             for backup in restore.point.topics
@@ -54,6 +61,8 @@ class ClusterImport:
 
     def requests(self, image: Image) -> Iterator[controller_pb.ExecuteRequest]:
         """Yield the writes in order. After a failure, all of them can be executed again."""
+        if self._clock_jumps:
+            check_clock_jumps_allowed(image.metadata_version)
         request = controller_pb.ExecuteRequest
         origin = self._origin(image)
         yield request(change_backups=pb.ChangeBackups(origin=origin))
@@ -110,8 +119,7 @@ class ClusterImport:
     def _retention(self) -> dict[str, int]:
         limits = dict(self.original.retention.remembered)
         for name in limits.keys() & _UNITS_MS.keys():
-            age_ms = self._age.apparent_ms(limits[name] * _UNITS_MS[name])
-            limits[name] = extended_retention(limits[name], age_ms // _UNITS_MS[name])
+            limits[name] = extended_retention(limits[name], self._age.age_ms // _UNITS_MS[name])
         return limits
 
     def _origin(self, image: Image) -> pb.RestoreOrigin:
@@ -126,6 +134,7 @@ class ClusterImport:
             next_producer_id=self.original.next_producer_id,
             retention=self._retention(),
             erasures=self._erasures(image),
+            clock_jumps=jump_records(self._clock_jumps),
         )
 
     def _end_offsets(self, topic: TopicState) -> list[int]:

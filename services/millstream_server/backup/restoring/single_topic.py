@@ -72,7 +72,9 @@ def plan_creation(
         for name, value in defaults.items()
         if name not in topic.configs and value != own_defaults.get(name)
     }
-    age = BackupAge.of(restore, original, backup.deleted_ms or restore.point.cut_ms)
+    age = BackupAge.of(
+        restore, original, backup.deleted_ms or restore.point.cut_ms, image.clock.jumps
+    )
     changes |= retention_changes(topic, defaults, age)
     if any(item.start_offset < item.log_start_offset for item in backup.partitions):
         changes = _UNLIMITED  # Retention may be what deleted these records.

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from msgspec.structs import asdict, replace
 
-from millstream_metadata.clock.timeline import Timeline
+from millstream_metadata.clock.timeline import ClockJump, Timeline
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.image_codec import CorruptImageError, decode_image
 from millstream_metadata.metadata_version import NewerMetadataError
@@ -44,14 +44,19 @@ def exported_image(data: bytes) -> Image:
 
 
 class BackupAge(NamedTuple):
-    """The time since a backup's records were last live, and the original's clock at that moment."""
+    """The time since a backup's records were last live, and the unknown jumps before then."""
 
     age_ms: int
     original: Timeline
 
     @classmethod
-    def of(cls, restore: PointRestore, original: Image, live_ms: int) -> "BackupAge":
-        """``original`` is the point's metadata, and ``live_ms`` a reading of its clock."""
+    def of(
+        cls, restore: PointRestore, original: Image, live_ms: int, known: tuple[ClockJump, ...]
+    ) -> "BackupAge":
+        """``original`` is the point's metadata, and ``live_ms`` a reading of its clock. ``known``
+        has the jumps by which the restoring cluster dates records."""
+        if {jump.from_ms for jump in original.clock.jumps} <= {jump.from_ms for jump in known}:
+            return cls(Timeline(restore.time_ms, known).age_ms(live_ms), Timeline(live_ms))
         timeline = Timeline(restore.point.cut_ms, original.clock.jumps).at(live_ms)
         return cls(restore.time_ms - timeline.wall_ms, timeline)
 

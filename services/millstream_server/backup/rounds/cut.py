@@ -25,8 +25,9 @@ class CutPartition(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def may_have_commits_since(self, cut_ms: int, now: Timeline) -> bool:
         """Return True if the partition's state at an earlier cut may lack part of a transaction."""
-        since_ms = now.corrected(cut_ms) - _CLOCK_MARGIN_MS
-        return self.last_commit_ms > 0 and now.corrected(self.last_commit_ms) > since_ms
+        # The age of a reading that the clock has shown twice may be too low.
+        since_ms = min(cut_ms, now.corrected(cut_ms)) if now.is_certain(cut_ms) else 0
+        return self.last_commit_ms > max(0, since_ms - _CLOCK_MARGIN_MS)
 
 
 class CutTopic(Struct, frozen=True):
@@ -55,13 +56,14 @@ class Cut(Struct, frozen=True, kw_only=True):
     erasure_ids: tuple[bytes, ...] | None = None
     # The ids of all deleted topics. None: the broker does not know all of them.
     former_topic_ids: tuple[bytes, ...] | None = None
-    # The jumps of the cluster's clock before ``cut_ms``.
+    # The jumps of the cluster's clock before ``cut_ms``, and whether some may be missing.
     clock_jumps: tuple[ClockJump, ...] = ()
+    is_clock_stale: bool = False
 
     @property
     def timeline(self) -> Timeline:
         """The time of the cut, by which deleted records expire from a backup."""
-        return Timeline(self.cut_ms, self.clock_jumps)
+        return Timeline(self.cut_ms, self.clock_jumps, self.is_clock_stale)
 
     @property
     def last_erasure_id(self) -> bytes:

@@ -174,7 +174,7 @@ class DiskLimit:
                     excess_bytes,
                     limit_plan.step_bytes(limit),
                     state.high_watermark,
-                    self._context.clock.timeline(),
+                    self._context.clock.timeline().as_known(),
                 )
                 parts[log.key] = await try_on_writer(self._replicas, log, job) or []
         return [

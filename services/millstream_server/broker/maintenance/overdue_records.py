@@ -20,7 +20,7 @@ async def has_overdue_records(replicas: Replicas, logs: Iterable[Log], started_m
     """Return True if one of these logs uses the default retention, and has overdue records.
     ``started_ms`` is the wall-clock time at which the broker started."""
     context = replicas.context
-    now = context.clock.timeline()
+    now = context.clock.timeline().as_known()
     default_ms = context.cluster.retention.report.settings[LOG_RETENTION_MS]
     grace_ms = _DOWNTIME_MS_MAX + context.config.retention_interval_ms
     overdue_ms = default_ms + grace_ms + max(0, now.age_ms(started_ms))

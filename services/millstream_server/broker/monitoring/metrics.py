@@ -314,7 +314,7 @@ class BrokerMetrics(Collector):
         """Yield series only for the led partitions that have an open transaction. Below the level
         of partitions, a series has the highest value of its partitions."""
         labels = _PARTITION[: ("cluster", "topic", "partition").index(self._level)]
-        now = replicas.context.clock.timeline()
+        now = replicas.context.clock.timeline().as_known()
         highest: dict[tuple[str, ...], tuple[int, int]] = {}
         for replica in tuple(replicas.by_key.values()):
             if (own_age_ms := replica.transaction_age_ms(now)) is not None:

@@ -118,7 +118,7 @@ class OwnUsage:
     ) -> pb.GetTransactionAgesResponse:
         """Return the age of the oldest open transaction in each led partition that has one."""
         response = pb.GetTransactionAgesResponse()
-        now = self._context.clock.timeline()
+        now = self._context.clock.timeline().as_known()
         for (topic_id, number), replica in self._replicas.by_key.items():
             if (age_ms := replica.transaction_age_ms(now)) is not None:
                 response.partitions.add(topic_id=topic_id, partition=number, age_ms=age_ms)
@@ -136,7 +136,7 @@ class OwnUsage:
                 appended_ms = await self._replicas.reader.find_append_time(replica, position.offset)
                 if appended_ms is not None:
                     response.ages_ms[index] = max(
-                        0, self._context.clock.timeline().age_ms(appended_ms)
+                        0, self._context.clock.timeline().as_known().age_ms(appended_ms)
                     )
         return response
 
@@ -170,7 +170,7 @@ class OwnUsage:
         age_ms = limits.retention_ms if limits.HasField("retention_ms") else None
         size_bytes = limits.retention_bytes if limits.HasField("retention_bytes") else None
         local = await measure_expired(
-            self._replicas, log, age_ms, size_bytes, context.clock.timeline()
+            self._replicas, log, age_ms, size_bytes, context.clock.timeline().as_known()
         )
         pointer = context.cluster.image.archive.pointer(*log.key)
         if local is None or pointer is None or not log.has_evicted:

@@ -26,7 +26,7 @@ class ClusterClock:
     def wall_ms(self) -> int:
         """Return the machine's time if it agrees with the cluster's, because it is more precise."""
         own_ms = self.machine.wall_ms()
-        if self._steady_base_ms is None or not self._state.revision:
+        if self._steady_base_ms is None or not self._state.has_time:
             return own_ms
         cluster_ms = self.machine.elapsed_ms() + self._steady_base_ms + self._state.offset_ms
         return own_ms if abs(own_ms - cluster_ms) <= TOLERANCE_MS else cluster_ms
@@ -35,14 +35,12 @@ class ClusterClock:
         """Return the time with its jumps. Any thread may call this."""
         state = self._state
         wall_ms = self.wall_ms()
-        awaits_reading = state.revision and self._steady_base_ms is None
-        if (
-            awaits_reading
-            or state is not self._state
+        is_stale = (
+            state is not self._state
+            or (state.has_time and self._steady_base_ms is None)
             or self.monotonic_ms() >= self.informed_until_ms
-        ):
-            return Timeline.unverified(wall_ms)
-        return Timeline(wall_ms, state.jumps)
+        )
+        return Timeline(wall_ms, state.jumps, is_stale)
 
     def image_changed(self, delta: Delta) -> None:
         """Follow the stored state."""

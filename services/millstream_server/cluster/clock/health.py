@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from millstream_metadata.clock.decisions import first_plausible
 from millstream_metadata.clock.state import ClockState
 from millstream_metadata.clock.timeline import unexplained_ms
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
@@ -42,12 +43,12 @@ def clock_findings(state: ClockState, wall_ms: int) -> Iterator[Finding]:
 def _unexplained_jump(state: ClockState, since_ms: int) -> Finding:
     step = describe_step(unexplained_ms(state.jumps))
     jump = f"the clock has jumped {step} since {format_timestamp(since_ms)}"
-    if state.probation_end_ms:
+    if state.probation_end_ms and not unexplained_ms(state.jumps[: first_plausible(state)]):
         end = format_timestamp(state.probation_end_ms + state.offset_ms)
         text = f"{jump}, probably during a pause; retention counts that time from {end} on"
         return Finding(FindingCode.CLOCK_JUMPED, Severity.OK, text)
     text = (
-        f"{jump}, and retention ignores that jump; correct the clock, or run "
-        "`millstream cluster accept-clock` if it is right"
+        f"{jump}, and retention and delayed jobs ignore that jump; correct the clock, or "
+        "run `millstream cluster accept-clock` if it is right"
     )
     return Finding(FindingCode.CLOCK_JUMPED, Severity.WARNING, text, advisory=True)

@@ -98,7 +98,8 @@ class NodeSessionClient:
     def _image_changed(self, delta: Delta) -> None:
         """Report the retention and the clocks as soon as the cluster can store them."""
         self._inform_clock()
-        if delta.image.metadata_version > delta.previous.metadata_version:
+        is_raised = delta.image.metadata_version > delta.previous.metadata_version
+        if is_raised or delta.image.clock.has_time != delta.previous.clock.has_time:
             self._send_now.set()
 
     def _inform_clock(self) -> None:

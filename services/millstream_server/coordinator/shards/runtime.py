@@ -321,7 +321,9 @@ class ShardRuntime(Generic[Machine]):
 
     def _now(self) -> Moment:
         timeline = self._clock.timeline()
-        return Moment(self._clock.monotonic_ms(), timeline.wall_ms, timeline.jumps)
+        return Moment(
+            self._clock.monotonic_ms(), timeline.wall_ms, timeline.jumps, timeline.is_stale
+        )
 
     def _finish(
         self, result: ShardResult[Any, Any], done: Done, error: ServiceError | None

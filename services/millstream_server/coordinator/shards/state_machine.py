@@ -26,11 +26,12 @@ class Moment(Struct, frozen=True):
     monotonic_ms: int
     wall_ms: int
     clock_jumps: tuple[ClockJump, ...] = ()
+    is_clock_stale: bool = False
 
     @property
     def timeline(self) -> Timeline:
         """The wall-clock time with its jumps, which gives the age of a stored timestamp."""
-        return Timeline(self.wall_ms, self.clock_jumps)
+        return Timeline(self.wall_ms, self.clock_jumps, self.is_clock_stale)
 
 
 class ShardResult(Struct, Generic[T, Record], frozen=True):

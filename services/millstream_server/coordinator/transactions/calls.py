@@ -28,6 +28,7 @@ from millstream_server.coordinator.transactions.shard import (
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
+from millstream_server.runtime.system.interfaces import Clock
 
 T = TypeVar("T")
 # A handler whose first argument is an unused producer id, or 0. It replies None to wait.
@@ -44,7 +45,9 @@ class TransactionCalls:
         config: TransactionConfig,
         plane: MetadataPlane,
         shards: Shards[TransactionRuntime],
+        clock: Clock,
     ) -> None:
+        self._clock = clock
         self.node_id = node_id
         self._config = config
         self._plane = plane
@@ -143,11 +146,16 @@ class TransactionCalls:
                 shard.commit_holds.add(request.hold_id, timeout_s)
         await asyncio.gather(*(shard.finish_commits(timeout_s) for shard in shards))
         response, newest = pb.HoldCommitsResponse(), dict[Partition, int]()
+        now = self._clock.timeline()
+
+        def later(known_ms: int, stored_ms: int) -> int:
+            return max(known_ms, now.corrected(stored_ms)) if stored_ms else known_ms
+
         for times in (shard.core.commit_times for shard in shards if request.hold_id):
-            response.unknown_ms = max(response.unknown_ms, times.unknown_ms)
-            response.offsets_ms = max(response.offsets_ms, times.offsets_ms)
+            response.unknown_ms = later(response.unknown_ms, times.unknown_ms)
+            response.offsets_ms = later(response.offsets_ms, times.offsets_ms)
             for partition, time_ms in times.by_partition.items():
-                newest[partition] = max(newest.get(partition, 0), time_ms)
+                newest[partition] = later(newest.get(partition, 0), time_ms)
         for (topic_id, number), time_ms in sorted(newest.items()):
             response.last_commits.add(topic_id=topic_id, partition=number, time_ms=time_ms)
         return response

@@ -3,6 +3,7 @@
 A backup can leave out an unavailable partition only if no recent transaction includes it.
 """
 
+from millstream_metadata.clock.timeline import went_back
 from millstream_server.coordinator.transactions.records import (
     Partition,
     Transaction,
@@ -28,13 +29,18 @@ class CommitTimes:
         time_ms = after.updated_ms
         decided_count = before.number - (before.phase is TransactionPhase.ONGOING) if before else 0
         if after.number - after.is_active > decided_count:  # Compaction has removed a decision.
-            self.unknown_ms = max(self.unknown_ms, time_ms)
+            self.unknown_ms = _later(self.unknown_ms, time_ms)
         if after.phase is not TransactionPhase.PREPARE_COMMIT:
             return
         if after.group_ids:
-            self.offsets_ms = max(self.offsets_ms, time_ms)
+            self.offsets_ms = _later(self.offsets_ms, time_ms)
         for partition in after.partitions:
-            self.by_partition[partition] = max(self.by_partition.get(partition, 0), time_ms)
+            self.by_partition[partition] = _later(self.by_partition.get(partition, 0), time_ms)
         if len(self.by_partition) > _PARTITIONS_MAX:
-            self.unknown_ms = max(self.unknown_ms, *self.by_partition.values())
+            self.unknown_ms = _later(max(self.unknown_ms, *self.by_partition.values()), time_ms)
             self.by_partition.clear()
+
+
+def _later(known_ms: int, next_ms: int) -> int:
+    """After a jump back of the clock, the lower reading is the later one."""
+    return next_ms if went_back(known_ms, next_ms) else max(known_ms, next_ms)

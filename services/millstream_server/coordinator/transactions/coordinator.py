@@ -62,7 +62,7 @@ class TransactionCoordinator:
             )
 
         self.shards = Shards(TRANSACTIONS, shard_config, identity, start)
-        self.calls = TransactionCalls(identity.node_id, config, cluster, self.shards)
+        self.calls = TransactionCalls(identity.node_id, config, cluster, self.shards, clock)
         metrics.register(TransactionMetrics(self.shards, outcomes, clock))
 
     async def close(self) -> None:

@@ -33,7 +33,7 @@ class TransactionMetrics(Collector):
         """The current values."""
         cores = [shard.core for shard in self._shards.serving()]
         active = [transaction for core in cores for transaction in core.active.values()]
-        now = self._clock.timeline()
+        now = self._clock.timeline().as_known()
         open_ms = [
             now.age_ms(transaction.started_ms)
             for transaction in active

@@ -47,6 +47,7 @@ class IndexedBatch:
         "_offset_deltas",
         "_time_deltas_ms",
         "_values",
+        "append_timestamp_ms",
         "base_offset",
         "count",
         "leader_epoch",
@@ -58,6 +59,7 @@ class IndexedBatch:
         """The batch must be verified. Raises the ValueErrors of ``millstream.record``."""
         self.base_offset = header.base_offset
         self.next_offset = header.next_offset
+        self.append_timestamp_ms = header.append_timestamp_ms
         self.leader_epoch = header.leader_epoch
         self.count = 0 if header.is_control else header.record_count
         self.memory_bytes = _OVERHEAD_BYTES

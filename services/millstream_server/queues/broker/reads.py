@@ -125,10 +125,10 @@ class QueueReads:
         offset = request.offset
         end_offset = reader.end_offset(replica, isolation)
         erased = await self.erased(request.topic_id, request.partition)
-        reached_ms = self._context.clock.timeline().reached_ms
+        now = self._context.clock.timeline()
 
         def examine(source: BatchSource) -> pb.ScanQueueResponse:
-            return Scan(request, erased, reached_ms).run(source, end_offset)
+            return Scan(request, erased, now).run(source, end_offset)
 
         response = None
         if reader.readable_bytes(replica, isolation, offset) <= QUICK_BYTES:
@@ -159,7 +159,9 @@ class QueueReads:
         end = bisect_left(offsets, self._reader.end_offset(replica, READ_UNCOMMITTED), first)
         response = pb.LookUpRecordsResponse()
         if readable := offsets[first:end]:
-            read = partial(look_up, request, readable, erased=erased)
+            read = partial(
+                look_up, request, readable, erased=erased, now=self._context.clock.timeline()
+            )
             response = await self._read_on_pool(
                 replica, READ_UNCOMMITTED, readable[0], _LOOK_UP_RUN_BYTES, read
             )

@@ -1,10 +1,11 @@
 """Selects the records for the response to a scan or a look-up. This module is pure."""
 
-from collections.abc import Container, Sequence
+from collections.abc import Container, Mapping, Sequence
 from typing import Any, Protocol
 
 from millstream.record import queue_headers
 from millstream.record.columns import RecordHeaders
+from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.v1 import queue_log_service_pb2 as pb
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.queues.broker.indexed_batch import IndexedBatch
@@ -72,13 +73,13 @@ class Scan:
     """Examines the offsets from the start of a request on, within one leader epoch."""
 
     def __init__(
-        self, request: pb.ScanQueueRequest, erased: Sequence[ErasedOffsets], reached_ms: int
+        self, request: pb.ScanQueueRequest, erased: Sequence[ErasedOffsets], now: Timeline
     ) -> None:
         self._response = pb.ScanQueueResponse(next_offset=request.offset)
         self._records = _RecordList(self._response.records, request.partition, request.max_bytes)
         self._group_id = request.group_id.encode()
         self._erased = erased
-        self._reached_ms = reached_ms
+        self._now = now
         # Skipped records count too, so that the work of a scan is limited.
         self._records_left = max(1, min(request.max_records, _RECORDS_MAX))
 
@@ -118,25 +119,22 @@ class Scan:
             if offset in erased:
                 continue
             headers = batch.headers(index)
-            if headers and self._holds_back(offset, headers):
+            if headers and self._holds_back(batch, index, headers):
                 continue
             if not add(batch, index, offset, headers):
                 return offset
         return batch.offset(end) if end < batch.count else batch.next_offset
 
-    def _holds_back(self, offset: int, headers: RecordHeaders) -> bool:
+    def _holds_back(self, batch: IndexedBatch, index: int, headers: RecordHeaders) -> bool:
         """Return True if a record is meant for another group, or if it is delayed. A delayed record
         is added to the response."""
         by_name = dict(headers)
         if by_name.get(queue_headers.ONLY_GROUP) not in (None, self._group_id):
             return True
-        text = by_name.get(queue_headers.NOT_BEFORE)
-        if not (text and text.isdigit() and len(text) <= _TIME_DIGITS_MAX):
+        due_ms = _due_ms(batch, index, by_name, self._now)
+        if due_ms is None or due_ms <= self._now.continuous_ms:
             return False
-        due_ms = int(text)
-        if due_ms <= self._reached_ms:
-            return False
-        self._response.delayed_offsets.append(offset)
+        self._response.delayed_offsets.append(batch.offset(index))
         self._response.due_ms.append(due_ms)
         return True
 
@@ -146,6 +144,7 @@ def look_up(
     offsets: Sequence[int],
     batches: Batches,
     erased: Sequence[ErasedOffsets],
+    now: Timeline,
 ) -> pb.LookUpRecordsResponse:
     """Return the outcomes for the first of these ascending offsets, which must be readable."""
     response = pb.LookUpRecordsResponse()
@@ -161,9 +160,23 @@ def look_up(
         index = batch.index_from(offset)
         if index == batch.count or batch.offset(index) != offset or offset in erased_here:
             response.missing_offsets.append(offset)
-        elif not records.add(batch, index, offset, batch.headers(index)):
+            continue
+        headers = batch.headers(index)
+        if not records.add(batch, index, offset, headers):
             break
+        if (due_ms := _due_ms(batch, index, dict(headers), now)) is not None:
+            response.due_ms[offset] = due_ms
     return response
+
+
+def _due_ms(
+    batch: IndexedBatch, index: int, headers: Mapping[str, bytes | None], now: Timeline
+) -> int | None:
+    text = headers.get(queue_headers.NOT_BEFORE)
+    if not (text and text.isdigit() and len(text) <= _TIME_DIGITS_MAX):
+        return None
+    sent_ms, _, _ = batch.content(index)
+    return now.due_ms(int(text), sent_ms=sent_ms, appended_ms=batch.append_timestamp_ms)
 
 
 def _erased_in(batch: IndexedBatch, erased: Sequence[ErasedOffsets]) -> Container[int]:

@@ -116,7 +116,9 @@ class QueueDescriptions:
                     described.problem = feed.problem
                     if oldest is not None:
                         feed.note_log_start(oldest.start_offset)
-                _fill(described, group.partitions.get(key), oldest, self._clock.timeline())
+                _fill(
+                    described, group.partitions.get(key), oldest, self._clock.timeline().as_known()
+                )
         for name, (before, logs) in facts.dead_letter_logs.items():
             group.backlogs.note_logs(name, before, logs)
         for topic in self._dead_letters(group):

@@ -133,7 +133,7 @@ class PartitionFeed:
     def refill(self) -> None:
         """Start the work that the state now calls for."""
         if (stock := self.stock) is not None and stock.state.delayed.count and self._is_wanted():
-            stock.state.take_due(self._group.settings, self.context.clock.timeline())
+            stock.state.take_due(self._group.settings, self.context.clock.timeline().continuous_ms)
         for job in self._jobs:
             job.start_if_needed()
         if stock is not None:
@@ -276,6 +276,7 @@ class PartitionFeed:
         self.note_log_start(found.start_offset)
         stock.state.forget_missing(found.missing_offsets)
         self._note_fill(stock)
+        stock.state.delay_again(found.due_ms, self.context.clock.timeline().continuous_ms)
         stock.add_ready(found)
 
     # Dead letters

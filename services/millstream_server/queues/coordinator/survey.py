@@ -77,7 +77,9 @@ class LogSurvey:
             due_ms, offset, _ = last
             found = await self._locate(group, key, broker_pb.Position(offset=offset))
             if found.HasField("append_timestamp_ms"):
-                facts.last_delays_ms[key] = max(0, due_ms - found.append_timestamp_ms)
+                now = self._clock.timeline().as_known()
+                waited_ms = now.age_ms(found.append_timestamp_ms)
+                facts.last_delays_ms[key] = max(0, waited_ms + due_ms - now.continuous_ms)
         await skip_to_job(key, facts.oldest[key].end_offset)
         if state.start_offset() != start_offset:
             moved = broker_pb.Position(offset=state.start_offset())

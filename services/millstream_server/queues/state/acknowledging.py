@@ -71,8 +71,7 @@ def _apply(
     elif outcome.type == pb.ACKNOWLEDGE_TYPE_RELEASE and outcome.worker_lost:
         state.release_lost(offsets, settings, outcome.error or "the worker disappeared")
     elif outcome.type == pb.ACKNOWLEDGE_TYPE_RELEASE:
-        # A due time by a clock that is wrongly ahead would not be reached after its correction.
-        due_ms = now.timeline.reached_ms + outcome.delay_ms if outcome.delay_ms else None
+        due_ms = now.timeline.continuous_ms + outcome.delay_ms if outcome.delay_ms else None
         state.release(offsets, settings, outcome.error or "the worker released the record", due_ms)
     elif outcome.type == pb.ACKNOWLEDGE_TYPE_REJECT:
         state.reject(offsets, outcome.error or "the worker rejected the record")

@@ -6,7 +6,6 @@ stored again. An entry thus takes about 20 bytes of memory, and is written only 
 """
 
 from array import array
-from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping
 from heapq import heapify, heappop, heappush
 from itertools import islice
@@ -14,7 +13,7 @@ from itertools import islice
 from millstream_protocol.v1 import queue_record_pb2 as pb
 from millstream_server.queues.state.slots import Part, Slots
 
-# The due time in milliseconds since 1970 UTC, the offset, and the number of deliveries so far.
+# The due time as in ``Timeline.continuous_ms``, the offset, and the number of deliveries so far.
 Entry = tuple[int, int, int]
 
 PAGE_ENTRIES = 256
@@ -37,10 +36,6 @@ class _Page:
 
     def entries(self, first: int) -> Iterator[Entry]:
         return islice(zip(self.due_ms, self.offsets, self.counts, strict=True), first, None)
-
-    def has_due_in(self, times_ms: range) -> bool:
-        index = bisect_left(self.due_ms, times_ms.start, self.taken)
-        return index < len(self.due_ms) and self.due_ms[index] in times_ms
 
     def take(self) -> tuple[int, int]:
         self.taken += 1
@@ -120,24 +115,6 @@ class DelayedRecords:
             taken[offset] = delivery_count
             self.count -= 1
         return taken
-
-    def bring_forward(self, times_ms: range, due_ms: int) -> None:
-        """Give an earlier due time to the records that are due within a range of times."""
-        later_ms = range(max(times_ms.start, due_ms + 1), times_ms.stop)
-        slots = [slot for slot, page in self._pages.items.items() if page.has_due_in(later_ms)]
-        if not slots and not any(entry[0] in later_ms for entry in self._loose):
-            return
-        entries = self._loose
-        self._loose = []
-        for slot in slots:
-            page = self._pages.items[slot]
-            entries += page.entries(page.taken)
-            self._pages.remove(slot)
-        self._next_pages = self._order_pages()
-        self._loosen(
-            (due_ms if old_ms in later_ms else old_ms, offset, delivery_count)
-            for old_ms, offset, delivery_count in entries
-        )
 
     def keep_only(self, offsets: range) -> int:
         """Remove all other offsets, and return their number."""

@@ -12,7 +12,6 @@ Finished offsets are not stored, so a record that is stuck for days holds back n
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
-from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.v1 import queue_record_pb2 as pb
 from millstream_server.queues.state.delays import DelayedRecords
 from millstream_server.queues.state.settings import QueueSettings
@@ -158,18 +157,25 @@ class SharePartition:
                 self.delayed.add(due_ms, offset, 0)
             self._on_change()
 
-    def take_due(self, settings: QueueSettings, now: Timeline) -> None:
+    def take_due(self, settings: QueueSettings, continuous_ms: int) -> None:
         """Make records ready whose delays have passed, unless many are ready already."""
         if len(self.ready) >= settings.locks_max + _DUE_PORTION:  # They are mostly suspects.
             return
         waiting = len(self.ready.keys() - self.suspects)
-        if waiting >= _DUE_PORTION // 2:
-            return
-        for times_ms in now.reached_since_jumps():
-            self.delayed.bring_forward(times_ms, now.reached_ms)
-        if due := self.delayed.take_due(now.reached_ms, _DUE_PORTION - waiting):
+        if waiting < _DUE_PORTION // 2 and (
+            due := self.delayed.take_due(continuous_ms, _DUE_PORTION - waiting)
+        ):
             self.ready.update(due)
             self._on_change()
+
+    def delay_again(self, due_times_ms: Mapping[int, int], continuous_ms: int) -> None:
+        """Correct the due times of ready records that have never been delivered. When a gap in the
+        clock begins to count as real, even the records that were sent after it become ready."""
+        for offset, due_ms in sorted(due_times_ms.items()):
+            if due_ms > continuous_ms and self.ready.get(offset) == 0:
+                del self.ready[offset]
+                self.delayed.add(due_ms, offset, 0)
+                self._on_change()
 
     def lock(
         self,

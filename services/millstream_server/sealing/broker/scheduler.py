@@ -123,7 +123,7 @@ class SealingScheduler:
         size_bytes = 0
         age_ms = 0
         failure = ""
-        now = clock.timeline()
+        now = clock.timeline().as_known()
         # The backlog of a replica that catches up says nothing about the speed of sealing.
         in_sync: dict[LogKey, int] = {}
         for count, watched in enumerate(self._due_for_inspection(), start=1):

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from millstream.record import BatchHeader
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.sealing.format.placeholders import Placeholder, placeholder_batch
 from millstream_server.storage.batches.compacted_batches import (
     HAS_ALL_MARKERS,
@@ -53,7 +54,8 @@ def needed_headers(
                 needed.add(header.base_offset)
         producers.apply(header)
         end_offset = header.next_offset
-    producers.forget_below(end_offset, producer_expiry_ms)
+    # The times within one file are comparable, so the jumps of the clock are not needed.
+    producers.forget_below(end_offset, producer_expiry_ms, Timeline(0))
     return needed | latest_batches(
         state for producer_id, state in producers if producer_id not in superseded_producers
     )

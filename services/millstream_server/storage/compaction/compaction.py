@@ -82,9 +82,9 @@ def plan_compaction(
 ) -> CompactionPlan | None:
     """Plan a compaction of these segments, or return None if none is due.
 
-    Tombstones are kept unless ``all_in_sync`` is set, because a
-    replica that lacks a tombstone may still have the records that it deletes. ``is_overdue`` means
-    that an uncompacted record is older than max.compaction.lag.ms.
+    Tombstones are kept unless ``all_in_sync`` is set, because a replica that lacks a tombstone may
+    still have the records that it deletes. ``is_overdue`` means that an uncompacted record is older
+    than max.compaction.lag.ms.
     """
     bytes_all = sum(segment.size for segment in segments)
     bytes_dirty = sum(

@@ -58,17 +58,17 @@ class AppendTimes:
         segment = rolled[number]
         segment.load_times(segment.tail.next_offset)
         now_ms = now.wall_ms
-        stored_ms = now.corrected(segment.append_timestamp_ms)
-        if stored_ms <= now_ms:
-            return stored_ms
-        seen_ms = self._seen_ms(segment.tail.next_offset - 1, stored_ms, config, now)
+        last_ms = now.corrected(segment.append_timestamp_ms)
+        if now.is_certain(segment.append_timestamp_ms):
+            return last_ms
+        if last_ms > now_ms:
+            last_ms = self._seen_ms(segment.tail.next_offset - 1, last_ms, config, now)
         for later in rolled[number + 1 : number + 1 + _LOOK_AHEAD]:
             later.load_times(later.tail.next_offset)
-            later_ms = now.corrected(later.append_timestamp_ms)
-            if later.size and later_ms <= now_ms:
-                times = (later_ms, later.max_timestamp_ms)
-                return min(seen_ms, last_append_ms(*times, config, now_ms))
-        return seen_ms
+            if later.size and now.is_certain(later.append_timestamp_ms):
+                times = (now.corrected(later.append_timestamp_ms), later.max_timestamp_ms)
+                return min(last_ms, last_append_ms(*times, config, now_ms))
+        return last_ms
 
     def _seen_ms(self, offset: int, stored_ms: int, config: LogConfig, now: Timeline) -> int:
         now_ms = now.wall_ms

@@ -418,9 +418,9 @@ class Log(LogFiles):
         """Apply time-based and size-based retention, and return the number of bytes removed.
 
         No record at or above ``end_offset`` is deleted. The active segment is rolled if it contains
-        records that are due for deletion. More records may be due if
-        the result is not 0, or while ``is_trimming`` is true. Raises DiskFullError and the log's
-        ``failure``. ``LogRetention.counted_bytes`` explains ``lasting_bytes``.
+        records that are due for deletion. More records may be due if the result is not 0, or while
+        ``is_trimming`` is true. Raises DiskFullError and the log's ``failure``.
+        ``LogRetention.counted_bytes`` explains ``lasting_bytes``.
         """
         return self.retention.retain(now, end_offset, by_size=by_size, lasting_bytes=lasting_bytes)
 
@@ -455,9 +455,9 @@ class Log(LogFiles):
         """Plan a compaction of the segments that end at or below the last stable offset, or return
         None if none is due.
 
-        Tombstones and markers are kept unless ``all_in_sync`` is
-        set, because a replica that lacks one may still have the records that it applies to. Do not
-        call this on the event loop. Raises StorageError.
+        Tombstones and markers are kept unless ``all_in_sync`` is set, because a replica that lacks
+        one may still have the records that it applies to. Do not call this on the event loop.
+        Raises StorageError.
         """
         end_offset = self.stable_offset(high_watermark)
         return self._cleaner.plan(now, end_offset, all_in_sync=all_in_sync)

@@ -12,7 +12,7 @@ from typing import NamedTuple, NoReturn
 
 from msgspec import Struct
 
-from millstream_metadata.clock.timeline import Timeline, went_back
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.sealing.format.jobs import (
@@ -250,7 +250,7 @@ class LogSealer:
             is_outdated = segment.load_rows().parser_version < policy.parser_version
             needs_refresh = segment.needs_refresh or is_outdated
             needs_trim = segment.is_truncated or segment.has_records_below(trim_offset)
-        now = Timeline(now_ms)  # Sealing deletes nothing, so it may happen early.
+        now = Timeline(now_ms, self._files.directory.timeline().jumps)
         previous_ms = rolled[number - 1].append_timestamp_ms if number else 0
         return SettledSegment(
             segment.base_offset,
@@ -261,7 +261,7 @@ class LogSealer:
             self._times.last_ms(rolled, number, config, now),
             needs_trim,
             needs_refresh,
-            went_back(previous_ms, segment.load_first_append_ms()),
+            now.has_jumped(previous_ms, segment.load_first_append_ms()),
         )
 
     def _next_plan_ms(

@@ -49,7 +49,6 @@ IDLE_PRODUCERS_KEPT = 64
 # Forgetting a transactional producer fails its next transaction, so it is kept this many times as
 # long while the log has its records. That is a week, as for an idle transactional id by default.
 TRANSACTIONAL_EXPIRY_FACTOR = 7
-_WITHOUT_JUMPS = Timeline(0)
 
 
 class SequenceDecision(Enum):
@@ -376,9 +375,7 @@ class ProducerTable:
                 changed = True
         return changed
 
-    def forget_below(
-        self, start_offset: int, silence_ms: int, now: Timeline = _WITHOUT_JUMPS
-    ) -> list[int]:
+    def forget_below(self, start_offset: int, silence_ms: int, now: Timeline) -> list[int]:
         """Remove inactive producers whose records were all deleted, and return their ids.
 
         A producer is inactive if its last append is more than ``silence_ms`` older than the latest

@@ -226,8 +226,9 @@ def test_an_idle_cluster_stores_the_time_only_at_checkpoints():
     assert site.state.revision == 2
 
 
-def test_nothing_is_old_on_an_unverified_timeline():
-    assert Timeline.unverified(57 * YEAR).age_ms(50 * YEAR) == 0
+def test_nothing_is_old_on_a_stale_timeline_except_for_monitoring():
+    now = Timeline(57 * YEAR, is_stale=True)
+    assert (now.age_ms(50 * YEAR), now.as_known().age_ms(50 * YEAR)) == (0, 7 * YEAR)
 
 
 @pytest.mark.parametrize("seed", range(40))
@@ -235,7 +236,7 @@ def test_no_history_of_wrong_clocks_makes_a_record_older_than_it_is(seed):
     random = Random(seed)
     site = Site(random.choice((1, 3)))
     records = []
-    for _ in range(2 * JUMPS_MAX):
+    for _ in range(100):
         records.append((site.now.wall_ms, site.true_ms))
         site.run(random.choice((1000, 5 * MINUTE, HOUR, 3 * DAY)))
         error_ms = random.choice((0, 0, YEAR, -YEAR, 10 * YEAR, -50 * YEAR))
@@ -245,4 +246,49 @@ def test_no_history_of_wrong_clocks_makes_a_record_older_than_it_is(seed):
             site.set_clocks(error_ms)
         for stored_ms, true_ms in random.sample(records, min(5, len(records))):
             assert site.now.age_ms(stored_ms) <= site.true_ms - true_ms + CHECKPOINT_MS + MINUTE
-    assert len(site.state.jumps) <= JUMPS_MAX
+
+
+def test_a_later_restart_counts_by_itself_and_does_not_excuse_a_refuted_jump():
+    site = Site(3)
+    record = site.write()
+    site.set_clocks(3 * DAY)
+    site.reboot(HOUR, 3 * DAY)
+    site.run(HOUR)
+    assert (site.ages(record), site.unexplained_ms) == ([3 * HOUR], 3 * DAY)
+
+
+def test_records_keep_their_ages_on_a_machine_that_always_boots_in_1970():
+    site = Site()
+    records = []
+    for _ in range(JUMPS_MAX):
+        records.append((site.now.wall_ms, site.true_ms))
+        site.run(8 * HOUR)
+        site.reboot(16 * HOUR, error_ms=-site.true_ms)
+        site.set_clocks(0)
+        site.run(HOUR)
+    assert (len(site.state.jumps), site.unexplained_ms) == (JUMPS_MAX, 0)
+    assert all(site.ages(stored_ms) == [site.true_ms - true_ms] for stored_ms, true_ms in records)
+
+
+def test_the_first_time_is_the_median_of_all_running_nodes():
+    site = Site(3)
+    site.state = ClockState()
+    site.errors_ms = [-YEAR, 0, 0]
+    site.heartbeat(silent_count=1)
+    assert not site.state.has_time
+    site.heartbeat()
+    assert site.now == Timeline(site.true_ms)
+
+
+@pytest.mark.parametrize("error_ms", [YEAR, -YEAR, DAY, -DAY])
+@pytest.mark.parametrize("sender_jumps", [False, True])
+def test_a_delay_keeps_its_length_across_jumps(error_ms, sender_jumps):
+    site = Site(3)
+    site.set_clocks(error_ms)
+    site.run(HOUR)
+    sent_ms = site.true_ms + error_ms * sender_jumps
+    due_ms = site.now.due_ms(sent_ms + 3 * HOUR, sent_ms=sent_ms, appended_ms=site.now.wall_ms)
+    assert due_ms - site.now.continuous_ms == 3 * HOUR
+    site.run(HOUR)
+    site.set_clocks(0)
+    assert due_ms - site.now.continuous_ms == 2 * HOUR

@@ -2,6 +2,10 @@
 
 from itertools import combinations, pairwise
 
+from msgspec.structs import replace
+
+from millstream_metadata.clock.timeline import ClockJump, Timeline
+from millstream_server.backup.rounds.cut import CutPartition
 from millstream_server.coordinator.transactions.commit_times import CommitTimes
 from millstream_server.coordinator.transactions.records import (
     ProducerIdAndEpoch,
@@ -47,3 +51,14 @@ def test_no_compaction_hides_a_commit():
             times = replayed([*kept, HISTORY[-1]])
             for partition, time_ms in LAST_COMMITS_MS.items():
                 assert max(times.unknown_ms, times.by_partition.get(partition, 0)) >= time_ms
+
+
+def test_a_commit_under_a_clock_that_was_ahead_hides_no_later_commit_from_a_backup():
+    jump_ms, ahead_ms, later_ms = 10**9, 10**10, 2 * 10**9
+    error_ms = ahead_ms - jump_ms
+    now = Timeline(
+        later_ms, (ClockJump(jump_ms, ahead_ms, error_ms), ClockJump(ahead_ms, jump_ms, -error_ms))
+    )
+    times = replayed([replace(HISTORY[2], updated_ms=ms) for ms in (ahead_ms, later_ms)])
+    partition = CutPartition(last_commit_ms=now.corrected(times.by_partition[A]))
+    assert all(partition.may_have_commits_since(cut_ms, now) for cut_ms in (ahead_ms, later_ms))

@@ -49,7 +49,7 @@ class Owner:
             execute=lambda *_, **__: asyncio.sleep(0, allocated),
         )
         shards = SimpleNamespace(shard=lambda *_: self.runtime, serving=lambda: [self.runtime])
-        self._answer = TransactionCalls(1, CONFIG, plane, shards).answer
+        self._answer = TransactionCalls(1, CONFIG, plane, shards, SystemClock()).answer
 
     async def init(self):
         request = public_pb.InitTransactionsRequest(transactional_id="t", timeout_ms=600_000)

@@ -65,15 +65,3 @@ def test_a_few_long_delays_do_not_keep_their_pages():
     store(delayed, stored)
     assert delayed.count == 100
     assert sum(len(value) for values in stored.values() for value in values.values()) < 2_000
-
-
-def test_only_the_records_within_a_range_of_times_are_brought_forward():
-    delayed = DelayedRecords({})
-    count = 3 * PAGE_ENTRIES + 5
-    for offset in range(count):
-        delayed.add(1000 + offset, offset, 1)
-    early = [range(PAGE_ENTRIES - 1, PAGE_ENTRIES + 1), range(count - 2, count - 1)]
-    for offsets in early:
-        delayed.bring_forward(range(1000 + offsets.start, 1000 + offsets.stop), 5)
-    assert sorted(delayed.take_due(999, count)) == [*early[0], *early[1]]
-    assert len(delayed.take_due(10**9, count)) == count - 3

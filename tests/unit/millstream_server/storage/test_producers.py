@@ -10,6 +10,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from millstream.record import BatchHeader
 from millstream.record.batch import ATTRIBUTE_KAFKA
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.checkpoints.producer_snapshot import decode_snapshot, encode_snapshot
 from millstream_server.storage.model.producers import ProducerTable, SequenceDecision
 from millstream_server.storage.model.snapshot import ProducerSnapshot
@@ -127,10 +128,10 @@ def test_batches_of_one_request_are_judged_one_after_another() -> None:
 def test_forgetting_drops_producers_below_the_start_that_are_silent_for_long() -> None:
     # Appended at 504, 505 and 604 ms.
     headers = [header(0, offset=one, producer_id=one) for one in (4, 5, 104)]
-    assert table_of(*headers).forget_below(5, 99) == [4]
-    assert table_of(*headers).forget_below(5, 100) == []
-    assert table_of(*headers).forget_below(105, 98) == [4, 5]
-    assert table_of().forget_below(5, 0) == []
+    assert table_of(*headers).forget_below(5, 99, Timeline(0)) == [4]
+    assert table_of(*headers).forget_below(5, 100, Timeline(0)) == []
+    assert table_of(*headers).forget_below(105, 98, Timeline(0)) == [4, 5]
+    assert table_of().forget_below(5, 0, Timeline(0)) == []
 
 
 def test_a_snapshot_that_is_cut_is_refused() -> None:

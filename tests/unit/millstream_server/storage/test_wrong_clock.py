@@ -1,8 +1,11 @@
 """Retention and compaction by time, also after a leader's clock was ahead."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from millstream_metadata.clock.timeline import ClockJump, Timeline
+from millstream_server.archive.broker.rules.expiry import SegmentExpiry
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.follower import take_frames
 from millstream_server.storage.model.producers import ProducerTable
@@ -121,7 +124,7 @@ def test_a_size_limit_applies_although_no_age_is_known():
     appender = appender_with(retention_ms=1, retention_bytes=1000)
     for _ in range(4):
         append(appender, NOW_MS)
-    appender.log.retain(Timeline.unverified(NOW_MS + DAY_MS), 4)
+    appender.log.retain(Timeline(NOW_MS + DAY_MS, is_stale=True), 4)
     assert appender.log.start_offset == 2
 
 
@@ -142,3 +145,20 @@ def test_a_jump_expires_no_producer(jumps, forgotten):
     for producer_id, time_ms in ((1, NOW_MS), (2, now.wall_ms)):
         table.advance(make_batch([b"x"], producer_id=producer_id).header, producer_id, time_ms)
     assert table.forget_below(10, DAY_MS, now) == forgotten
+
+
+def test_a_time_that_every_boot_repeats_does_not_retain_the_later_segments():
+    jumps = []
+    for boot_ms in (100 * DAY_MS, 110 * DAY_MS):
+        jumps += [ClockJump(boot_ms, 0, -boot_ms), ClockJump(0, boot_ms, boot_ms)]
+    now = Timeline(110 * DAY_MS, tuple(jumps))
+    appender = appender_with(retention_ms=7 * DAY_MS)
+    archive = SegmentExpiry(appender.config, 0, now)
+    for end, time_ms in enumerate((1, 101 * DAY_MS, 109 * DAY_MS), 1):
+        append(appender, time_ms)
+        span = SimpleNamespace(
+            size_bytes=1, end_offset=end, append_timestamp_ms=time_ms, max_timestamp_ms=0
+        )
+        assert archive.add(span) == (end < 3)
+    appender.log.retain(now, 3)
+    assert (appender.log.start_offset, archive.start_offset) == (2, 2)

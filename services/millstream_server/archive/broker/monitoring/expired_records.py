@@ -37,7 +37,9 @@ async def expired_in_both_tiers(
         log.config, retention_ms=proposed.retention_ms, retention_bytes=proposed.retention_bytes
     )
     backlog_bytes = log.retention.bytes_from(pointer.end_offset, lasting_bytes)
-    expiry = SegmentExpiry(config, pointer.size_bytes + backlog_bytes, context.clock.timeline())
+    expiry = SegmentExpiry(
+        config, pointer.size_bytes + backlog_bytes, context.clock.timeline().as_known()
+    )
     folder = PartitionFolder.of(context.cluster.image, *log.key)
     try:
         async with asyncio.timeout(_TIMEOUT_S):

@@ -26,12 +26,11 @@ class SegmentExpiry:
         appended_ms = self._now.corrected(span.append_timestamp_ms)
         self._seen_bytes += span.size_bytes
         newest_ms = last_append_ms(appended_ms, span.max_timestamp_ms, config, now_ms)
-        # A segment from a leader whose clock was ahead expires with a later one (invariant 36,
-        # clocks).
         is_dated = appended_ms <= now_ms
         is_old = config.retention_ms is not None and newest_ms < now_ms - config.retention_ms
         if (is_dated and is_old) or self._seen_bytes <= self._excess_bytes:
             self.start_offset = span.end_offset
             self.size_bytes = self._seen_bytes
             return True
-        return not is_dated
+        # A segment with an uncertain time expires with a later one (invariant 36, clocks).
+        return not self._now.is_certain(span.append_timestamp_ms)

@@ -253,7 +253,7 @@ class BackupDriver:
             RestorableTopic(
                 name=topic.name,
                 size_bytes=sum(backup.size_bytes for backup in topic.partitions),
-                expiry_ms=self._clock.timeline().corrected(topic.deleted_ms)
+                expiry_ms=self._clock.timeline().as_known().corrected(topic.deleted_ms)
                 + self._context.config.backup_retention_ms,
             )
             for topic in (published.point.topics if published.point else ())

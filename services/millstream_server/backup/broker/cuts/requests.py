@@ -75,7 +75,7 @@ async def finish(context: BrokerContext, request: pb.FinishBackupRequest) -> Non
     destination = BackupDestination(
         url=request.url,
         backup_id=known.backup_id,
-        cut_ms=max(request.cut_ms, known.cut_ms, key=context.clock.timeline().corrected),
+        cut_ms=max(request.cut_ms, known.cut_ms, key=context.clock.timeline().as_known().corrected),
         erasure=max(known.erasure, min(request.erasure, backups.last_erasure)),
     )
     await note_destination(context.cluster, destination)

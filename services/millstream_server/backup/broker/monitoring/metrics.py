@@ -14,7 +14,7 @@ def backup_facts(context: BrokerContext, progress: BackupProgress) -> BackupFact
     """Return the facts that this broker has without asking the others."""
     return BackupFacts(
         context.cluster.image,
-        context.clock.timeline(),
+        context.clock.timeline().as_known(),
         context.archiving.url,
         context.config.archive.backup_interval_ms,
         progress.expected_since_ms,

@@ -60,6 +60,7 @@ def describe_cut(
         is_final=is_final,
         cut_ms=now.wall_ms,
         clock_jumps=now.jumps,
+        is_clock_stale=now.is_stale,
         cluster_id=image.cluster_id,
         image_version=image.version,
         erasure=image.backups.last_erasure,

@@ -35,8 +35,9 @@ def accept(
         effect = "deletes nothing"
         if jump_ms > 0 and not keep_ages:
             effect = (
-                f"makes all earlier data {duration} older, and deletes the records and committed "
-                "offsets that then exceed their retention; add --keep-ages if no time has passed"
+                f"makes all earlier data {duration} older, so records, committed offsets and "
+                "deleted topics in backups can expire, and delayed jobs can become due; add "
+                "--keep-ages if no time has passed"
             )
         output.note(f"the clock has jumped {describe_step(jump_ms)}; accepting that {effect}")
         if invocation.dry_run:

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.v1.broker_erasure_service_pb2 import AlertErasureNote
 from millstream_server.alerts.decisions.erased_groups import UnknownGroups
 from millstream_server.alerts.storage.erasure_notes import ErasureNotes, note_record
@@ -46,4 +47,4 @@ def test_a_stored_note_still_keeps_its_groups():
 def test_a_note_survives_another_follow_up_without_its_groups(begun_ids, now_ms, is_kept):
     notes = restored(note_record(AlertErasureNote(erasure_id=ID, kept_groups=[1, 2])))
     expected = note_record(AlertErasureNote(erasure_id=ID, kept_groups=[1]))
-    assert notes.carried_over(begun_ids, {2}, now_ms) == ([expected] if is_kept else [])
+    assert notes.carried_over(begun_ids, {2}, Timeline(now_ms)) == ([expected] if is_kept else [])

@@ -1,0 +1,90 @@
+"""The controller derives the cluster's time from heartbeats, and a node follows it."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from millstream_metadata.decisions.version import own_report
+from millstream_metadata.metadata_version import CLOCK_VERSION
+from millstream_server.cluster.clock.cluster_clock import ClusterClock
+from millstream_server.cluster.clock.health import clock_findings
+from tests.fakes.controller_bench import ControllerBench
+from tests.fakes.manual_clock import ManualClock
+from tests.waiting import until
+
+MINUTE_MS = 60_000
+YEAR_MS = 365 * 86_400_000
+
+
+class Nodes:
+    """A controller, and the brokers 2, 3 and 4 with their own clocks."""
+
+    def __init__(self):
+        self.bench = ControllerBench(voters=((1, "127.0.0.1:1"),))
+        self.clocks = {node_id: ClusterClock(ManualClock()) for node_id in (2, 3, 4)}
+        self.streams = {}
+
+    @property
+    def state(self):
+        return self.bench.controller.image.clock
+
+    async def register(self):
+        await self.bench.active()
+        for node_id in self.clocks:
+            self.streams[node_id], _ = await self.bench.register(
+                node_id, metadata_versions=own_report(0)
+            )
+
+    async def beat(self, node_id, report=None):
+        clock, controller = self.clocks[node_id], self.bench.controller
+        ack = await self.bench.beat(
+            self.streams[node_id], controller.image.version, clock=report or clock.report()
+        )
+        clock.image_changed(SimpleNamespace(image=controller.image))
+        clock.synchronize(ack.clock)
+
+    def advance(self, milliseconds):
+        for machine in (self.bench.clock, *(clock.machine for clock in self.clocks.values())):
+            machine.advance(milliseconds)
+
+
+@pytest.fixture
+async def nodes():
+    nodes = Nodes()
+    await nodes.bench.consensus.start()
+    await nodes.register()
+    await until(lambda: nodes.bench.controller.image.metadata_version >= CLOCK_VERSION)
+    for node_id in (2, 3, 4) * 2:
+        await nodes.beat(node_id)
+    yield nodes
+    await nodes.bench.app.stop()
+
+
+async def test_a_node_that_starts_with_a_wrong_clock_uses_the_clusters_and_is_named(nodes):
+    clock = nodes.clocks[2] = ClusterClock(ManualClock(wall_ms=0))
+    assert clock.timeline().is_stale
+    await nodes.beat(2)
+    assert clock.wall_ms() == nodes.bench.clock.wall_ms()
+    await nodes.beat(2)
+    (finding,) = clock_findings(nodes.state, clock.wall_ms())
+    assert "node 2 is 54 years behind" in finding.text
+
+
+async def test_heartbeats_that_were_in_flight_during_a_sleep_show_no_jump(nodes):
+    reports = {node_id: clock.report() for node_id, clock in nodes.clocks.items()}
+    nodes.advance(YEAR_MS)
+    for node_id, report in reports.items():
+        await nodes.beat(node_id, report)
+    assert not list(clock_findings(nodes.state, 0))
+
+
+async def test_a_new_controller_waits_for_a_running_node_before_it_stores_a_gap(nodes):
+    nodes.advance(9 * MINUTE_MS)
+    nodes.bench.clock.boot_id = "another machine"
+    nodes.bench.consensus.depose()
+    nodes.bench.consensus.lead()
+    await nodes.register()
+    nodes.clocks[2] = ClusterClock(nodes.clocks[2].machine)
+    await asyncio.gather(nodes.beat(2), nodes.beat(3))
+    assert (nodes.state.jumps, nodes.state.wall_ms) == ((), nodes.bench.clock.wall_ms())
