@@ -135,7 +135,7 @@ def _erasure_between_elections(random: Random) -> Plan:
     # While the writer is silent, B's high watermark reaches its log end offset.
     faults = [link(1.0, "cut", writer, a, 1.1), *(link(2.0, "cut", a, to, 2.7) for to in (b, c))]
     faults += [*leads(3.2, b), Fault(3.6, "erase"), *leads(random.uniform(4.1, 4.4), a)]
-    return _backed_up(scene_plan(faults, _HASTY, lag_ms=10_000))
+    return _backed_up(scene_plan(faults, _HASTY, lag_ms=10_000, hands_over=False))
 
 
 def _unclean_election_in_erasure(random: Random) -> Plan:
