@@ -15,7 +15,6 @@ from tests.cluster.sealed_topic import Topic
 from tests.tiered_topics import RECORDS, TieredTopic, archive_settings
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.full
 CONFIG = {
     "archive.delete.delay.ms": 1000,
     "backup.interval.ms": 500,
@@ -88,6 +87,7 @@ def single(path, **settings):
         node.stop()
 
 
+@pytest.mark.full
 def test_trimmed_and_deleted_topics_outlive_the_grace_period_in_the_archives_own_files(shared):
     _, backup = shared
     topic_ids = [backup.tiered(name) for name in ("trimmed", "deleted")]
@@ -106,6 +106,7 @@ def test_trimmed_and_deleted_topics_outlive_the_grace_period_in_the_archives_own
     assert backup.restored("deleted", "undeleted") == LINES
 
 
+@pytest.mark.full
 def test_an_erasure_replaces_the_archived_files_of_a_deleted_topic(shared):
     _, backup = shared
     topic_id = backup.tiered("leaky")
@@ -117,6 +118,7 @@ def test_an_erasure_replaces_the_archived_files_of_a_deleted_topic(shared):
     assert backup.restored("leaky", "clean") == [line for line in LINES if line != "line 42"]
 
 
+@pytest.mark.full
 def test_another_broker_drives_the_rounds_and_reports_a_leaderless_partition(shared):
     cluster, backup = shared
     with closing(Topic(cluster, 3)) as topic, closing(Topic(cluster, 1)) as lonely:
@@ -134,6 +136,7 @@ def test_another_broker_drives_the_rounds_and_reports_a_leaderless_partition(sha
         wait_until(lambda: not backup.admin.describe_backups().problem, pause_s=0.1)
 
 
+@pytest.mark.full
 def test_a_deleted_topic_leaves_the_archive_after_the_backups_retention(tmp_path):
     with single(tmp_path, backup_retention_ms=500, archive_delete_delay_ms=1) as backup:
         topic_id = backup.tiered("expiring")

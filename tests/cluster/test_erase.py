@@ -122,7 +122,6 @@ def test_a_replica_that_was_down_is_named_and_erases_when_it_returns(tmp_path, r
         assert consumed(cluster, "app") == kept
 
 
-@pytest.mark.full
 def test_an_erasure_covers_replicas_that_were_reassigned_away(tmp_path, run):
     with (
         Cluster(3, folder=tmp_path, log_seal_niceness=0) as cluster,

@@ -18,7 +18,6 @@ from tests.kafka.single_node import single_node
 from tests.tiered_topics import archive_settings
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.full
 UNSEALED = {"seal.enable": "false"}
 TIERED = {"remote.storage.enable": "true", "local.retention.ms": "0"}
 LONG_LOCKS = {"share.record.lock.duration.ms": "60000"}
@@ -65,6 +64,7 @@ def values(records):
     return [record.value.decode() for record in records]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("form", ["plain", "sealed", "archived"])
 def test_a_queue_delivers_retries_and_buries_the_records_of_a_consumer(native, form, tmp_path):
     topic = native.topic(1, UNSEALED)
@@ -85,6 +85,7 @@ def test_a_queue_delivers_retries_and_buries_the_records_of_a_consumer(native, f
     assert buried == sorted(record.value for record in expected[1::2])
 
 
+@pytest.mark.full
 def test_a_queue_has_the_timestamps_of_a_topic_with_append_times(native):
     topic = native.topic()
     native.produce(topic, [Record(None, b"created", timestamp_ms=1_000)])
@@ -108,6 +109,7 @@ def test_the_isolation_level_decides_about_aborted_and_open_transactions(native)
         assert values(committed.take(len(UNSTABLE))) == list(UNSTABLE.values())
 
 
+@pytest.mark.full
 def test_a_queue_passes_the_records_that_a_policy_has_dropped(native):
     topic = native.topic()
     native.admin.apply_policies([Policy("noise", topic, where="noise", drop=True)])
@@ -119,6 +121,7 @@ def test_a_queue_passes_the_records_that_a_policy_has_dropped(native):
         assert member.state().next_offset == 9
 
 
+@pytest.mark.full
 def test_an_unfinished_record_that_compaction_removes_is_finished(native):
     compacted = {"cleanup.policy": "compact", "max.compaction.lag.ms": "100", "segment.ms": "100"}
     topic = native.topic(1, compacted)
@@ -132,6 +135,7 @@ def test_an_unfinished_record_that_compaction_removes_is_finished(native):
         assert values(member.drain()) == ["kept", "new"]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("form", ["plain", "archived"])
 def test_an_erased_record_is_neither_delivered_nor_buried(native, form):
     topic = native.topic(1, UNSEALED)

@@ -24,8 +24,6 @@ from tests.console.pages import (
 )
 from tests.security.secured import acl, error_from, secured_cluster
 
-pytestmark = pytest.mark.full
-
 PASSWORD = "correct horse: b\u00e4ttery"
 
 
@@ -60,6 +58,7 @@ def enter_password(page, user, password):
     button(page, "Sign in").click()
 
 
+@pytest.mark.full
 def test_a_sign_in_leads_to_the_linked_page_and_applies_to_all_tabs(page, secured):
     visit(page, "topics/payroll")
     expect_sign_in_form(page)
@@ -78,6 +77,7 @@ def test_a_sign_in_leads_to_the_linked_page_and_applies_to_all_tabs(page, secure
     expect_sign_in_form(page)
 
 
+@pytest.mark.full
 def test_a_wrong_password_is_rejected_and_the_right_one_signs_in(page, secured):
     secured.set_password("ada", PASSWORD)
     secured.add_acls(acl("ada", "READ", "topic:payroll"))
@@ -93,6 +93,7 @@ def test_a_wrong_password_is_rejected_and_the_right_one_signs_in(page, secured):
     expect(field(page, "User name")).to_be_visible()
 
 
+@pytest.mark.full
 def test_a_reader_sees_only_permitted_topics_and_no_controls_that_change_them(page, secured):
     page.goto("/")
     sign_in(page, secured.token("reader", ("READ", "topic:logs.*")))
@@ -138,6 +139,7 @@ def test_a_revoked_token_ends_a_live_tail_and_returns_to_the_sign_in(page, secur
     expect(messages(page)).to_have_text(["a line of payroll"])
 
 
+@pytest.mark.full
 def test_an_administrator_creates_a_user_who_can_then_sign_in(page, secured):
     visit(page, "access")
     sign_in(page, secured.admin_token)
@@ -157,6 +159,7 @@ def test_an_administrator_creates_a_user_who_can_then_sign_in(page, secured):
     expect(messages(page)).to_have_text(["a line of logs.shop"])
 
 
+@pytest.mark.full
 def test_an_administrator_creates_and_removes_a_token_and_an_acl(page, secured):
     secured.create_topic("deliveries")
     visit(page, "access", tab="tokens")
@@ -190,6 +193,7 @@ def test_an_administrator_creates_and_removes_a_token_and_an_acl(page, secured):
     assert rejection() is Reason.UNAUTHENTICATED
 
 
+@pytest.mark.full
 def test_a_reader_can_extract_fields_but_cannot_change_parsers(page, secured):
     with Admin(bootstrap_servers=secured.addresses[0], token=secured.admin_token) as admin:
         admin.apply_parsers([Parser("orders", pattern="order <id>", topics=["logs.shop"])])

@@ -24,8 +24,6 @@ from tests.console.pages import (
     visit,
 )
 
-pytestmark = pytest.mark.full
-
 APPLICATION = """
 import contextlib, http.client, logging, socket, sys, threading
 import fastapi, uvicorn
@@ -75,6 +73,7 @@ def cluster(tmp_path_factory):
         yield cluster
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("topic", ["handler", "printed"])
 def test_a_row_shows_the_exception_and_its_details_begin_with_the_cause(page, topic):
     visit(page, "logs", topics=topic, q="ASGI")
@@ -90,12 +89,14 @@ def test_a_row_shows_the_exception_and_its_details_begin_with_the_cause(page, to
     )
 
 
+@pytest.mark.full
 def test_on_a_phone_a_row_does_not_clip_the_exception(page):
     page.set_viewport_size(PHONE)
     visit(page, "logs", topics="printed", q="ASGI")
     expect(messages(page).locator(".thrown").last).to_be_in_viewport(ratio=0.99)
 
 
+@pytest.mark.full
 def test_a_row_shows_the_error_within_an_exception_group(page, cluster):
     with pytest.raises(ExceptionGroup) as raised:
         raise ExceptionGroup("unhandled errors", [KeyError("CHF")])
@@ -106,6 +107,7 @@ def test_a_row_shows_the_error_within_an_exception_group(page, cluster):
     expect(messages(page)).to_have_text(["Failed KeyError: 'CHF'"])
 
 
+@pytest.mark.full
 def test_attributes_are_shown_and_filtered_without_their_prefix(page):
     visit(page, "logs", topics="attributes", since="all", open="attributes:0:1")
     expect(definition(page, "n")).to_have_text("-1")

@@ -409,7 +409,6 @@ def test_logs_can_be_searched_and_read_with_the_keyboard_alone(page):
     expect(heading(page, "Topics")).to_be_visible()
 
 
-@pytest.mark.full
 def test_markup_control_characters_and_invalid_utf8_in_records_are_shown_as_text(page):
     def expect_only_text():
         expect(page.get_by_role("main").locator("img, script")).to_have_count(0)

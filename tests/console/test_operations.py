@@ -24,8 +24,6 @@ from tests.console.pages import (
 )
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.full
-
 # Node 1 has the metadata and the groups. The first broker serves the page.
 OWN_BROKER, OTHER_BROKER = 2, 4
 
@@ -57,6 +55,7 @@ def fill(admin, producer, topic, count):
     return TopicPartition(topic, 0)
 
 
+@pytest.mark.full
 def test_a_topic_is_created_after_an_invalid_name_was_rejected(page, admin):
     visit(page, "topics")
     dialog = open_dialog(page, "Create a topic")
@@ -75,6 +74,7 @@ def test_a_topic_is_created_after_an_invalid_name_was_rejected(page, admin):
     expect(cells(rows(page, "topics"))).to_contain_text(["created", "2", "3"])
 
 
+@pytest.mark.full
 def test_a_setting_shows_its_origin_and_can_be_changed_and_removed(page, admin):
     admin.create_topics(["tuned"])
     visit(page, "topics/tuned")
@@ -106,6 +106,7 @@ def test_a_lower_retention_shows_how_much_it_deletes(page, admin, producer):
     expect(dialog).to_contain_text("This value deletes about 3 records")
 
 
+@pytest.mark.full
 def test_a_record_is_sent_to_an_added_partition(page, admin):
     admin.create_topics([NewTopic("grown", 1)])
     visit(page, "topics/grown")
@@ -151,6 +152,7 @@ def test_a_topic_is_deleted_only_after_its_name_is_typed(page, admin):
     expect(heading(page, "There is no such topic")).to_be_visible()
 
 
+@pytest.mark.full
 def test_a_lagging_group_shows_its_members_and_is_reset_once_they_have_left(
     page, cluster, admin, producer
 ):
@@ -191,6 +193,7 @@ def test_a_lagging_group_shows_its_members_and_is_reset_once_they_have_left(
     assert admin.list_group_offsets("billing")[partition].offset == 40
 
 
+@pytest.mark.full
 def test_a_group_with_markup_in_its_id_is_shown_as_text_and_can_be_deleted(page, admin, producer):
     name, shown = "<img src=x>a/b?c+%41#\u202eevil", r"<img src=x>a/b?c+%41#\u202eevil"
     admin.alter_group_offsets(name, {fill(admin, producer, "marked", 3): 1})
@@ -206,6 +209,7 @@ def test_a_group_with_markup_in_its_id_is_shown_as_text_and_can_be_deleted(page,
     assert name not in [group.group_id for group in admin.list_groups()]
 
 
+@pytest.mark.full
 def test_the_health_names_the_command_for_a_topic_with_too_few_replicas(page, admin):
     admin.create_topics([NewTopic("single", 1, 1)])
     try:
@@ -217,6 +221,7 @@ def test_the_health_names_the_command_for_a_topic_with_too_few_replicas(page, ad
         admin.delete_topics(["single"])
 
 
+@pytest.mark.full
 def test_a_stopped_broker_is_named_by_the_health_and_the_partition_picture(page, cluster, admin):
     admin.create_topics([NewTopic("replicated", 3)])
     visit(page, "cluster")
@@ -244,6 +249,7 @@ def test_a_stopped_broker_is_named_by_the_health_and_the_partition_picture(page,
     expect(replicas).to_have_text([re.compile("In sync|Leader")] * 3)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("fault", ["stop", "kill"])
 def test_a_live_tail_loses_no_line_when_its_broker_restarts(page, cluster, admin, producer, fault):
     topic = f"tail-{fault}"

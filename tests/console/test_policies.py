@@ -26,8 +26,6 @@ from tests.console.pages import (
     visit,
 )
 
-pytestmark = pytest.mark.full
-
 HOUR_MS = 3_600_000
 DROP = "Drop lines like this"
 
@@ -49,6 +47,7 @@ def logged(message, service="shop"):
     return json.dumps({"level": "INFO", "service": service, "message": message})
 
 
+@pytest.mark.full
 def test_a_new_mask_leads_to_the_stored_lines_that_still_have_secrets(page, cluster):
     send(cluster, "logs.mail", ["sent to ann@example.com", "queue is empty"])
     send(cluster, "logs.mail", ["sent to bob@example.com"], hours_ago=48)
@@ -73,6 +72,7 @@ def test_a_new_mask_leads_to_the_stored_lines_that_still_have_secrets(page, clus
     expect(row).to_have_count(0)
 
 
+@pytest.mark.full
 def test_a_pattern_is_dropped_after_a_confirmation_and_searches_mention_it(page, cluster):
     probes = [logged(f"probe {number} is healthy") for number in range(9)]
     send(cluster, "logs.web", [*probes, logged("order placed")])
@@ -118,6 +118,7 @@ def test_a_drop_of_errors_or_of_most_lines_of_one_topic_needs_a_confirmation(pag
     submit(dialog, "Create the policy")
 
 
+@pytest.mark.full
 def test_usage_ranks_the_groups_and_leads_to_their_lines(page, cluster):
     cart, auth = logged("x" * 47, "cart"), logged("y" * 47, "auth")
     assert len(cart) == len(auth) == 98
@@ -142,6 +143,7 @@ def test_usage_ranks_the_groups_and_leads_to_their_lines(page, cluster):
     expect(heading(page, "18 hits")).to_be_visible()
 
 
+@pytest.mark.full
 def test_a_change_of_a_parser_shows_its_effect_on_a_policy_first(page, cluster):
     send(cluster, "logs.jobs", ["job ping done", "job mail done", "job bill done"])
     visit(page, "policies")

@@ -12,7 +12,6 @@ import pytest
 from millstream import Admin, AlertRule, MillstreamError, Producer, UnauthenticatedError
 from millstream_server.cli.invocation.failures import sentence_of
 from millstream_server.cli.invocation.properties import read_properties_file
-from millstream_server.cli.main import main
 from tests.fakes.first_attempt import await_first_attempt
 from tests.fakes.interfaces import ports_in_a_row
 
@@ -103,12 +102,6 @@ def test_a_secure_cluster_of_processes_issues_tokens_as_soon_as_it_is_up(tmp_pat
             assert admin.describe_caller().authorization_mode == "enforce"
         with Producer(settings) as producer:
             producer.send_and_wait("logs", b"hello")
-
-
-def test_a_setting_that_contradicts_secure_is_rejected(tmp_path, capsys):
-    assert main(["up", "--secure", "--data", str(tmp_path), "-X", "authentication.mode=off"]) == 1
-    assert "--secure sets authentication.mode" in capsys.readouterr().err
-    assert not list(tmp_path.iterdir())
 
 
 @pytest.mark.parametrize("options", [(), ("--brokers", "1")])

@@ -197,7 +197,6 @@ def test_workflows(deploy, backend, tmp_path):
         assert summed().get(LIMIT_S) == 6
 
 
-@pytest.mark.full
 def test_kombu_alone_gets_a_message_again_until_it_is_acknowledged(deploy):
     site = deploy()
     queue = Queue("plain", Exchange("plain"), "plain")
@@ -224,14 +223,19 @@ def test_a_task_is_sent_after_its_topic_was_deleted(deploy):
     worker.stop(signal.SIGINT)
 
 
-@pytest.mark.full
-def test_delay_raises_if_the_task_is_not_stored(deploy, own_node):
-    options = {"request_timeout_ms": 3_000, "delivery_timeout_ms": 4_000}
-    site = deploy(options, servers=own_node.address)
+def test_delay_raises_if_the_task_is_rejected(deploy):
+    site = deploy()
     with pytest.raises(OperationalError, match="was not stored: RECORD_TOO_LARGE"):
         site.send("mark", "x" * 2_000_000)
     with pytest.raises(OperationalError, match=r"was not stored.*retention"):
         site.send("mark", "late", countdown=365 * 86_400)
+
+
+@pytest.mark.full
+def test_delay_raises_if_the_cluster_is_down(deploy, own_node):
+    options = {"request_timeout_ms": 3_000, "delivery_timeout_ms": 4_000}
+    site = deploy(options, servers=own_node.address)
+    site.send("mark", "stored")
     own_node.kill()
     with pytest.raises(OperationalError, match=r"not (have been )?stored"):
         site.send("mark", "lost")

@@ -113,7 +113,6 @@ def upgrade(tmp_path, monkeypatch):
         server.shutdown()
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("before", "after", "message"),
     [

@@ -39,6 +39,35 @@ def templates(values):
     return {name: item["spec"]["template"] for name, item in workloads.items()}
 
 
+@pytest.mark.parametrize(
+    ("values", "message"),
+    [
+        (f"{USER}=ann", "no effect without auth.enabled"),
+        (f"{USER}=Hunter2!", "not the password itself"),
+        (f"{HOOK}.name=a,{HOOK}.kind=slack,{HOOK}.urlSecret=https://a", "not the url itself"),
+        ("syslog.enabled=true,tls.enabled=true", "Set syslog.user"),
+        ("syslog.enabled=true,syslog.tls=true", "syslog.tls needs"),
+        ("syslog.enabled=true,syslog.type=LoadBalancer", "syslog.sourceRanges"),
+        ("extraEnv[0].name=MILLSTREAM_AUTHENTICATION__MODE", "Remove it from extraEnv"),
+        ("tls.existingSecret=keys", "without tls.enabled"),
+        ("auth.adminTokenSecret=admin", "without auth.enabled"),
+        (f"{AUTH},auth.allowPlaintextCredentials=true", "nodes must identify each other"),
+        (f"{BALANCED},external.tls.enabled=false", "external.allowInsecure"),
+        (f"tls.enabled=true,{BALANCED},external.tls.clientAuth=optional", "external.allowInsecure"),
+        (f"tls.enabled=true,{BALANCED},external.authentication=required", "needs auth.enabled"),
+        (f"tls.enabled=true,{AUTH},{BALANCED},external.authentication=off", "ACLs apply"),
+        (
+            f"{TEMPLATE_HOOK},{HOOK}.headers[0].name=A,{HOOK}.headers[0].valueSecret=Bearer a",
+            "not the value itself",
+        ),
+    ],
+)
+def test_values_that_would_expose_the_cluster_or_a_secret_are_rejected(values, message):
+    with pytest.raises(CheckError) as raised:
+        render_chart("--set", values)
+    assert message in str(raised.value).partition("\n")[2]
+
+
 @pytest.mark.sampled
 @pytest.mark.parametrize(
     ("values", "message"),
@@ -49,8 +78,6 @@ def templates(values):
         (f"{TOPIC},provisioning.topics[0].replicationFactor=4", "the number of brokers"),
         (f"{TOPIC},provisioning.topics[0].settings.retention.ms=1", "Escape the dots"),
         (f"{TOPIC},tls.enabled=true,auth.enabled=true,auth.superUsers={{User:a}}", "admin token"),
-        (f"{USER}=ann", "no effect without auth.enabled"),
-        (f"{USER}=Hunter2!", "not the password itself"),
         (RULE, "exactly one of above, silence and newPattern"),
         ("provisioning.parsers[0].name=a", "exactly one of pattern, regex"),
         (POLICY, "exactly one action"),
@@ -59,18 +86,10 @@ def templates(values):
         (f"{POLICY},{FIRST_POLICY}.sample=100%", "sample"),
         (f"{FIRST_POLICY}.name=a,{FIRST_POLICY}.drop=true", "topics"),
         (f"{HOOK}.name=a,{HOOK}.kind=slack", "exactly one of urlSecret and url"),
-        (f"{HOOK}.name=a,{HOOK}.kind=slack,{HOOK}.urlSecret=https://a", "not the url itself"),
         (f"{HOOK}.name=a,{HOOK}.kind=email,{HOOK}.urlSecret=a", "needs recipients and a sender"),
         (TEMPLATE_HOOK, "needs a body"),
         (f"{TEMPLATE_HOOK},{HOOK}.headers[0].name=A", "exactly one of valueSecret and value"),
-        (
-            f"{TEMPLATE_HOOK},{HOOK}.headers[0].name=A,{HOOK}.headers[0].valueSecret=Bearer a",
-            "not the value itself",
-        ),
         ("tls.enable=true", "enable"),
-        ("syslog.enabled=true,tls.enabled=true", "Set syslog.user"),
-        ("syslog.enabled=true,syslog.tls=true", "syslog.tls needs"),
-        ("syslog.enabled=true,syslog.type=LoadBalancer", "syslog.sourceRanges"),
         ("syslog.user=syslog", "without syslog.enabled"),
         ("shape=separate,coordinator.storage.size=1Gi", "storage"),
         ("shape=separate,metadata.replicas=2", "replicas"),
@@ -84,7 +103,6 @@ def templates(values):
         ("node.resources.limits.cpu=0.2", "request of 250m is above the limit of 0.2"),
         ("image.repository=host:5000/millstream:0.3.0", "image.repository=host:5000/millstream,"),
         ("image.repository=millstream@sha256:00", "image.repository=millstream,"),
-        ("extraEnv[0].name=MILLSTREAM_AUTHENTICATION__MODE", "Remove it from extraEnv"),
         ("external.loadBalancer.domain=example.com", "domain has no effect without external.en"),
         ("external.type=NodePort", "type has no effect without external.enabled"),
         (f"{PLAIN_NODE_PORT},external.nodePort.first=32766", "between 30000 and 32761"),
@@ -102,20 +120,13 @@ def templates(values):
         (r"node.settings.node\.id=7", "derives the setting node.id"),
         (r"settings.shutdown\.timeout\.ms=200000", "GracePeriodSeconds must be at least 215"),
         (r"shape=single,settings.default\.replication\.factor=3", "number of brokers"),
-        ("tls.existingSecret=keys", "without tls.enabled"),
         ("tls.enabled=true,tls.existingSecret=a,tls.certManager.issuerRef.name=b", "either"),
         ("tls.enabled=true,tls.certManager.duration=24h", "renewBefore must be shorter"),
-        ("auth.adminTokenSecret=admin", "without auth.enabled"),
         ("tls.enabled=true,auth.enabled=true", "needs an administrator"),
-        (f"{AUTH},auth.allowPlaintextCredentials=true", "nodes must identify each other"),
         (f"{AUTH},auth.clusterSecret=cluster", "inside Kubernetes cannot log in"),
         ("tls.enabled=true,external.enabled=true", "Set external.loadBalancer.domain"),
         (f"tls.enabled=true,{NODE_PORT}", "Set external.nodePort.host"),
         (BALANCED, "needs a certificate"),
-        (f"{BALANCED},external.tls.enabled=false", "external.allowInsecure"),
-        (f"tls.enabled=true,{BALANCED},external.tls.clientAuth=optional", "external.allowInsecure"),
-        (f"tls.enabled=true,{BALANCED},external.authentication=required", "needs auth.enabled"),
-        (f"tls.enabled=true,{AUTH},{BALANCED},external.authentication=off", "ACLs apply"),
         ("maintenance.replaceLostDisk=millstream-node-3", "one of several metadata nodes"),
     ],
 )

@@ -433,7 +433,6 @@ def test_a_block_commits_only_the_processed_part_of_a_poll(world, program):
     assert sorted(output + uncommitted(world)) == DIGITS
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("program", PARTIAL + WHOLE)
 def test_later_polls_deliver_exactly_the_unprocessed_records(world, program):
     world.feed(*DIGITS)
@@ -444,7 +443,6 @@ def test_later_polls_deliver_exactly_the_unprocessed_records(world, program):
     assert (world.output(), uncommitted(world)) == (DIGITS, [])
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("program", UNKNOWN)
 def test_a_block_commits_nothing_if_its_processed_records_are_unknown(world, program):
     world.feed(*DIGITS)

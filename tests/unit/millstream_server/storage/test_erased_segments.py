@@ -23,7 +23,6 @@ def erase(log, offset):
         assert run_plan(log, plan)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("offset", [3, 11], ids=["sealed", "active"])
 def test_an_erasure_completes_after_a_crash_at_any_step(offset):
     appender = sealed_log(1)

@@ -37,7 +37,6 @@ def rewrite(log: Log, kind: RewriteKind) -> None:
     assert run_plan(log, plan)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("kind", ["SEAL", "MERGE", "TRIM", "UNSEAL"])
 def test_a_crash_during_a_rewrite_loses_nothing(kind: str) -> None:
     appender = sealed_log(4 if kind == "MERGE" else 2)

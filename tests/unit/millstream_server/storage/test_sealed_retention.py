@@ -33,7 +33,6 @@ def appender(files):
     return Appender(files.copy())
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("retention_ms", "kept_records", "start"),
     [

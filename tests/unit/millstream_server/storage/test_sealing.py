@@ -226,7 +226,6 @@ CHANGES: dict[str, Callable[[Appender], object]] = {
 }
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("moment", range(3))
 @pytest.mark.parametrize("policy", [UNMERGED, SealPolicy(seals=False)], ids=["merge", "seal"])
 @pytest.mark.parametrize("change", CHANGES)

@@ -90,7 +90,6 @@ async def assert_nothing_deleted(node):
     assert node.replica("logs").log.start_offset == 0
 
 
-@pytest.mark.full
 async def test_a_new_replica_above_its_limit_waits_and_deletes_nothing(
     start_broker, metadata, monkeypatch
 ):
@@ -148,7 +147,6 @@ async def test_a_follower_in_the_isr_never_waits_for_sealing(start_broker, metad
     assert follower.replica("logs").log.end_offset == 60
 
 
-@pytest.mark.full
 async def test_a_new_leader_with_a_backlog_keeps_the_history(start_broker, metadata):
     await with_history(start_broker)
     configure(metadata, RETENTION)
