@@ -93,9 +93,10 @@ def apply_complete_handover(builder: ImageBuilder, command: pb.CompleteHandover)
 
 
 def apply_record_trim(builder: ImageBuilder, command: pb.RecordTrim) -> None:
-    """Store a trim for the partition's later leaders."""
+    """Store a trim for the partition's later leaders, or remove it."""
     partition = _expected(builder, command)
-    changed = replace(partition, trim=Trim(partition.leader_epoch, command.start_offset))
+    trim = Trim(partition.leader_epoch, command.start_offset) if command.start_offset else None
+    changed = replace(partition, trim=trim)
     builder.put_partition(command.topic_id, elections.stepped(partition, changed))
 
 

@@ -10,7 +10,12 @@ from itertools import islice
 from typing import Any, NamedTuple
 
 from millstream_metadata.decisions.decision import Decision
-from millstream_metadata.decisions.replica_logs import ReplicaLogs, candidate_ids, most_complete
+from millstream_metadata.decisions.replica_logs import (
+    ReplicaLogs,
+    candidate_ids,
+    check_reported,
+    most_complete,
+)
 from millstream_metadata.image import Image, PartitionState, TopicState
 from millstream_metadata.topics.tiering import is_tiered
 from millstream_protocol.errors import Reason, ServiceError
@@ -52,23 +57,20 @@ def elect_leaders(image: Image, body: Any, logs: ReplicaLogs) -> Decision:
     seen: set[tuple[bytes, int]] = set()
     for target in targets:
         _answer(image, target, reply.elect_leaders, commands, seen, logs, unclean=unclean)
-    results = reply.elect_leaders.results
-    if not body.partitions:
-        # Clients take every result of such a request for a success.
-        failed = [result for result in results if result.error]
-        if failed and not commands:
-            name = f"{image.topics[failed[0].topic_id].name}-{failed[0].partition}"
-            raise ServiceError(Reason.of_number(failed[0].error), f"{name}: {failed[0].message}")
-        omit_failed(reply.elect_leaders)
-        reply.elect_leaders.remaining += len(failed)
+    if unclean and not body.partitions:
+        # Clients take every result of such a request for a success. So an unknown log fails the
+        # whole request, and partitions without an intact log are left out.
+        for target in targets:
+            check_reported(image, (target.topic_id, target.partition), logs)
+        omit_failed(reply.elect_leaders.results)
     return Decision(reply, () if body.validate_only else tuple(commands))
 
 
-def omit_failed(response: Any) -> None:
-    """Remove the results with an error from a ``millstream.v1.ElectLeadersResponse``."""
-    for index in reversed(range(len(response.results))):
-        if response.results[index].error:
-            del response.results[index]
+def omit_failed(results: Any) -> None:
+    """Remove the election results that have an error."""
+    for index in reversed(range(len(results))):
+        if results[index].error:
+            del results[index]
 
 
 def logs_to_compare(image: Image, body: Any) -> dict[int, set[str]]:

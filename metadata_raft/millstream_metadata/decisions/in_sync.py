@@ -140,7 +140,10 @@ def report_trims(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefa
         if reason := _why_not_leader(sender, report, partition):
             return reason
         known = partition.trim
-        if (
+        if report.confirmed:
+            if known is None or known.start_offset != report.start_offset:
+                return UP_TO_DATE
+        elif (
             known is not None
             and known.leader_epoch == report.leader_epoch
             and known.start_offset >= report.start_offset
@@ -151,7 +154,7 @@ def report_trims(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefa
                 topic_id=report.topic_id,
                 partition=report.partition,
                 expected_partition_epoch=partition.partition_epoch,
-                start_offset=report.start_offset,
+                start_offset=0 if report.confirmed else report.start_offset,
             )
         )
 
@@ -201,7 +204,7 @@ def _by_partition(image: Image, changes: Any, decide: _Decide) -> Decision:
 
 
 def _why_not_leader(sender: NodeState, change: Any, partition: PartitionState) -> str:
-    """The reason why a change is not from the current leader, "" if there is none."""
+    """Return the reason to reject a change that is not from the current leader, or ""."""
     if change.leader_epoch < partition.leader_epoch:
         return Reason.FENCED_LEADER_EPOCH
     if change.leader_epoch > partition.leader_epoch:

@@ -56,14 +56,9 @@ def most_complete(
     """Return the first candidate with the most complete log. Raises ServiceError if there is none,
     or if the log of a candidate is unknown, because that log could be the most complete."""
     key = (topic_id, partition.number)
+    check_reported(image, key, logs)
     extents: dict[int, LogExtent] = {}
     for node_id in candidate_ids(image, partition):
-        if not _has_current_report(image, key, node_id, logs):
-            raise ServiceError(
-                Reason.ELIGIBLE_LEADERS_NOT_AVAILABLE,
-                f"broker {node_id} has not reported its log, which may be the most complete; try "
-                "again, or specify the replica to elect",
-            )
         extent = logs.by_broker[node_id].get(key, _EMPTY)
         if extent is not None:
             # A replica can have begun an epoch without ever having had a record.
@@ -79,10 +74,23 @@ def most_complete(
     return max(extents, key=lambda node_id: extents[node_id])
 
 
+def check_reported(image: Image, key: tuple[bytes, int], logs: ReplicaLogs) -> None:
+    """Raise ServiceError unless the logs of all candidates of a partition are known."""
+    topic_id, number = key
+    topic = image.topics[topic_id]
+    for node_id in candidate_ids(image, topic.partitions[number]):
+        if not _has_current_report(image, key, node_id, logs):
+            raise ServiceError(
+                Reason.ELIGIBLE_LEADERS_NOT_AVAILABLE,
+                f"broker {node_id} has not reported its log of {topic.name}-{number}, which may be "
+                "the most complete; try again, or specify the replica to elect",
+            )
+
+
 def _has_current_report(
     image: Image, key: tuple[bytes, int], node_id: int, logs: ReplicaLogs
 ) -> bool:
-    """A report is outdated once its broker has restarted, or the partition has had a leader."""
+    """Return True if the broker has reported, and no restart or election has followed."""
     before = logs.image.partition(*key)
     now = image.partition(*key)
     if node_id not in logs.by_broker or before is None or now is None:

@@ -11,7 +11,7 @@ A leader that is elected from the ELR starts with all available ELR members in i
 may be a former leader that still serves clients, so the high watermark must wait for it.
 """
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
@@ -234,9 +234,11 @@ def _was_synced(partition: PartitionState, node: NodeState) -> bool:
     )
 
 
-def elected(partition: PartitionState, nodes: Nodes) -> PartitionState:
+def elected(
+    partition: PartitionState, nodes: Nodes, lagging_ids: Collection[int] = ()
+) -> PartitionState:
     """The partition with a leader, if one can be elected without an operator's order (invariant 5,
-    clean elections). Does not raise the epochs."""
+    clean elections). Does not raise the epochs. The replicas in ``lagging_ids`` are chosen last."""
     leader = nodes.get(partition.leader_id) if partition.leader_id is not None else None
     if leader is not None and leader.may_lead and leader.node_id in partition.isr:
         return partition
@@ -248,6 +250,8 @@ def elected(partition: PartitionState, nodes: Nodes) -> PartitionState:
         eligible = _joined(partition.elr, partition.isr)
         partition = _copy(partition, partition.leader_id, (), eligible)
     candidates, clean = _candidates(partition)
+    if lagging_ids:
+        candidates = tuple(sorted(candidates, key=lambda node_id: node_id in lagging_ids))
     for node_id in candidates:
         if not _one_may_lead((node_id,), nodes):
             continue

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from millstream_metadata.image import Handover, PartitionState
 from millstream_metadata.partitions.elections import Nodes, elected, stepped
+from millstream_metadata.partitions.reassignments import successors
 
 
 def begun(partition: PartitionState, successor_id: int) -> PartitionState:
@@ -21,27 +22,23 @@ def begun(partition: PartitionState, successor_id: int) -> PartitionState:
 def completed(
     partition: PartitionState, lagging_ids: Collection[int], nodes: Nodes
 ) -> PartitionState:
-    """Return the partition after its handover. If the reason for the move is gone, for example
-    because the successor has failed, the leader stays and accepts writes again."""
+    """Return the partition after its handover.
+
+    A drain or a reassignment always moves the leadership, to a replica that has caught up if there
+    is one. An election is optional: if its successor lags or has failed, the leader stays.
+    """
     leader_id = _next_leader(partition, lagging_ids, nodes)
     changed = replace(partition, leader_id=leader_id, handover=None)
-    return stepped(partition, elected(changed, nodes))
+    return stepped(partition, elected(changed, nodes, lagging_ids))
 
 
 def _next_leader(
     partition: PartitionState, lagging_ids: Collection[int], nodes: Nodes
 ) -> int | None:
     assert partition.handover is not None
-    able = [
-        replica_id
-        for replica_id in partition.replicas
-        if replica_id in partition.isr and nodes[replica_id].may_lead
-    ]
-    if partition.handover.successor_id in able:
-        return partition.handover.successor_id
-    caught_up = [replica_id for replica_id in able if replica_id not in lagging_ids]
-    if partition.leader_id not in partition.target and set(partition.target) <= set(partition.isr):
-        caught_up = [replica_id for replica_id in partition.target if replica_id in caught_up]
-    elif partition.leader_id in able:
-        return partition.leader_id
-    return caught_up[0] if caught_up else partition.leader_id
+    if successor_ids := successors(partition, nodes):
+        return min(successor_ids, key=lambda replica_id: replica_id in lagging_ids)
+    named_id = partition.handover.successor_id
+    if named_id in partition.isr and named_id not in lagging_ids and nodes[named_id].may_lead:
+        return named_id
+    return partition.leader_id

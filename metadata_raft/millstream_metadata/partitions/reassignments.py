@@ -70,15 +70,10 @@ def carried_on(
     if len(there) < after.target_in_sync_min:
         return after
     led = after
-    if after.leader_id not in (None, *moved.target):
-        able = (
-            replica_id for replica_id in there if (node := nodes.get(replica_id)) and node.may_lead
-        )
-        leader_id = next(able, None)
-        if leader_id is not None:
-            if hands_over and _awaits_handover(before, after):
-                return stepped(before, replace(after, handover=after.handover or Handover()))
-            led = replace(after, leader_id=leader_id)
+    if successor_ids := successors(after, nodes):
+        if hands_over and after.leader_id == before.leader_id:
+            return stepped(before, replace(after, handover=after.handover or Handover()))
+        led = replace(after, leader_id=successor_ids[0])
     if len(there) == len(led.isr):
         finished = replace(
             led,
@@ -99,9 +94,15 @@ def carried_on(
     )
 
 
-def _awaits_handover(before: PartitionState, after: PartitionState) -> bool:
-    has_just_completed = before.handover is not None and after.handover is None
-    return after.leader_id == before.leader_id and not has_just_completed
+def successors(partition: PartitionState, nodes: Nodes) -> list[int]:
+    """Return the replicas of which a reassignment must now make one the leader, if any."""
+    there = [replica_id for replica_id in partition.target if replica_id in partition.isr]
+    if (
+        partition.leader_id in (None, *partition.target)
+        or len(there) < partition.target_in_sync_min
+    ):
+        return []
+    return [replica_id for replica_id in there if (node := nodes.get(replica_id)) and node.may_lead]
 
 
 def _moved(

@@ -52,7 +52,10 @@ from millstream_server.broker.produce.publish_handler import PublishHandler
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replication.followed_partitions import FollowedPartitions
-from millstream_server.broker.replication.handover_reports import HandoverReports
+from millstream_server.broker.replication.handover_reports import (
+    HandoverReports,
+    warn_of_unreplicated,
+)
 from millstream_server.broker.replication.in_sync_keeper import InSyncKeeper
 from millstream_server.broker.replication.leader import Leader
 from millstream_server.broker.replication.servicer import ReplicationServicer
@@ -466,6 +469,9 @@ class BrokerApp:
                 "broker-reports": self._reports.run,
                 "broker-keeps-in-sync-sets": self._keeper.run,
                 "broker-hands-over": self._handovers.run,
+                "broker-removes-trims": partial(
+                    self.offsets.missed_trims.run, self.replicas.by_key
+                ),
                 "broker-samples-traffic": self._usage.sample_traffic,
                 **self.archive.loops(),
                 **self.backup.loops(),
@@ -559,12 +565,15 @@ class BrokerApp:
 
     async def _drain(self) -> None:
         self.appender.close()
+        led = [replica.state for replica in self.replicas.by_key.values() if replica.state.leading]
         timeout_s = self._config.drain_timeout_ms / 1000
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 await self._upkeep.answered()
         if self._tasks and not await self._cluster.drain(timeout_ms=self._config.drain_timeout_ms):
             _log.warning("stopping before all leaderships were transferred")
+            await self._handovers.wait_for_followers(led)
+        warn_of_unreplicated(led)
         self._servicer.end_streams()
         self._leader.stop()
         for unsubscribe in self._unsubscribe:

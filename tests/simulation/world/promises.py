@@ -143,7 +143,9 @@ class Promises:
             return False
         former = next(one for one in self._world.brokers if one.node_id == was.leader_id)
         if former.serves and former.app.replicas.context.disk.refuses:
-            return False
+            replica = former.app.replicas.by_key.get(key)
+            if replica is None or not replica.state.leading:
+                return False
         at = self._world.loop.now
         return at - self._handover_at.get(key, at) < _HANDOVER_S
 

@@ -171,7 +171,7 @@ def _is_replicated(send: Send) -> bool:
 
 
 def _is_cut_off(anomaly: Anomaly, world: World) -> bool:
-    """The history of a retired topic ends early, so ``_explain_unread`` checks its last records."""
+    """Return True for the last records of a retired topic, which ``_explain_unread`` checks."""
     topic = anomaly.key[0] if isinstance(anomaly.key, tuple) else None
     return topic in world.retired and anomaly.name == "unseen"
 

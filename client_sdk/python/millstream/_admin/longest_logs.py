@@ -1,7 +1,8 @@
 """Chooses the leaders of unclean elections for servers up to release 0.5.0.
 
 Their controllers do not compare logs, and could choose an empty replica. The client therefore asks
-the brokers, and names the replica with the longest log.
+the brokers, and names the replica with the longest log. Remove this module once the SDK no longer
+supports these servers.
 """
 
 from collections.abc import Collection, Mapping

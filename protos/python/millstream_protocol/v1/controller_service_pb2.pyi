@@ -1149,6 +1149,7 @@ class TrimReport(_message.Message):
     PARTITION_FIELD_NUMBER: _builtins.int
     LEADER_EPOCH_FIELD_NUMBER: _builtins.int
     START_OFFSET_FIELD_NUMBER: _builtins.int
+    CONFIRMED_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
     partition: _builtins.int
@@ -1157,6 +1158,8 @@ class TrimReport(_message.Message):
     """The sender's leader epoch."""
     start_offset: _builtins.int
     """The log start offset after the trim."""
+    confirmed: _builtins.bool
+    """True if all replicas have now confirmed the stored trim to this offset, so that it can be removed."""
     def __init__(
         self,
         *,
@@ -1164,10 +1167,11 @@ class TrimReport(_message.Message):
         partition: _builtins.int = ...,
         leader_epoch: _builtins.int = ...,
         start_offset: _builtins.int = ...,
+        confirmed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["leader_epoch", b"leader_epoch", "partition", b"partition", "start_offset", b"start_offset", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["confirmed", b"confirmed", "leader_epoch", b"leader_epoch", "partition", b"partition", "start_offset", b"start_offset", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1158,7 +1158,7 @@ class RecordTrim(_message.Message):
     expected_partition_epoch: _builtins.int
     """Partition epoch at the time of the decision. The command is rejected if it has changed."""
     start_offset: _builtins.int
-    """The log start offset after the trim."""
+    """The log start offset after the trim. Zero removes the stored trim."""
     def __init__(
         self,
         *,

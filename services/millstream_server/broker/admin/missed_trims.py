@@ -5,6 +5,7 @@ it, the leader stores the trim in the metadata, and every later leader repeats i
 """
 
 import asyncio
+from collections.abc import Iterable, Mapping
 from itertools import islice
 
 from millstream_metadata.decisions.in_sync import PARTITIONS_PER_REQUEST_MAX, UP_TO_DATE
@@ -13,11 +14,15 @@ from millstream_metadata.metadata_version import HANDOVER_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.partition import Partition
 from millstream_server.storage.log.log import Log
 
+# The interval is arbitrary: a stored trim does no harm for a while.
+_REMOVAL_INTERVAL_S = 10.0
 
-def repeat_trim(log: Log, trim: Trim) -> None:
+
+def reapply_trim(log: Log, trim: Trim) -> None:
     """Delete the records that a trim covers, on the writer thread. Raises StorageError."""
     covered = log.epochs.end_of(trim.leader_epoch, log.written_end_offset)
     if covered is not None:
@@ -37,16 +42,10 @@ class MissedTrims:
         """Store this leader's trim, unless all replicas have confirmed it. Raises ServiceError."""
         if self._context.cluster.image.metadata_version < HANDOVER_VERSION:
             return
-        others = [node_id for node_id in state.replicas if node_id != state.node_id]
-        if not start_offset or not state.followers.still_have(others, start_offset):
+        if not start_offset or _is_confirmed(state, start_offset):
             return
         outcome: asyncio.Future[ServiceError | None] = asyncio.get_running_loop().create_future()
-        self._unsent[outcome] = pb.TrimReport(
-            topic_id=state.topic_id,
-            partition=state.number,
-            leader_epoch=state.leader_epoch,
-            start_offset=start_offset,
-        )
+        self._unsent[outcome] = _report(state, start_offset, confirmed=False)
         try:
             async with self._sending:
                 while not outcome.done():
@@ -55,6 +54,27 @@ class MissedTrims:
             self._unsent.pop(outcome, None)
         if (error := outcome.result()) is not None:
             raise error
+
+    async def run(self, replicas: Mapping[tuple[bytes, int], Replica]) -> None:
+        """Remove confirmed trims until the task is cancelled."""
+        while True:
+            await asyncio.sleep(_REMOVAL_INTERVAL_S)
+            await self.remove_confirmed(replicas.values())
+
+    async def remove_confirmed(self, replicas: Iterable[Replica]) -> None:
+        """Remove the stored trims that all replicas have applied. Each gives its partition a shape
+        of its own, which slows failover. The next call retries failures, and removes the rest."""
+        image = self._context.cluster.image
+        reports = []
+        for replica in replicas:
+            state = replica.state
+            stored = image.partition(state.topic_id, state.number) if state.leading else None
+            if stored is None or stored.trim is None:
+                continue
+            if _is_confirmed(state, min(stored.trim.start_offset, replica.log.start_offset)):
+                reports.append(_report(state, stored.trim.start_offset, confirmed=True))
+        if reports:
+            await self._send(reports[:PARTITIONS_PER_REQUEST_MAX])
 
     async def _send_some(self) -> None:
         oldest = islice(self._unsent.items(), PARTITIONS_PER_REQUEST_MAX)
@@ -84,8 +104,23 @@ class MissedTrims:
         ]
 
 
+def _is_confirmed(state: Partition, start_offset: int) -> bool:
+    others = [node_id for node_id in state.replicas if node_id != state.node_id]
+    return not state.followers.still_have(others, start_offset)
+
+
+def _report(state: Partition, start_offset: int, *, confirmed: bool) -> pb.TrimReport:
+    return pb.TrimReport(
+        topic_id=state.topic_id,
+        partition=state.number,
+        leader_epoch=state.leader_epoch,
+        start_offset=start_offset,
+        confirmed=confirmed,
+    )
+
+
 def _not_stored(cause: str) -> ServiceError:
-    """Return an error after which clients find the leader again, and repeat the trim."""
+    """Return an error after which clients find the leader again, and retry the trim."""
     return ServiceError(
         Reason.NOT_LEADER,
         f"a replica has missed the trim, and the controller has not stored it: {cause}",

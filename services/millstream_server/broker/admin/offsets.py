@@ -41,7 +41,7 @@ class Offsets:
         self._reader = replicas.reader
         self._routing = routing
         self._peers = peers
-        self._missed_trims = MissedTrims(replicas.context)
+        self.missed_trims = MissedTrims(replicas.context)
 
     # ListOffsets
 
@@ -183,7 +183,7 @@ class Offsets:
                 Reason.OFFSET_OUT_OF_RANGE, f"offset {before} is beyond the high watermark {latest}"
             )
         start = await self.delete_in_isr(replica, before)
-        await self._missed_trims.store_if_missed(replica.state, start)
+        await self.missed_trims.store_if_missed(replica.state, start)
         return pb.RecordDeletionResult(
             topic=topic.name, partition=deletion.partition, log_start_offset=start
         )

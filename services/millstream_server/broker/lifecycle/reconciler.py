@@ -24,7 +24,7 @@ from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image, PartitionState, TopicState
 from millstream_metadata.topics.topic_config import TopicSettings, settings
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.admin.missed_trims import repeat_trim
+from millstream_server.broker.admin.missed_trims import reapply_trim
 from millstream_server.broker.lifecycle.log_reports import Damage, LogEnd, LogReports
 from millstream_server.broker.lifecycle.log_settings import fitted_to_disk, log_config
 from millstream_server.broker.replicas.registry import Replicas
@@ -444,7 +444,7 @@ class Reconciler:
         self._followed.leave((own.topic_id, own.number))
         replica.deliver(own.elect(state, log.end_offset, log.synced_end_offset))
         if state.trim is not None and state.trim.start_offset > log.start_offset:
-            await run_on_writer(self._context.writer, log, partial(repeat_trim, log, state.trim))
+            await run_on_writer(self._context.writer, log, partial(reapply_trim, log, state.trim))
         begun: asyncio.Future[tuple[int | None, StorageError | None]] = (
             asyncio.get_running_loop().create_future()
         )

@@ -2,10 +2,11 @@
 
 The leader waits for every replica that could be elected, and not only for the intended successor.
 Its pending ``acks=all`` appends then succeed, and the controller is free to choose another replica.
+Only if an election has named the successor does the leader wait just briefly for the others.
 """
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice
 
 import structlog
@@ -13,10 +14,12 @@ import structlog
 from millstream_metadata.decisions.in_sync import PARTITIONS_PER_REQUEST_MAX
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import PartitionState
+from millstream_metadata.partitions import handovers
 from millstream_metadata.pending_handovers import PendingHandovers
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.state.partition import Partition
 from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
@@ -24,6 +27,8 @@ _log = structlog.get_logger()
 # handles every report of a follower.
 _POLL_MS = 2
 _POLL_MS_MAX = 50
+# How long an election waits for replicas other than its successor. A healthy one needs far less.
+_OTHERS_WAIT_MS = 500
 
 
 class HandoverReports:
@@ -52,11 +57,40 @@ class HandoverReports:
                 if reports := list(islice(self._due_reports(), PARTITIONS_PER_REQUEST_MAX)):
                     await self._send(reports)
 
+    async def wait_for_followers(self, led: Sequence[Partition]) -> None:
+        """Let the followers catch up, for a broker that must stop without the controller."""
+        clock = self._context.clock
+        deadline_ms = clock.monotonic_ms() + self._context.config.handover_wait_ms
+        backoff = Backoff(_POLL_MS, _POLL_MS_MAX)
+        while clock.monotonic_ms() < deadline_ms:
+            if not any(state.leading and state.lagging(state.in_sync.committed) for state in led):
+                return
+            await asyncio.sleep(backoff.next_s())
+
+    def _wait_ms(self, state: PartitionState, lagging: list[int]) -> int:
+        assert state.handover is not None
+        context = self._context
+        if (
+            state.handover.successor_id not in (None, *lagging)
+            and state.reassignment is None
+            and context.cluster.image.nodes[context.node_id].may_lead
+        ):
+            return _OTHERS_WAIT_MS
+        return context.config.handover_wait_ms
+
+    def _elects_lagging(self, report: pb.HandoverReport) -> bool:
+        image = self._context.cluster.image
+        state = image.partition(report.topic_id, report.partition)
+        lagging = set(report.lagging_replica_ids) - {self._context.node_id}
+        if state is None or not lagging:
+            return False
+        return handovers.completed(state, lagging, image.nodes).leader_id in lagging
+
     def _due_reports(self) -> Iterator[pb.HandoverReport]:
         context = self._context
         for topic_id, state, waited_ms in self._pending.durations(context.clock.monotonic_ms()):
             lagging = self._lagging(topic_id, state)
-            if lagging is None or (lagging and waited_ms < context.config.handover_wait_ms):
+            if lagging is None or (lagging and waited_ms < self._wait_ms(state, lagging)):
                 continue
             yield pb.HandoverReport(
                 topic_id=topic_id,
@@ -81,7 +115,7 @@ class HandoverReports:
     async def _send(self, reports: list[pb.HandoverReport]) -> None:
         context = self._context
         cluster = context.cluster
-        if late := [report for report in reports if report.lagging_replica_ids]:
+        if late := [report for report in reports if self._elects_lagging(report)]:
             _log.warning(
                 "replicas did not catch up for a handover, records with acks=1 may be lost",
                 partition_count=len(late),
@@ -102,3 +136,18 @@ class HandoverReports:
         except ServiceError as error:
             _log.info("reporting handovers failed, retrying", reason=str(error))
             await asyncio.sleep(context.config.in_sync_retry_ms / 1000)
+
+
+def warn_of_unreplicated(led: Sequence[Partition]) -> None:
+    """Warn if a stopping broker has found no successor for records that only it may have."""
+    count = sum(
+        state.leader_id in (None, state.node_id) and state.high_watermark < state.end_offset
+        for state in led
+        if len(state.replicas) > 1
+    )
+    if count:
+        _log.warning(
+            "stopping with unreplicated records, records with acks=1 may be lost",
+            partition_count=count,
+            action="start this broker before the other replicas",
+        )

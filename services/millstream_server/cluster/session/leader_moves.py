@@ -2,12 +2,15 @@
 
 from collections.abc import Awaitable, Callable
 
+import structlog
+
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.decisions.elections import omit_failed, set_error
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 
+_log = structlog.get_logger()
 #: Returns the node's image once it has at least this version. Raises ServiceError.
 ImageAt = Callable[[int], Awaitable[Image]]
 
@@ -29,7 +32,13 @@ async def await_leader_moves(
             if not result.error:
                 image = await _await_election(result, image, image_at)
         if not election.partitions:
-            omit_failed(response.elect_leaders)
+            count = len(response.elect_leaders.results)
+            omit_failed(response.elect_leaders.results)
+            if failed_count := count - len(response.elect_leaders.results):
+                _log.warning(
+                    "preferred leaders did not catch up or failed, and were not elected",
+                    partition_count=failed_count,
+                )
         response.version = response.elect_leaders.version = image.version
 
 
@@ -45,7 +54,7 @@ async def _await_election(result: public.ElectionResult, image: Image, image_at:
         if partition.handover is None:
             break
         image = await image_at(image.version + 1)
-    message = f"replica {result.leader_id} or the leader became unavailable during the handover"
+    message = f"replica {result.leader_id} did not catch up in time, or a broker failed"
     set_error(result, ServiceError(Reason.ELIGIBLE_LEADERS_NOT_AVAILABLE, message))
     result.ClearField("leader_id")
     if partition.leader_id is not None:

@@ -2,8 +2,9 @@
 
 import pytest
 
-from millstream import TimedOutError, TopicPartition
+from millstream import TimedOutError, TopicPartition, UnsupportedError
 from millstream._admin.longest_logs import find_longest_logs
+from millstream._admin.replicas import elect_leaders
 from millstream._client import methods
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import metadata_service_pb2 as metadata
@@ -25,6 +26,8 @@ class FakeOperation:
     async def call(self, method, request):
         if method is methods.DESCRIBE_CLUSTER:
             return metadata.DescribeClusterResponse(nodes=self.nodes.values())
+        if method is methods.DESCRIBE_QUORUM:
+            return metadata.DescribeQuorumResponse(nodes=[{"version": self.voter_version}])
         topic = metadata.Topic(name="orders", partitions=[self.partition])
         return metadata.ListTopicsResponse(topics=[topic])
 
@@ -70,3 +73,11 @@ async def test_no_replica_is_chosen_for_a_partition_with_a_leader():
     operation = FakeOperation((2, 70))
     operation.partition.leader_id = 1
     assert await find_longest_logs(operation, [ORDERS]) == {}
+
+
+@pytest.mark.parametrize("versions", [("0.5.0", "0.6.0"), ("0.10.0", "0.5.0"), ("", "")])
+async def test_no_validation_is_sent_to_a_cluster_that_might_hold_the_election(versions):
+    operation = FakeOperation((2, 70))
+    operation.nodes[1].version, operation.voter_version = versions
+    with pytest.raises(UnsupportedError):
+        await elect_leaders(operation, "unclean", None, validate_only=True)

@@ -206,9 +206,16 @@ def test_only_a_named_replica_is_elected_while_the_log_of_a_live_broker_is_unkno
     logs = reported(image, (0, 0))
     _, reply = execute(image, elect("UNCLEAN", (0, None)), logs=logs)
     assert errors(reply) == ["ELIGIBLE_LEADERS_NOT_AVAILABLE"]
-    with pytest.raises(ServiceError, match="topic-1-0: broker 3 has not reported its log"):
+    with pytest.raises(ServiceError, match="broker 3 has not reported its log of topic-1-0"):
         execute(image, elect("UNCLEAN"), logs=logs)
     assert partition(execute(image, elect("UNCLEAN", (0, 2)), logs=logs)[0]).leader_id == 2
+
+
+def test_a_partition_with_only_offline_logs_is_not_left_for_another_call() -> None:
+    image = fenced(in_sync(in_sync(cluster((1, 2), (1, 2)), 0, 1), 1, 1), 1)
+    _, reply = execute(image, elect("UNCLEAN"), logs=reported(image, None))
+    assert [one.partition for one in reply.elect_leaders.results] == [1]
+    assert not reply.elect_leaders.remaining
 
 
 def test_a_log_that_was_reported_before_a_restart_is_not_trusted() -> None:

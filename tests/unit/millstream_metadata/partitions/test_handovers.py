@@ -3,9 +3,11 @@
 import pytest
 
 from millstream_metadata.decisions.elections import balancing, impaired_leader_elections
+from millstream_metadata.delta import delta_between
 from millstream_metadata.image import Image, Trim
 from millstream_metadata.image_codec import decode_image, encode_image
 from millstream_metadata.metadata_version import HANDOVER_VERSION
+from millstream_metadata.pending_handovers import PendingHandovers
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.session.leader_moves import await_leader_moves
 from tests.fakes import metadata_images as images
@@ -88,6 +90,28 @@ def test_a_replica_that_has_caught_up_is_chosen_if_there_is_one(kind: str) -> No
     assert settled_leader(reported(handing_over(kind), 2, 3)) == 2
 
 
+def test_an_election_never_chooses_a_successor_that_lags() -> None:
+    image = handing_over("election")
+    assert settled_leader(reported(image, 2)) == 1
+    assert settled_leader(reported(image, 3)) == 2
+    assert settled_leader(reported(execute(image, DRAIN)[0], 2)) == 3
+
+
+def test_the_eligible_replica_that_has_caught_up_succeeds_the_last_isr_member() -> None:
+    image, _ = execute(in_sync(led_by_1(), 1), DRAIN)
+    assert settled_leader(reported(image, 2)) == 3
+
+
+def test_the_duration_of_a_handover_outlasts_isr_changes_but_not_a_restart() -> None:
+    image = handing_over("drain")
+    pending = PendingHandovers()
+    pending.update(delta_between(led_by_1(), image), 100)
+    pending.update(delta_between(image, in_sync(image, 1, 2)), 200)
+    assert [duration for *_, duration in pending.durations(500)] == [400]
+    pending.restart(450)
+    assert [duration for *_, duration in pending.durations(500)] == [50]
+
+
 def test_the_leader_stays_if_the_reassignment_is_cancelled() -> None:
     image, _ = execute(handing_over("reassignment"), move())
     assert settled_leader(reported(image)) == 1
@@ -123,6 +147,10 @@ async def test_an_election_fails_and_the_leader_stays_if_the_successor_fails() -
     (result,) = response.elect_leaders.results
     assert result.error
     assert result.leader_id == settled_leader(after) == 1
+    everything = pb.ExecuteRequest(elect_leaders={"kind": "ELECTION_KIND_PREFERRED"})
+    _, response = execute(led_by_1(), everything)
+    await await_leader_moves(everything, response, image_at)
+    assert not response.elect_leaders.results
 
 
 def test_a_stored_trim_outlasts_its_leader_and_late_reports() -> None:

@@ -8,7 +8,7 @@ import pytest
 from millstream_metadata.decisions.in_sync import PARTITIONS_PER_REQUEST_MAX
 from millstream_metadata.image import Trim
 from millstream_protocol.errors import ServiceError
-from millstream_server.broker.admin.missed_trims import MissedTrims, repeat_trim
+from millstream_server.broker.admin.missed_trims import MissedTrims, reapply_trim
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.broker.state.partition import Partition
 from tests.fakes import metadata_images as images
@@ -67,6 +67,25 @@ async def test_a_trim_that_every_replica_has_confirmed_is_not_stored():
     assert not cluster.request_count
 
 
+async def test_a_stored_trim_is_removed_once_every_replica_has_confirmed_it():
+    cluster = Cluster(1)
+    (leader,) = cluster.leaders
+    leader.begin_epoch(leader.leader_epoch, 100, 100, 100)
+    replicas = [SimpleNamespace(state=leader, log=SimpleNamespace(start_offset=9))]
+    await cluster.trims.store_if_missed(leader, 7)
+    await cluster.trims.remove_confirmed(replicas)
+    assert cluster.stored() == {7}
+    leader.followers.report(2, 2, 0, 100, 100, 100, 0)
+    leader.followers.begins_at(2, 7)
+    await asyncio.gather(
+        cluster.trims.store_if_missed(leader, 9), cluster.trims.remove_confirmed(replicas)
+    )
+    assert cluster.stored() == {9}, "a late removal does not affect a newer trim"
+    leader.followers.begins_at(2, 9)
+    await cluster.trims.remove_confirmed(replicas)
+    assert cluster.image.partition(TOPIC, 0).trim is None
+
+
 async def test_the_trim_of_a_deposed_leader_fails():
     cluster = Cluster(1)
     cluster.image = images.after(cluster.image, images.fence(cluster.image, 1))
@@ -83,5 +102,5 @@ def test_a_repeated_trim_keeps_the_records_of_later_epochs(trim, start_offset):
     appender.append(make_batch([b"a"] * 3), epoch=1)
     begin_epoch(appender.directory, appender.log, 3)
     appender.append(make_batch([b"a"] * 3), epoch=3)
-    repeat_trim(appender.log, trim)
+    reapply_trim(appender.log, trim)
     assert appender.log.start_offset == start_offset

@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
+from structlog.testing import capture_logs
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import Handover
@@ -17,6 +18,7 @@ from tests.waiting import until
 async def leader(metadata: FakeMetadata, tmp_path: Path) -> AsyncIterator[BrokerNode]:
     node = BrokerNode(metadata, tmp_path, config=with_config(handover_wait_ms=50))
     await node.start()
+    metadata.register(2, node.port)
     yield node
     await node.stop()
 
@@ -35,6 +37,9 @@ async def test_a_follower_that_never_catches_up_is_reported(leader: BrokerNode) 
     await until(lambda: leader.view.executed)
     (report,) = leader.view.executed[0].report_handovers.handovers
     assert report.lagging_replica_ids == [2]
+    with capture_logs() as lines:
+        await leader.stop()
+    assert any(line["event"].startswith("stopping with unreplicated records") for line in lines)
 
 
 async def test_writes_are_rejected_except_with_acks_all_and_no_controller(
