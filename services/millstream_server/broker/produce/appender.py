@@ -17,12 +17,12 @@ from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC, ER
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.features.policies import PolicyFeature
 from millstream_server.broker.produce import kafka_intake
-from millstream_server.broker.produce.group_validation import codec_of, failure_of, validate_group
+from millstream_server.broker.produce.group_validation import codec_of, validate_group
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.validation import (
     check_payloads,
 )
-from millstream_server.broker.replicas.completion import complete
+from millstream_server.broker.replicas.completion import complete, failure_of
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.appends import Append

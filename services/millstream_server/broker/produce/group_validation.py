@@ -7,13 +7,9 @@ replica, so the order of the steps of different appends does not matter.
 
 from collections.abc import Mapping, Sequence
 
-import structlog
-
 from millstream.record import CODEC_NUMBERS
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
 from millstream.record.compression import NONE
-from millstream.transport.tracebacks import without_tracebacks
-from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce import kafka_intake
 from millstream_server.broker.produce.validation import (
     any_slow_to_check,
@@ -21,10 +17,10 @@ from millstream_server.broker.produce.validation import (
     check_payloads,
     parse_batches,
 )
+from millstream_server.broker.replicas.completion import failure_of
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.appends import Append
 
-_log = structlog.get_logger()
 # The codec for each value of the topic setting compression.type, except "producer".
 _CODECS = {**CODEC_NUMBERS, "uncompressed": NONE}
 
@@ -50,16 +46,6 @@ def codec_of(replica: Replica) -> int | None:
     """Return the codec in which a replica stores batches, or None if it keeps the producer's."""
     wanted = replica.settings.compression_type
     return None if wanted == "producer" or replica.internal else _CODECS[wanted]
-
-
-def failure_of(error: BaseException, *, indeterminate: bool) -> ServiceError:
-    """Return the error with which an append fails. Any exception but a ServiceError is a bug, which
-    is logged, and after which the append may have been stored if ``indeterminate`` is set."""
-    if isinstance(error, ServiceError):
-        return without_tracebacks(error)
-    _log.error("an append failed", exc_info=error)
-    message = f"{type(error).__name__}: {error}"
-    return ServiceError(Reason.INTERNAL, message, indeterminate=indeterminate)
 
 
 def _wrap(append: Append, _: Replica) -> None:

@@ -2,10 +2,21 @@
 
 import structlog
 
+from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.state.appends import Append
 
 _log = structlog.get_logger()
+
+
+def failure_of(error: BaseException, *, indeterminate: bool) -> ServiceError:
+    """Return the error with which an append fails. Any exception but a ServiceError is a bug, which
+    is logged, and after which the append may have been stored if ``indeterminate`` is set."""
+    if isinstance(error, ServiceError):
+        return without_tracebacks(error)
+    _log.error("an append failed", exc_info=error)
+    message = f"{type(error).__name__}: {error}"
+    return ServiceError(Reason.INTERNAL, message, indeterminate=indeterminate)
 
 
 def complete(append: Append, error: ServiceError | None) -> None:
@@ -14,9 +25,7 @@ def complete(append: Append, error: ServiceError | None) -> None:
     try:
         append.done(append, error)
     except Exception as bug:  # noqa: BLE001
-        _log.exception("the callback of an append failed")
-        message = f"{type(bug).__name__}: {bug}"
-        _abort(append, ServiceError(Reason.INTERNAL, message, indeterminate=True))
+        _abort(append, failure_of(bug, indeterminate=True))
 
 
 def _abort(append: Append, failure: ServiceError) -> None:

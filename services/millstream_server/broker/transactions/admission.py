@@ -11,8 +11,7 @@ from collections.abc import Callable
 from functools import partial
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.produce.group_validation import failure_of
-from millstream_server.broker.replicas.completion import complete
+from millstream_server.broker.replicas.completion import complete, failure_of
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.appends import Append, Join
 from millstream_server.broker.transactions.joins import TransactionJoiner
