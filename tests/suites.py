@@ -33,7 +33,7 @@ def pytest_collection_modifyitems(items):
 
 
 def _is_sampled(item):
-    if item.get_closest_marker("full"):
+    if item.get_closest_marker("full") or item.get_closest_marker("batch_size"):
         return False
     has_seeds = any(
         mark.args[0] == "seed" and isinstance(mark.args[1], range)

@@ -105,6 +105,7 @@ def test_the_acl_commands_explain_list_and_delete_rules_for_logs(run, narrow):
     assert "@logs" in run("acl list carol --topic 'lo*'")[1]
     assert "@logs" not in run("acl list carol --topic orders")[1]
     assert "deleted 1 ACL" in run("acl delete carol --topic @logs --yes")[2]
+    assert "deleted 2 ACLs" in run("acl delete carol --yes")[2]
 
 
 @pytest.mark.parametrize(

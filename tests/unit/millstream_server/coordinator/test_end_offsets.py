@@ -120,3 +120,18 @@ async def test_only_a_record_that_arrived_in_a_gap_between_samples_is_looked_up_
         await ends.look_up_ages({("g", partition): committed}, are_all=True)
         lags_ms.append(ends.lag_ms("g", partition, committed))
     assert (lags_ms, leader.dated_offsets) == ([0, 0, 50_000, 60_000], [2])
+
+
+async def test_each_of_several_partitions_gets_its_end_and_the_age_of_its_record() -> None:
+    channels, clock = Channels(), ManualClock()
+    channels.leaders.append(leader := Leader(end_offset=0, leader_epoch=1))
+    ends = EndOffsets(Image, channels, CoordinatorConfig(), clock)  # type: ignore[arg-type]
+    partitions = [(bytes(16), number) for number in range(5)]
+    for end_offset in (0, 9):
+        leader.end_offset = end_offset
+        clock.advance(60_000)
+        await ends.refresh(partitions)
+    assert [ends.end_offset(partition) for partition in partitions] == [9] * 5
+    assert await ends.at(partitions, pb.Position(earliest=True)) == dict.fromkeys(partitions, 0)
+    await ends.look_up_ages({("g", one): one[1] for one in partitions}, are_all=True)
+    assert sorted(leader.dated_offsets) == [0, 1, 2, 3, 4]

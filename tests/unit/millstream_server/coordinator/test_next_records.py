@@ -7,7 +7,11 @@ from millstream.record import build_batch, encode_records
 from millstream.record.batch import ATTRIBUTE_CONTROL
 from millstream.record.wire import RawFetchResponse
 from millstream_server.coordinator.groups.state.committed_offsets import LogBounds
-from millstream_server.coordinator.serving.next_records import NextRecords
+from millstream_server.coordinator.serving.next_records import (
+    _SEARCHES_AT_ONCE,
+    _SEARCHES_PER_ROUND,
+    NextRecords,
+)
 from tests.fakes.stored_batches import placed
 
 LOG = (b"t" * 16, 0)
@@ -72,3 +76,13 @@ async def test_the_search_continues_when_the_log_grows_and_restarts_with_a_new_l
     assert await leader.search(1) == 3
     leader.log, leader.leader_epoch = "rrrr", 2
     assert [await leader.search(1), await leader.search(1)] == [1, 1]
+
+
+@pytest.mark.parametrize("count", [_SEARCHES_AT_ONCE + 1, _SEARCHES_PER_ROUND + 1])
+async def test_each_of_many_offsets_is_searched_once(count):
+    leader = Leader("rmr")
+    wanted = {((LOG[0], number), 1): LogBounds(0, 3, 1) for number in range(count)}
+    for reads in (0, min(count, _SEARCHES_PER_ROUND), count):
+        await leader.records.search(wanted)
+        assert leader.reads == reads
+    assert [leader.records.offset_after(*position) for position in wanted] == [2] * count

@@ -21,6 +21,7 @@ from millstream_server.search.logql.calls.patterns import list_line_patterns
 from millstream_server.search.logql.syntax.parser import parse_log_query
 from millstream_server.search.logql.vectors.volumes import VolumeQuery, total_volumes
 from millstream_server.search.results.streams import collector, merge
+from millstream_server.search.scan.sealed import source as sealed_source
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 from tests.fakes.stored_batches import stored_batch
@@ -93,6 +94,7 @@ async def test_lists_have_exactly_the_selected_streams(
     if stops_early:
         monkeypatch.setattr(collector, "_CHARACTERS_MAX", 600)
         monkeypatch.setattr(collector, "_PORTION_LINES", 16)
+        monkeypatch.setattr(sealed_source, "_LISTED_GROUPS_PER_STEP", 2)
         monkeypatch.setattr(logs[tier], "is_late", cycle([False] * 30 + [True]).__next__)
     borders = (0, COUNT) if stops_early else (201, 555)
     for text, accepts in SELECTORS.items():

@@ -198,3 +198,11 @@ async def test_a_lost_head_is_restored_from_its_published_copy(brokers):
     await brokers.start()
     await brokers.elect(1)
     await brokers.archive()
+
+
+async def test_a_backlog_of_several_segments_is_archived_without_a_gap(brokers):
+    await brokers.configure(remote_log_copy_disable="true")
+    for _ in range(3):  # A fourth segment would be merged with them.
+        await brokers.write()
+    await brokers.configure(remote_log_copy_disable="false")
+    await brokers.until_published()
