@@ -79,7 +79,7 @@ def changed(state: SecurityState, change: pb.ChangeSecurity) -> SecurityState:
     _check_count("ACLs", after.acls)
     _check_count("quota limits", after.quotas)
     _check_count("users of the identity provider", after.provider_users)
-    _check_count("bound names: release some with `millstream user unbind`", after.provider_accounts)
+    _check_count("bound names, which `millstream user unbind` releases", after.provider_accounts)
     if change.provider_users:
         _check_memberships(after)
     return after

@@ -9,6 +9,13 @@ from millstream.v1 import security_service_pb2 as public
 
 #: The beginning of a principal that names a user.
 USER_PREFIX = "User:"
+# An arbitrary limit, far above the difference between working clocks.
+_POSTDATED_MS = 3_600_000
+
+
+def is_postdated(stored_ms: int, now_ms: int) -> bool:
+    """Return True if a login was dated by a clock that was ahead, which would extend its access."""
+    return stored_ms > now_ms + _POSTDATED_MS
 
 
 class ScramCredential(Struct, frozen=True):
@@ -47,7 +54,7 @@ class ProviderUser(Struct, frozen=True):
 
     @property
     def is_suspended(self) -> bool:
-        """True if the user's latest login had no usable groups."""
+        """True if the user's latest login was rejected, or the name was unbound."""
         return self.expires_at_ms == 0
 
 
@@ -112,7 +119,9 @@ class SecurityState(Struct, frozen=True):
     def current_groups(self, user: str, now_ms: int) -> frozenset[str] | None:
         """Return the stored groups of a provider's user, or None if they are unknown or expired."""
         known = self.provider_users.get(user)
-        return known.groups if known is not None and now_ms < known.expires_at_ms else None
+        if known is None or is_postdated(known.confirmed_at_ms, now_ms):
+            return None
+        return known.groups if now_ms < known.expires_at_ms else None
 
     def is_provider_user(self, user: str) -> bool:
         """Return True if the name is bound to an account at the provider, or has stored groups."""

@@ -130,6 +130,19 @@ def test_a_token_for_a_colleague_is_rejected_and_grants_nothing(page, secured):
     assert not secured.admin.security.ListAcls(request).acls
 
 
+def test_a_token_whose_acls_fail_is_revoked(page, secured):
+    visit(page, "access", tab="tokens")
+    sign_in(page, secured.admin_token)
+    page.route("**/CreateAcls", lambda route: route.fulfill(status=503))
+    button(page, "Create a token").click()
+    field(page, "User").fill("script")
+    field(page, "Read topics").fill("payroll")
+    with page.expect_response("**/RevokeToken"):
+        button(page, "Create the token").click()
+    tokens = secured.admin.security.ListTokens(pb.ListTokensRequest()).tokens
+    assert "script" not in [token.user for token in tokens]
+
+
 @full
 def test_the_callback_may_reach_another_broker(page, secured):
     first, second = secured.addresses

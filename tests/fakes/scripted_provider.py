@@ -11,6 +11,8 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 from tests.fakes.identity_provider import Signer
 
+_STATUS_OF_ERROR = {None: 200, "invalid_grant": 400, "unavailable": 503}
+
 
 class ScriptedProvider(ThreadingHTTPServer):
     """Like a real provider, it checks PKCE and the redirect URI, and accepts each code once."""
@@ -84,7 +86,7 @@ class _Handler(BaseHTTPRequestHandler):
         self._respond(self.server.exchange(dict(parse_qsl(body))))
 
     def _respond(self, document):
-        self.send_response(400 if "error" in document else 200)
+        self.send_response(_STATUS_OF_ERROR[document.get("error")])
         self.end_headers()
         self.wfile.write(json.dumps(document).encode())
 

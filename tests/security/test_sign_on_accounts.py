@@ -63,11 +63,20 @@ def test_a_login_without_groups_suspends_the_rules_with_a_notification(secured, 
 
 
 @pytest.mark.parametrize(
-    "claims", [{"groups": None}, {"groups": 7}, {"groups": None, "hasgroups": True}]
+    "claims",
+    [
+        {"groups": None},
+        {"groups": 7},
+        {"groups": None, "hasgroups": True},
+        {"email_verified": False},
+        {"email": "local@example.com"},
+        {"email": "hal@example.com"},
+    ],
 )
-def test_a_login_with_unusable_groups_ends_only_that_persons_sessions(secured, provider, claims):
+def test_a_rejected_login_ends_only_that_persons_sessions(secured, provider, lines, claims):
     own, colleague = (log_in(secured, provider, name) for name in ("gus", "hal"))
-    assert "groups" in failed_login(secured, provider, "gus", **claims)
+    failed_login(secured, provider, "gus", **claims)
+    assert lines(action="SuspendUser", subject="gus", result="done")
     assert "revoked" in rejection_of(secured, own)
     assert may_read(secured, colleague, "logs.shop")
 
@@ -127,6 +136,14 @@ def test_the_sessions_under_a_former_name_follow_the_account(secured, provider):
     former = log_in(secured, provider, "kim")
     command_output(secured, "user delete k@example.com --yes")
     assert "revoked" in rejection_of(secured, former)
+
+
+def test_listing_and_copying_include_the_denials_of_other_spellings(secured):
+    secured.add_acls(acl("ivy", "READ", "topic:*"), acl("Ivy", "READ", "topic:z", deny=True))
+    assert "User:Ivy" in command_output(secured, "acl list ivy")
+    command_output(secured, "acl copy ivy ivy-script")
+    token = secured.token("ivy-script")
+    assert [may_read(secured, token, topic) for topic in "yz"] == [True, False]
 
 
 def test_copying_acls_stores_the_denials_first(secured, monkeypatch):

@@ -78,8 +78,31 @@ def test_a_local_user_who_is_created_later_closes_the_name_to_the_provider(secur
 def test_a_credential_that_would_lock_a_colleague_out_is_rejected(secured, provider, command):
     session = log_in(secured, provider, "bob")
     line = f"{command} bob@example.com --read payroll"
+    assert "uses single sign-on" in command_output(secured, f"{line} --dry-run", exit_code=1)
     assert "'bob-script'" in command_output(secured, line, exit_code=EXIT_INVALID_REQUEST)
     assert not may_read(secured, session, "payroll")
+
+
+def test_a_file_that_declares_a_colleague_as_a_user_grants_nothing(secured, provider, tmp_path):
+    session = log_in(secured, provider, "bob")
+    (tmp_path / "password").write_text("correct horse")
+    declared = {
+        "users": [{"name": "bob@example.com", "passwordFile": "password"}],
+        "acls": [{"user": "bob@example.com", "operations": ["read"], "topics": ["payroll"]}],
+    }
+    (tmp_path / "cluster.yaml").write_text(json.dumps(declared))
+    command_output(
+        secured, f"cluster apply {tmp_path}/cluster.yaml", exit_code=EXIT_INVALID_REQUEST
+    )
+    assert not may_read(secured, session, "payroll")
+
+
+def test_a_renamed_account_signs_on_before_its_jwts_work(secured, provider):
+    log_in(secured, provider, "before")
+    token = jwt_of(provider, "after", sub="before")
+    assert "was renamed" in rejection_of(secured, token)
+    log_in(secured, provider, "after", sub="before")
+    assert rejection_of(secured, token) == ""
 
 
 def test_a_user_of_the_provider_can_become_local_on_purpose(secured, provider):
@@ -114,6 +137,7 @@ def test_a_user_of_the_provider_can_become_local_on_purpose(secured, provider):
             "is a verified address",
         ),
         ({"groups": None, "userinfo": {"sub": "root", "groups": ["admins"]}}, "another user"),
+        ({"groups": None, "userinfo": {"error": "unavailable"}}, "userinfo endpoint failed"),
     ],
 )
 def test_a_wrong_response_of_the_provider_is_rejected(secured, provider, response, message):

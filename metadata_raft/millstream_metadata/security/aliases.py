@@ -6,21 +6,27 @@ account has logged in. An ACL that allows something applies only to the exact na
 known local users stay exact, as in Kafka, because an administrator has chosen them.
 """
 
+import re
 import unicodedata
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Self
 
 from msgspec import Struct
 
 from millstream_metadata.security.principals import ANONYMOUS_NAME
-from millstream_metadata.security_state import SecurityState
+from millstream_metadata.security_state import ProviderAccount, SecurityState
+
+# Unicode's default-ignorable code points that count as printable, so that a name can have them.
+_INVISIBLE = re.compile(
+    r"[\u034f\u115f\u1160\u17b4\u17b5\u180b-\u180f\u3164\ufe00-\ufe0f\uffa0\U000e0100-\U000e01ef]"
+)
 
 
 def folded(name: str) -> str:
     """Return the form that all spellings of a name share. This is the compatibility caseless match
-    of the Unicode Standard, section 3.13."""
-    without_case = unicodedata.normalize("NFD", name).casefold()
+    of the Unicode Standard, section 3.13, without invisible characters."""
+    without_case = unicodedata.normalize("NFD", _INVISIBLE.sub("", name)).casefold()
     return unicodedata.normalize("NFKD", unicodedata.normalize("NFKD", without_case).casefold())
 
 
@@ -34,13 +40,18 @@ class Aliases(Struct, frozen=True):
     @classmethod
     def of(cls, state: SecurityState) -> Self:
         """Collect the names in a state."""
-        local_users = {ANONYMOUS_NAME, *state.local_names}
+        local_users = set(state.local_names)
         local_users.update(user for user, _ in state.credentials)
         local_users.update(
             token.user for token in state.tokens.values() if not token.single_sign_on
         )
+        return cls.of_users(local_users, state.provider_accounts.values())
+
+    @classmethod
+    def of_users(cls, local_users: Iterable[str], accounts: Iterable[ProviderAccount]) -> Self:
+        """Collect the names of local users and of bound accounts."""
         names_by_account = defaultdict(list)
-        for account in state.provider_accounts.values():
+        for account in accounts:
             names_by_account[account.account_id].append(account.name)
         renamed = {
             name: frozenset(names)
@@ -48,7 +59,7 @@ class Aliases(Struct, frozen=True):
             if len(names) > 1
             for name in names
         }
-        return cls(frozenset(local_users), renamed)
+        return cls(frozenset({ANONYMOUS_NAME, *local_users}), renamed)
 
     def folded_names(self, user: str) -> list[str]:
         """Return the sorted, folded names whose denials apply to a user."""

@@ -48,8 +48,8 @@ def owner_caller(owner: AlertOwner, authorizer: Authorizer, now_ms: int) -> Call
         stored = security.provider_users.get(owner.user)
         if stored is not None and stored.is_suspended:
             problem = (
-                "were missing from the owner's latest login, so the rule is suspended; it resumes "
-                f"after a login with groups, or {_ADOPT}"
+                "are unknown since a rejected login or `millstream user unbind`, so the rule is "
+                f"suspended; it resumes after a login with groups, or {_ADOPT}"
             )
         elif stored is not None:
             problem = f"have expired; {_RENEW}, or {_ADOPT}"

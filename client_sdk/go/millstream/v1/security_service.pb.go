@@ -1191,7 +1191,7 @@ type ProviderUser struct {
 	// When the provider confirmed the groups, in milliseconds since the Unix epoch.
 	ConfirmedAtMs int64 `protobuf:"varint,3,opt,name=confirmed_at_ms,json=confirmedAtMs,proto3" json:"confirmed_at_ms,omitempty"`
 	// When the groups expire unless the provider confirms them again, in milliseconds since the Unix epoch. Zero: the user is
-	// suspended, because the latest login had no usable groups.
+	// suspended, because the latest login was rejected or the name was unbound.
 	ExpiresAtMs   int64 `protobuf:"varint,4,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

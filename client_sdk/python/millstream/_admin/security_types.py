@@ -53,7 +53,7 @@ class UserInfo:
 @dataclass(frozen=True, slots=True)
 class ProviderUserInfo:
     """A user of the identity provider, with the groups that the cluster has stored for the user's
-    sessions and alert rules. ``expires_at_ms`` is 0 if a login without groups suspended them."""
+    sessions and alert rules. ``expires_at_ms`` is 0 while the user is suspended."""
 
     name: str
     groups: tuple[str, ...]

@@ -630,7 +630,7 @@ class ProviderUser(_message.Message):
     """When the provider confirmed the groups, in milliseconds since the Unix epoch."""
     expires_at_ms: _builtins.int
     """When the groups expire unless the provider confirms them again, in milliseconds since the Unix epoch. Zero: the user is
-    suspended, because the latest login had no usable groups.
+    suspended, because the latest login was rejected or the name was unbound.
     """
     @_builtins.property
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:

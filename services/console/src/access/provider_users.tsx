@@ -29,7 +29,7 @@ function groupsOf({ groups, expiresAtMs }: ProviderUser) {
 }
 
 function expiry({ expiresAtMs }: ProviderUser) {
-  if (!expiresAtMs) return "The last login had no groups.";
+  if (!expiresAtMs) return "Needs a successful login";
   return expiresAtMs < Date.now() ? <Badge tone="warning">Expired</Badge> : dateTime(expiresAtMs);
 }
 

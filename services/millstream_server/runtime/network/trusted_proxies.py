@@ -8,7 +8,7 @@ trusted proxy. With ``10.0.0.0/8`` trusted, the client in ``192.0.2.1, 192.0.2.2
 
 from collections.abc import Iterable
 from contextlib import suppress
-from ipaddress import ip_address, ip_network
+from ipaddress import IPv6Network, ip_address, ip_network
 from typing import Any
 
 from millstream_metadata.security.acls import normalized_host
@@ -28,6 +28,8 @@ def check_networks(entries: tuple[str, ...]) -> tuple[str, ...]:
             raise ValueError(
                 f"{entry!r} is not an IP address, or a network such as 10.0.1.0/24"
             ) from None
+        if isinstance(network, IPv6Network) and network.network_address.ipv4_mapped:
+            raise ValueError(f"write {entry!r} as an IPv4 address")
         if network.prefixlen == 0:
             raise ValueError(f"{entry!r} would let every client choose its address")
     return entries

@@ -57,7 +57,7 @@ class Login(Struct, frozen=True):
     credential: Hashable = None
     #: The user groups that the identity provider has named, without the prefix ``Group:``.
     groups: frozenset[str] = NO_GROUPS
-    #: When the provider issued a JWT; 0 if that is unknown.
+    #: When a JWT or a session was issued; 0 if that is unknown.
     issued_at_ms: int = 0
     #: True if a JWT lacks the claim with the groups. Its user may still have some.
     omits_groups: bool = False

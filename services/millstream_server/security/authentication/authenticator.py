@@ -5,7 +5,7 @@ from base64 import b64decode
 from typing import TYPE_CHECKING
 
 from millstream_metadata.security.principals import ADMIN_NAME, NO_GROUPS
-from millstream_metadata.security_state import Token
+from millstream_metadata.security_state import Token, is_postdated
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
@@ -13,7 +13,7 @@ from millstream_server.runtime.network.addresses import client_host, is_loopback
 from millstream_server.runtime.rpc.callers import Caller, Login
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.security.audit import SecurityAudit
-from millstream_server.security.authentication.bindings import binding_conflict
+from millstream_server.security.authentication.bindings import JwtBindings
 from millstream_server.security.authentication.local_users import LocalUsers
 from millstream_server.security.authentication.login_limiter import (
     LIMITED,
@@ -66,6 +66,7 @@ class Authenticator:
         self.passwords = PasswordLogins(plane, images, self._limiter, audit, config.decoy_key)
         self.local_users = LocalUsers(config, plane)
         self._jwts = jwts
+        self._bindings = JwtBindings(config.issuer)
         # The hosts from which the admin token has logged in.
         self._admin_hosts: set[str] = set()
 
@@ -164,6 +165,7 @@ class Authenticator:
             token.expires_at_ms,
             token.token_id,
             groups,
+            issued_at_ms=token.created_at_ms,
             display_name=account.display_name if account else "",
         )
 
@@ -229,6 +231,8 @@ class Authenticator:
         tokens = self._plane.image.security.tokens
         if isinstance(login.credential, str) and login.credential not in tokens:
             return "the token was revoked"
+        if login.method == "sso" and is_postdated(login.issued_at_ms, self._clock.wall_ms()):
+            return "the clock has jumped back since the session began: log in again"
         if login.method == "sso" and self._stored_groups(login.user) is None:
             return "the user's groups have expired: log in again"
         if self.has_other_groups(login):
@@ -248,7 +252,7 @@ class Authenticator:
         if problem or login.method == "sso":  # a session's account was checked at its login
             return problem
         state = self._plane.image.security
-        return binding_conflict(state, login.user, self._config.issuer, login.subjects)
+        return self._bindings.conflict(state, login.user, login.subjects)
 
     def failure(
         self, caller: Caller, method: str, user: str, reason: str, token_id: str = ""

@@ -5,9 +5,9 @@ the first single sign-on binds the name to the account's issuer and subject.
 """
 
 import shlex
-from collections.abc import Container
+from collections.abc import Container, Mapping, Sequence
 
-from millstream_metadata.security_state import SecurityState
+from millstream_metadata.security_state import ProviderAccount, SecurityState
 
 
 def binding_conflict(
@@ -29,3 +29,29 @@ def binding_conflict(
             f"administrator can release it with `millstream user unbind {shlex.quote(user)}`"
         )
     return ""
+
+
+class JwtBindings:
+    """Checks JWTs, which bind no names themselves. It runs for every call, so it keeps an index."""
+
+    def __init__(self, issuer: str) -> None:
+        self._issuer = issuer
+        self._accounts: Mapping[str, ProviderAccount] = {}
+        self._account_ids: set[tuple[str, str]] = set()
+
+    def conflict(self, state: SecurityState, user: str, subjects: Sequence[str] | None) -> str:
+        """Return why a JWT cannot have this name, or the empty string."""
+        if problem := binding_conflict(state, user, self._issuer, subjects):
+            return (
+                f"{problem}. If it is the same person, the provider must send the same claim 'sub' "
+                "in JWTs as in ID tokens; with Entra ID, set jwt.principal.claim=oid"
+            )
+        if user in state.provider_accounts:
+            return ""
+        if state.provider_accounts is not self._accounts:
+            self._accounts = state.provider_accounts
+            self._account_ids = {account.account_id for account in self._accounts.values()}
+        # Until the new name is bound, the denials for the account's other names would not apply.
+        if any((self._issuer, subject) in self._account_ids for subject in subjects or ()):
+            return f"the account was renamed to {user!r}: log in once with single sign-on"
+        return ""

@@ -24,6 +24,7 @@ from millstream_protocol.v1.metadata_command_pb2 import (
 )
 from millstream_server.security.authentication import scram
 from millstream_server.security.authentication.tokens import hash_of
+from millstream_server.security.serving.provider_users import suspension
 
 PASSWORD_BYTES_MAX = 1024
 ACLS_PER_REQUEST_MAX = 1000
@@ -113,9 +114,9 @@ def user_deletion(state: SecurityState, name: str) -> ChangeSecurity:
     )
 
 
-def unbinding(state: SecurityState, names: Sequence[str]) -> ChangeSecurity:
-    """Release names from their accounts. This separates the names of a renamed account, so each
-    gets a copy of the others' denials. Raises ServiceError."""
+def unbinding(state: SecurityState, names: Sequence[str], now_ms: int) -> ChangeSecurity:
+    """Release names from their accounts, and suspend them. This separates the names of a renamed
+    account, so each gets a copy of the others' denials. Raises ServiceError."""
     if not 0 < len(names) <= NAMES_PER_REQUEST_MAX:
         raise _invalid(f"a request must have between 1 and {NAMES_PER_REQUEST_MAX} names")
     for name in names:
@@ -137,9 +138,13 @@ def unbinding(state: SecurityState, names: Sequence[str]) -> ChangeSecurity:
         if alias != folded(user)
         for acl in denials[alias]
     }
-    return ChangeSecurity(
-        removed_provider_accounts=names, acls=map(records.acl_message, sorted(copies))
-    )
+    # Nothing would update the stored groups any more. They are omitted, to fit into a Raft entry.
+    change = suspension(state, set(names), now_ms)
+    for user in change.provider_users:
+        user.ClearField("groups")
+    change.removed_provider_accounts.extend(names)
+    change.acls.extend(map(records.acl_message, sorted(copies)))
+    return change
 
 
 def token_creation(

@@ -9,7 +9,7 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from millstream_metadata.security_records import provider_user_message
-from millstream_metadata.security_state import ProviderUser, SecurityState
+from millstream_metadata.security_state import ProviderUser, SecurityState, is_postdated
 from millstream_protocol.v1.metadata_command_pb2 import ChangeSecurity
 
 # Unchanged groups are written again once this share of their lifetime has passed.
@@ -20,7 +20,7 @@ def confirmation(
     state: SecurityState,
     user: str,
     groups: frozenset[str],
-    issued_at_ms: int,
+    issued_at_ms: int | None,
     now_ms: int,
     lifetime_ms: int,
     *,
@@ -28,21 +28,19 @@ def confirmation(
 ) -> ChangeSecurity:
     """Return the change that stores the groups of a login, and removes the users whose groups have
     expired by ``reached_ms``. It is empty if no write is needed. ``issued_at_ms`` is 0 if it is
-    unknown, or if the provider has just named the groups."""
+    unknown, and None if the provider has just named the groups."""
     confirmed_at_ms = min(issued_at_ms or now_ms, now_ms)
     new = ProviderUser(user, groups, confirmed_at_ms, now_ms + lifetime_ms)
     old = state.provider_users.get(user)
-    # An older JWT must not bring back a group that the user has lost since.
     if (
         old is not None
-        and issued_at_ms
-        and confirmed_at_ms < old.confirmed_at_ms
         and not _is_obsolete(old, now_ms, lifetime_ms)
+        and not is_postdated(old.confirmed_at_ms, now_ms)
     ):
-        return ChangeSecurity()
-    if old is not None and now_ms < old.expires_at_ms:
+        if issued_at_ms is not None and _is_outdated(issued_at_ms, old):
+            return ChangeSecurity()
         is_recent = abs(new.expires_at_ms - old.expires_at_ms) < lifetime_ms * _RENEWAL_SHARE
-        if groups == old.groups and is_recent:
+        if groups == old.groups and is_recent and not old.is_suspended:
             return ChangeSecurity()
     return ChangeSecurity(
         provider_users=[provider_user_message(new)],
@@ -65,6 +63,11 @@ def suspension(state: SecurityState, users: Collection[str], now_ms: int) -> Cha
             for user in stored
         ],
     )
+
+
+def _is_outdated(issued_at_ms: int, user: ProviderUser) -> bool:
+    """An older JWT must not bring back a lost group, nor one of unknown age end a suspension."""
+    return issued_at_ms < user.confirmed_at_ms if issued_at_ms else user.is_suspended
 
 
 def _is_obsolete(user: ProviderUser, now_ms: int, lifetime_ms: int) -> bool:

@@ -19,6 +19,7 @@ from millstream_protocol.v1.controller_service_pb2 import AlterSecurity, Execute
 from millstream_protocol.v1.metadata_command_pb2 import ChangeSecurity
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.serving.watch_streams import out_of_touch
+from millstream_server.runtime.network.addresses import client_host
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.audit import Audit, Names, clipped, listed
 from millstream_server.runtime.rpc.callers import Caller
@@ -134,7 +135,8 @@ class SecurityServicer:
         self, request: pb.UnbindUsersRequest, caller: Caller
     ) -> pb.UnbindUsersResponse:
         """Release names from their accounts at the identity provider."""
-        await self.commit(changes.unbinding(await self.current_state(), request.names), caller)
+        state = await self.current_state()
+        await self.commit(changes.unbinding(state, request.names, self._clock.wall_ms()), caller)
         return pb.UnbindUsersResponse()
 
     async def list_users(
@@ -295,10 +297,11 @@ class SecurityServicer:
 
     def _check_private(self, caller: Caller) -> None:
         if not self._guard.authenticator.is_private(caller):
+            host = client_host(caller.connection)
             raise ServiceError(
                 Reason.PERMISSION_DENIED,
                 "passwords and tokens need TLS, unless the client connects to an advertised "
-                f"loopback address, and this connection comes from {caller.host}: use a listener "
+                f"loopback address, and this connection comes from {host}: use a listener "
                 "with TLS (for the first user, log in there with the token in admin.token.file), "
                 "or set plaintext.credentials.allow=true on the nodes",
             )

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 from millstream.v1 import login_service_pb2 as pb
 from millstream_metadata.metadata_version import IDENTITY_VERSION, check_single_sign_on_allowed
-from millstream_metadata.security_state import ProviderAccount
+from millstream_metadata.security.principals import NO_GROUPS
+from millstream_metadata.security_state import ProviderAccount, SecurityState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ChangeSecurity
 from millstream_server.cluster.metadata_plane import MetadataPlane
@@ -18,7 +19,7 @@ from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.security.authentication.authenticator import NEEDS_TLS
 from millstream_server.security.authentication.bindings import binding_conflict
-from millstream_server.security.authentication.jwt.claims import account_of, identity_of
+from millstream_server.security.authentication.jwt.claims import account_of, groups_of
 from millstream_server.security.authentication.tokens import new_token
 from millstream_server.security.serving.guard import Guard
 from millstream_server.security.serving.provider_users import confirmation, suspension
@@ -96,16 +97,22 @@ class LoginServicer:
             claims = await provider.claims(
                 request.code, request.redirect_uri, request.code_verifier
             )
-            account = account_of(claims, provider.config.jwt)
         except ValueError as error:
             raise self._guard.authenticator.failure(caller, "sso", "", str(error)) from None
+        state = await self._security.current_state()
+        # The subject identifies the person even if the claim with the name is unusable.
+        account = ProviderAccount("", claims["iss"], str(claims["sub"]))
         try:
-            groups = identity_of(claims, provider.config.jwt).groups
+            account = account_of(claims, provider.config.jwt)
+            self._check_name(state, account)
+            groups = groups_of(claims, provider.config.jwt) or NO_GROUPS
         except ValueError as error:
             failure = self._guard.authenticator.failure(caller, "sso", account.name, str(error))
-            await self._suspend(account, caller)
+            await self._suspend(state, account, caller)
             raise failure from None
-        return await self._create_session(account, groups, provider.config.session_ms, caller)
+        return await self._create_session(
+            state, account, groups, provider.config.session_ms, caller
+        )
 
     async def end_session(
         self, request: pb.EndSessionRequest, caller: Caller
@@ -136,28 +143,34 @@ class LoginServicer:
         check_single_sign_on_allowed("logins at a provider", self._plane.image.metadata_version)
         return provider
 
-    async def _suspend(self, account: ProviderAccount, caller: Caller) -> None:
-        """End the access of a person whose groups the provider no longer names. Keycloak and Okta
-        omit the claim once a person has left their last group."""
-        state = await self._security.current_state()
+    def _check_name(self, state: SecurityState, account: ProviderAccount) -> None:
+        """Raise ValueError if the name belongs to a local user or to another account."""
+        if problem := self._guard.authenticator.local_users.conflict(account.name):
+            raise ValueError(problem)
+        if problem := binding_conflict(state, account.name, account.issuer, [account.subject]):
+            raise ValueError(problem)
+
+    async def _suspend(
+        self, state: SecurityState, account: ProviderAccount, caller: Caller
+    ) -> None:
+        """End the access of a person whose login was rejected, because the stored groups may be
+        out of date. Keycloak and Okta omit the claim once a person has left their last group."""
         change = suspension(state, own_names(state, account), self._clock.wall_ms())
         if change.ByteSize():
             caller = caller._replace(principal=account.name)
-            details = {"token_ids": listed(change.removed_token_ids)}
+            details = {"subject": account.subject, "token_ids": listed(change.removed_token_ids)}
             with AuditLine("SuspendUser", caller, details, bytes.hex):
                 await self._security.commit(change, caller)
 
     async def _create_session(
-        self, account: ProviderAccount, groups: frozenset[str], lifetime_ms: int, caller: Caller
+        self,
+        state: SecurityState,
+        account: ProviderAccount,
+        groups: frozenset[str],
+        lifetime_ms: int,
+        caller: Caller,
     ) -> pb.FinishLoginResponse:
         user = account.name
-        authenticator = self._guard.authenticator
-        state = await self._security.current_state()
-        problem = authenticator.local_users.conflict(user) or binding_conflict(
-            state, user, account.issuer, [account.subject]
-        )
-        if problem:
-            raise authenticator.failure(caller, "sso", user, problem)
         now_ms = self._clock.wall_ms()
         reached_ms = self._security.reached_ms
         token_id, secret = new_token()
@@ -167,7 +180,7 @@ class LoginServicer:
         groups_ms = self._guard.config.groups_lifetime_ms
         for name in sorted(own_names(state, account)):
             change.MergeFrom(
-                confirmation(state, name, groups, 0, now_ms, groups_ms, reached_ms=reached_ms)
+                confirmation(state, name, groups, None, now_ms, groups_ms, reached_ms=reached_ms)
             )
         if self._plane.image.metadata_version >= IDENTITY_VERSION:
             change.MergeFrom(binding(state, account))

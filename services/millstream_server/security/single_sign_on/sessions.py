@@ -29,7 +29,9 @@ def binding(state: SecurityState, account: ProviderAccount) -> ChangeSecurity:
             f"this account already has {NAMES_PER_ACCOUNT_MAX} other names: an administrator can "
             "release them with `millstream user unbind`",
         )
-    return ChangeSecurity(provider_accounts=[account_message(account)])
+    # The sessions from before a name was bound may be those of another account.
+    earlier = [] if account.name in state.provider_accounts else state.session_ids({account.name})
+    return ChangeSecurity(provider_accounts=[account_message(account)], removed_token_ids=earlier)
 
 
 def session_creation(

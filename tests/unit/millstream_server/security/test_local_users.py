@@ -3,9 +3,12 @@
 import asyncio
 from unittest.mock import AsyncMock, Mock
 
+import pytest
+
 from millstream_metadata.metadata_version import SINGLE_SIGN_ON_VERSION
 from millstream_metadata.security_records import changed, snapshot_of
 from millstream_metadata.security_state import SecurityState
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ChangeSecurity
 from millstream_server.runtime.rpc.callers import Caller, Login
 from millstream_server.security.authentication.authenticator import Authenticator
@@ -73,3 +76,18 @@ def test_a_session_ends_if_its_name_has_become_local():
 def test_a_remote_proxy_cannot_make_a_plaintext_connection_private():
     caller = Caller("", "ipv4:127.0.0.1:5", proxy="ipv4:10.0.0.1:5")
     assert not Node().authenticator.is_private(caller)
+
+
+def test_a_session_from_a_clock_that_was_ahead_is_rejected():
+    assert "jumped back" in Node().authenticator.problem_of(Login("app", "sso", issued_at_ms=2**60))
+
+
+def test_a_name_that_is_already_local_can_get_new_credentials():
+    node = Node(single_sign_on=True)
+    check = node.authenticator.local_users.check_may_become_local
+    node.image.security = changed(SecurityState(), ChangeSecurity(provider_users=[{"name": "app"}]))
+    with pytest.raises(ServiceError, match="lock the user out"):
+        check("app")
+    token = ChangeSecurity(tokens=[{"token": {"user": "app"}}])
+    node.image.security = changed(node.image.security, token)
+    check("app")

@@ -11,7 +11,7 @@ from millstream_server.security.serving.provider_users import confirmation, susp
 LIFETIME_MS = 100_000
 
 
-def confirmed(state, groups, now_ms, *, user="ann", issued_at_ms=0):
+def confirmed(state, groups, now_ms, *, user="ann", issued_at_ms=None):
     change = confirmation(
         state, user, frozenset(groups), issued_at_ms, now_ms, LIFETIME_MS, reached_ms=now_ms
     )
@@ -66,3 +66,20 @@ def test_a_login_on_a_broker_whose_clock_is_behind_still_removes_a_group():
 def test_a_login_during_a_clock_jump_keeps_the_groups_of_other_users():
     change = confirmation(STATE, "bob", frozenset(), 0, 200_000, LIFETIME_MS, reached_ms=2000)
     assert changed(STATE, change).current_groups("ann", 2000) == {"a", "b"}
+
+
+def test_a_jwt_of_unknown_age_does_not_end_a_suspension():
+    state = changed(STATE, suspension(STATE, {"ann"}, 2000))
+    assert confirmed(state, {"a"}, 3000, issued_at_ms=0) == state
+
+
+def test_a_suspension_is_removed_after_the_lifetime_of_groups():
+    state = changed(STATE, suspension(STATE, {"ann"}, 2000))
+    assert "ann" in confirmed(state, {"a"}, 101_999, user="bob").provider_users
+    assert "ann" not in confirmed(state, {"a"}, 102_000, user="bob").provider_users
+
+
+def test_groups_from_a_clock_that_was_ahead_do_not_apply_and_can_be_replaced():
+    state = confirmed(STATE, {"admins"}, 365 * 86_400_000)
+    assert state.current_groups("ann", 2000) is None
+    assert confirmed(state, {"a"}, 2000, issued_at_ms=1500).current_groups("ann", 2000) == {"a"}

@@ -19,6 +19,7 @@ from millstream_server.cli.commands.policies.time_limits import CHANGE_S, FILE_P
 from millstream_server.cli.commands.security import acl_output
 from millstream_server.cli.commands.security.resources import USER_PREFIX
 from millstream_server.cli.commands.security.users import (
+    check_lockout,
     check_password_name,
     obtain_password,
     warn_if_unknown,
@@ -140,12 +141,9 @@ def apply(
         if policies and not invocation.dry_run:
             names = [policy.name for policy in policies]
             policy_reports.warn_about_skipped_topics(invocation.output, admin, names)
-        # A new user must not be able to log in before its deny ACLs exist.
         if acls or passwords:
-            users = list(passwords)
-            _when_ready(invocation, deadline_s, lambda: _apply_acls(invocation, admin, acls, users))
             _when_ready(
-                invocation, deadline_s, lambda: _apply_passwords(invocation, admin, passwords)
+                invocation, deadline_s, lambda: _apply_access(invocation, admin, acls, passwords)
             )
         for principal in sorted({acl.principal for acl in acls}):
             name = principal.removeprefix(USER_PREFIX)
@@ -210,17 +208,18 @@ def _confirm_policy_effects(invocation: Invocation, effects: Sequence["PolicyEff
         invocation.confirm("Store the parsers?")
 
 
-def _apply_acls(
-    invocation: Invocation, admin: "Admin", acls: Sequence["Acl"], users: Sequence[str]
+def _apply_access(
+    invocation: Invocation, admin: "Admin", acls: Sequence["Acl"], passwords: Mapping[str, str]
 ) -> None:
     output = invocation.output
-    principals = {acl.principal for acl in acls} | {USER_PREFIX + name for name in users}
+    principals = {acl.principal for acl in acls} | {USER_PREFIX + name for name in passwords}
     existing = [acl for acl in admin.list_acls() if acl.principal in principals]
-    if missing := [acl for acl in acls if acl not in existing]:
-        if not invocation.dry_run:
-            admin.create_acls(missing)
-        verb = "would add" if invocation.dry_run else "added"
-        output.note(f"{verb} these ACLs:{acl_output.acl_lines(missing)}")
+    missing = [acl for acl in acls if acl not in existing]
+    # A new user must not be able to log in before its denials exist. The grants come last, so that
+    # they do not reach a user of single sign-on, whose name the cluster rejects.
+    _add_acls(invocation, admin, [acl for acl in missing if acl.permission == "DENY"])
+    _apply_passwords(invocation, admin, passwords)
+    _add_acls(invocation, admin, [acl for acl in missing if acl.permission != "DENY"])
     if undeclared := [acl for acl in existing if acl not in acls]:
         output.note(
             "warning: these ACLs are not declared, and apply until you run `millstream acl delete`:"
@@ -230,7 +229,18 @@ def _apply_acls(
     acl_output.warn_if_unenforced(output, admin.describe_caller().authorization_mode)
 
 
+def _add_acls(invocation: Invocation, admin: "Admin", acls: Sequence["Acl"]) -> None:
+    if not acls:
+        return
+    if not invocation.dry_run:
+        admin.create_acls(acls)
+    verb = "would add" if invocation.dry_run else "added"
+    invocation.output.note(f"{verb} these ACLs:{acl_output.acl_lines(acls)}")
+
+
 def _apply_passwords(invocation: Invocation, admin: "Admin", passwords: Mapping[str, str]) -> None:
+    for name in passwords:
+        check_lockout(invocation, admin, name)
     if invocation.dry_run:
         existing = {user.name for user in admin.list_users()}
         for name in passwords:

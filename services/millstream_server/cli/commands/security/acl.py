@@ -1,13 +1,14 @@
 """``millstream acl``: grant, allow, deny, copy, delete, list, check."""
 
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import asdict, replace
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from millstream_metadata.security.aliases import folded
+from millstream_metadata.security.aliases import Aliases, folded
 from millstream_metadata.security.principals import GROUP_PREFIX
+from millstream_metadata.security_state import ProviderAccount
 from millstream_server.cli.admin.display_names import user_labels
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.security import grants
@@ -209,10 +210,13 @@ def copy(
     principal = parse_principal(target)
     with invocation.admin() as admin:
         found = admin.list_acls(AclFilter(original, permission=permission))
+        if permission is None or permission.upper() == "DENY":
+            found += _denials_of_aliases(admin, original)
     if not found:
         raise CommandError(f"{original} has no such ACLs; `millstream acl list` lists the ACLs")
     found.sort(key=lambda acl: acl.permission != "DENY")
-    _create(invocation, principal, [replace(acl, principal=principal) for acl in found])
+    copies = dict.fromkeys(replace(acl, principal=principal) for acl in found)
+    _create(invocation, principal, list(copies))
 
 
 def delete(
@@ -290,13 +294,11 @@ def list_acls(
     principal = None if user is None else parse_principal(user)
     with invocation.admin() as admin:
         owners = () if principal is None else _owners(admin, principal)
-        aliases = () if principal is None else _folded_aliases(admin, principal)
+        inherited = () if principal is None else _denials_of_aliases(admin, principal)
         found = [
             acl
             for acl in (_acls_for(admin, resources) if resources else admin.list_acls())
-            if principal is None
-            or acl.principal in owners
-            or (acl.permission == "DENY" and folded(acl.principal) in aliases)
+            if principal is None or acl.principal in owners or acl in inherited
         ]
         mode = admin.describe_caller().authorization_mode
         label = user_labels(invocation.output, admin)
@@ -424,13 +426,23 @@ def _owners(admin: "Admin", principal: str, user_groups: Sequence[str] = ()) -> 
     return {principal, EVERYONE, *(GROUP_PREFIX + group for group in groups)}
 
 
-def _folded_aliases(admin: "Admin", principal: str) -> set[str]:
-    """Return the folded principals of all names that are bound to the same account."""
-    ids = {
-        USER_PREFIX + account.name: (account.issuer, account.subject)
-        for account in admin.list_provider_accounts()
-    }
-    return {folded(other) for other in ids if ids[other] == ids.get(principal)}
+def _denials_of_aliases(admin: "Admin", principal: str) -> list["Acl"]:
+    """Return the denials that apply to a user under another name or spelling."""
+    from millstream import AclFilter
+
+    if not principal.startswith(USER_PREFIX):
+        return []
+    local_users = {token.user for token in admin.list_tokens()}
+    local_users -= {user.name for user in admin.list_provider_users()}  # their tokens are sessions
+    local_users |= {user.name for user in admin.list_users()}
+    accounts = [ProviderAccount(**asdict(account)) for account in admin.list_provider_accounts()]
+    aliases = Aliases.of_users(local_users, accounts)
+    names = aliases.folded_names(principal.removeprefix(USER_PREFIX))
+    return [
+        acl
+        for acl in admin.list_acls(AclFilter(permission="DENY"))
+        if acl.principal != principal and folded(acl.principal.removeprefix(USER_PREFIX)) in names
+    ]
 
 
 def _acls_for(admin: "Admin", resources: Sequence[AclResource]) -> list["Acl"]:

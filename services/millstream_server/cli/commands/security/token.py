@@ -10,7 +10,7 @@ from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.security import grants
 from millstream_server.cli.commands.security.lifetimes import parse_lifetime_ms, time_text
 from millstream_server.cli.commands.security.new_secret import SAVE_TO, NewSecret
-from millstream_server.cli.commands.security.users import check_name, warn_if_address
+from millstream_server.cli.commands.security.users import check_lockout, check_name
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_token, complete_user
@@ -74,7 +74,7 @@ def create(
     output = invocation.output
     destination = NewSecret(output, save_to)
     with invocation.admin() as admin:
-        warn_if_address(invocation, user)
+        check_lockout(invocation, admin, user)
         if invocation.dry_run:
             output.note(f"would create a token for {user}")
             grant.apply(invocation, admin)

@@ -12,10 +12,10 @@ from millstream_server.cli.commands.security import grants
 from millstream_server.cli.commands.security.new_secret import SAVE_TO, NewSecret
 from millstream_server.cli.commands.security.resources import USER_PREFIX
 from millstream_server.cli.commands.security.users import (
+    check_lockout,
     check_password_name,
     obtain_password,
     suggest_user,
-    warn_if_address,
 )
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
@@ -75,7 +75,7 @@ def create(
                 f"user {name!r} already exists; `millstream user passwd` changes the password, "
                 "and `millstream acl allow` adds permissions"
             )
-        warn_if_address(invocation, name)
+        check_lockout(invocation, admin, name)
         if invocation.dry_run:
             invocation.output.note(f"would create user {name}")
             grant.apply(invocation, admin)
@@ -169,8 +169,9 @@ def unbind(
     """Release user names from their accounts at the identity provider.
 
     The first single sign-on binds a name to its account. Use this command after an account was
-    recreated, or after a change of the provider. It revokes the names' sessions. The next account
-    that logs in with such a name gets its ACLs, alert rules and dashboards. For example:
+    recreated, or after a change of the provider. It revokes the names' sessions, and suspends their
+    alert rules. The next account that logs in with such a name gets its ACLs, rules and dashboards.
+    For example:
 
         millstream user unbind sam@example.com
         millstream user unbind --issuer https://old.example.com/realms/staff

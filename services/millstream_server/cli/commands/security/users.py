@@ -3,13 +3,12 @@
 import secrets
 import sys
 from collections.abc import Iterable
-from contextlib import suppress
 from difflib import get_close_matches
 from typing import TYPE_CHECKING
 
 import typer
 
-from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Output
 from millstream_server.runtime.text.text_files import decode_text
@@ -79,23 +78,30 @@ def warn_if_unknown(output: Output, admin: "Admin", name: str) -> None:
         )
 
 
-def warn_if_address(invocation: Invocation, name: str) -> None:
+def check_lockout(invocation: Invocation, admin: "Admin", name: str) -> None:
     """Warn if a new local user may lock out a colleague who has never logged in. The cluster itself
-    rejects the names of those who have."""
+    rejects the names of those who have, which a dry run reports with a CommandError."""
     from millstream import UnsupportedError
     from millstream.v1.login_service_pb2 import DescribeLoginRequest
     from millstream_server.cli.admin import login_calls
 
-    if "@" not in name:
+    is_bound = invocation.dry_run and any(
+        account.name == name for account in admin.list_provider_accounts()
+    )
+    if not is_bound and "@" not in name:
         return
-    with suppress(UnsupportedError):  # the node is older than single sign-on
-        config = invocation.client_config()
-        if login_calls.call(
-            config, login_calls.DESCRIBE_LOGIN, DescribeLoginRequest()
-        ).single_sign_on:
-            invocation.output.warn(
-                f"warning: with a token or a password, {name} cannot use single sign-on"
-            )
+    try:
+        login = login_calls.call(
+            invocation.client_config(), login_calls.DESCRIBE_LOGIN, DescribeLoginRequest()
+        )
+    except UnsupportedError:  # the node is older than single sign-on
+        return
+    if login.single_sign_on and is_bound:
+        raise CommandError(f"{name!r} uses single sign-on: choose another name")
+    if login.single_sign_on:
+        invocation.output.warn(
+            f"warning: with a token or a password, {name} cannot use single sign-on"
+        )
 
 
 def warn_if_unknown_group(output: Output, admin: "Admin", name: str) -> None:

@@ -8,7 +8,7 @@ import typer
 from millstream_server.cli.commands.nodes.local.service_layout import SECURITY
 from millstream_server.cli.commands.security.grants import Grant
 from millstream_server.cli.commands.security.new_secret import SAVE_TO, NewSecret
-from millstream_server.cli.commands.security.users import check_name
+from millstream_server.cli.commands.security.users import check_lockout, check_name
 from millstream_server.cli.commands.setup.invitation import Invitation, check_topic
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
@@ -53,6 +53,7 @@ def invite(
     settings = read_properties_file(str(SECURITY.admin_settings_path))
     as_admin = replace(invocation, properties=settings)
     with as_admin.admin() as admin:
+        check_lockout(as_admin, admin, user)
         token = admin.create_token(user, description="invitation for ship")
         grant.apply(as_admin, admin)
     invocation.output.note(

@@ -39,7 +39,7 @@ def identity_of(claims: Mapping[str, Any], config: JwtConfig) -> Identity:
     issued_s = claims.get("iat")
     if not isinstance(issued_s, int | float) or not 0 <= issued_s <= TIME_MAX_S:
         issued_s = 0
-    groups = _groups_of(claims, config)
+    groups = groups_of(claims, config)
     return Identity(user, groups or NO_GROUPS, int(issued_s * 1000), groups is None)
 
 
@@ -84,8 +84,9 @@ def _user_of(claims: Mapping[str, Any], config: JwtConfig) -> str:
     return user
 
 
-def _groups_of(claims: Mapping[str, Any], config: JwtConfig) -> frozenset[str] | None:
-    """Return None if the claim is absent, and the settings allow that."""
+def groups_of(claims: Mapping[str, Any], config: JwtConfig) -> frozenset[str] | None:
+    """Return the user's groups, or None if the claim is absent and the settings allow that. Raises
+    ValueError, with a message for the user."""
     name = config.groups_claim
     if not name:
         return NO_GROUPS

@@ -7,7 +7,11 @@ from unittest.mock import Mock
 import pytest
 
 from millstream_server.security.config import JwtConfig
-from millstream_server.security.single_sign_on.provider import _PENDING_MAX, IdentityProvider
+from millstream_server.security.single_sign_on.provider import (
+    _PENDING_MAX,
+    Endpoints,
+    IdentityProvider,
+)
 from tests.fakes.identity_provider import Provider
 from tests.fakes.manual_clock import ManualClock
 
@@ -79,3 +83,7 @@ async def test_switching_accounts_uses_a_supported_prompt(server, provider, supp
     publish(server, prompt_values_supported=supported)
     assert "prompt" not in await begin(provider)
     assert f"prompt={prompt}" in await begin(provider, switch_account=True)
+
+
+def test_google_gets_the_prompt_that_it_does_not_list():
+    assert Endpoints("https://accounts.google.com", "", "", "").account_prompt == "select_account"

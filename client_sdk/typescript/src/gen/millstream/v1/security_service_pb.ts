@@ -482,7 +482,7 @@ export type ProviderUser = Message<"millstream.v1.ProviderUser"> & {
 
   /**
    * When the groups expire unless the provider confirms them again, in milliseconds since the Unix epoch. Zero: the user is
-   * suspended, because the latest login had no usable groups.
+   * suspended, because the latest login was rejected or the name was unbound.
    *
    * @generated from field: int64 expires_at_ms = 4;
    */
