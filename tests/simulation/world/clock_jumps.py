@@ -1,5 +1,6 @@
 """Schedules in which wall clocks jump by far more than any retention, so nothing may expire."""
 
+from dataclasses import replace
 from random import Random
 
 from tests.simulation.world.nodes import Machine
@@ -35,7 +36,9 @@ def with_clock_jumps(plan: Plan) -> Plan:
     ]
     if plan.seed % 3 == 0:
         faults.append(Fault(end_s, "wrong_clocks", amount=_ALL))
-    return plan.with_faults(tuple(sorted((*plan.faults, *faults), key=lambda fault: fault.at)))
+    ordered = sorted((*plan.faults, *faults), key=lambda fault: fault.at)
+    # Without handovers, the cluster has metadata version 15, which cannot store the time either.
+    return replace(plan, faults=tuple(ordered), hands_over=True)
 
 
 class ClockFaults:
