@@ -123,6 +123,9 @@ class LogFiles:
         self.snapshots = ProducerSnapshots(parts.files, path)
         # Every truncation increments this.
         self.generation = 0
+        # The generation that the last removal of a tail has ended, and the offset that it left as
+        # the log end offset. A restart of the log does not count.
+        self.last_tail_truncation = (-1, 0)
         # True while a truncation is changing the files.
         self.is_truncating = False
         # True while the folder is being renamed. Errors during that time are not disk failures.
@@ -147,6 +150,14 @@ class LogFiles:
     def has_evicted(self) -> bool:
         """True if the first records of the log are only in the archive."""
         return self.start_offset < self.evicted_end
+
+    def has_kept(self, end_offset: int, generation: int) -> bool:
+        """Return True if the records below an offset have certainly not been truncated since a
+        generation. Only the last truncation is remembered."""
+        if self.generation == generation:
+            return True
+        ended_generation, kept_offset = self.last_tail_truncation
+        return generation == ended_generation == self.generation - 1 and end_offset <= kept_offset
 
     def written_state(self) -> tuple[int, ProducerTable]:
         """Return the written end offset and a copy of the producer state as of that offset."""

@@ -77,6 +77,8 @@ class LogTruncation:
                     files.start_offset = min(offset, files.start_offset)
                     segments.restart(min(offset, local_start))
                     files.evicted_end = 0
+                else:
+                    files.last_tail_truncation = files.generation, segments.active.tail.next_offset
                 end = segments.active.tail.next_offset
                 self._reset_end(end, self._replay_producers(end))
         except CorruptSegmentError as error:

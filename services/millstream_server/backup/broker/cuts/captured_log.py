@@ -3,7 +3,8 @@
 A capture copies no records. It remembers the end offset, the epochs and the producers, and reads
 from the live log later. For example, a log that was captured at offset 500 may grow to 900 during
 the backup, whose reads still stop at 500. A read raises TrimmedError if retention has deleted its
-records since, and ServiceError if the log was truncated.
+records since, and ServiceError if the log was truncated below 500. A former leader that has only
+truncated its uncommitted records keeps its capture, so that a failover does not discard the cut.
 """
 
 from collections.abc import AsyncIterator, Iterator, Sequence
@@ -67,8 +68,8 @@ class CapturedLog:
         self._is_released = False
         self._read_bytes = _READ_BYTES_MIN
         self._generation = log.generation
-        self._check_current()
         self.end_offset = end = replicas.reader.latest_offset(replica, READ_UNCOMMITTED)
+        self._check_current()
         self._stable_offset = replica.last_stable_offset
         self._epochs = tuple(entry for entry in log.epochs.entries if entry.start_offset < end)
         self._start_offset = min(log.start_offset, end)
@@ -254,7 +255,7 @@ class CapturedLog:
             problem = "the backup's cut has expired"
         elif self._replicas.by_key.get(log.key) is not self._replica:
             problem = "the replica was removed during the backup"
-        elif log.generation != self._generation or self._replica.log is not log:
+        elif not log.has_kept(self.end_offset, self._generation) or self._replica.log is not log:
             problem = "the log was truncated during the backup"
         elif log.config.compacted and not self._is_final:
             problem = "a compacted log needs a final cut"
