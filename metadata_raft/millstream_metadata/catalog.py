@@ -3,7 +3,7 @@
 A snapshot stores the catalog as the command that builds it from an empty one.
 """
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from copy import deepcopy
 
 from msgspec import Struct, field
@@ -129,6 +129,16 @@ class Catalog(Struct, frozen=True):
         for record in change.rules:
             record.muted_until_ms = max(0, record.muted_until_ms + shift_ms)
         return self.changed(change)
+
+    def with_provider_owners(self, users: Container[str]) -> "Catalog":
+        """Mark these owners of rules as users of the identity provider. A rule from before its
+        owner's first login would otherwise run without groups once the name is unbound."""
+        change = pb.ChangeCatalog(revision=self.revision + 1)
+        for record in self.rules.values():
+            if record.owner.user in users and not record.owner.has_stored_credentials:
+                change.rules.append(record)
+                change.rules[-1].owner.is_provider_user = True
+        return self.changed(change) if change.rules else self
 
     def snapshot(self) -> pb.ChangeCatalog:
         """Return the change that builds this catalog. Equal catalogs give equal messages."""

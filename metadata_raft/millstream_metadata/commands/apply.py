@@ -182,6 +182,10 @@ def _change_reassignment_throttle(
 
 def _change_security(builder: ImageBuilder, command: pb.ChangeSecurity) -> None:
     builder.security = changed(builder.security, command)
+    if command.removed_provider_accounts:
+        builder.catalog = builder.catalog.with_provider_owners(
+            set(command.removed_provider_accounts)
+        )
 
 
 def _change_catalog(builder: ImageBuilder, command: pb.ChangeCatalog) -> None:

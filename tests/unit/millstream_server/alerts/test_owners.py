@@ -9,6 +9,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import AlertOwner
 from millstream_server.alerts.owners import expiry_warning, owner_caller
 from millstream_server.runtime.rpc.access import UNRESTRICTED
+from tests.fakes import metadata_images as images
 
 LOCAL_OWNER = AlertOwner(user="ann", has_stored_credentials=True)
 
@@ -39,3 +40,17 @@ def test_an_older_rule_searches_with_the_groups_that_were_stored_later():
     assert "fails within 1 day" in expiry_warning(owner, security, 999)
     with pytest.raises(ServiceError, match="have expired"):
         groups_of(owner, security, 1000)
+
+
+def test_unbinding_the_name_of_a_deleted_user_does_not_revive_an_older_rule():
+    rule = {"rule": {"name": "errors"}, "owner": {"user": "ann"}}
+    image = images.image_with(1)
+    image = images.after(
+        image,
+        images.raise_version(image, 16),
+        images.command(change_catalog={"revision": 1, "rules": [rule]}),
+        images.command(change_security={"provider_accounts": [{"name": "ann"}]}),
+        images.command(change_security={"removed_provider_accounts": ["ann"]}),
+    )
+    with pytest.raises(ServiceError, match="deleted with the user"):
+        groups_of(image.catalog.rules["errors"].owner, image.security)
