@@ -28,8 +28,8 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
 - Version 14 (release 0.5.0) adds ACLs for groups of users, the logins of single sign-on, and
   dashboards.
 - Version 15 (release 0.5.0) adds queues, with the topic ``__share_group_state``.
-- Version 16 (release 0.6.0) adds the handover of leaders, the identities of single sign-on, and
-  the cluster's record of clock jumps.
+- Version 16 (release 0.6.0) adds the handover of leaders, missed trims, the accounts of single
+  sign-on, and the cluster's clock.
 """
 
 from collections.abc import Mapping
