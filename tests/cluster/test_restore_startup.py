@@ -86,7 +86,6 @@ def test_a_cluster_that_was_used_before_its_restore_reports_that(backup, new_nod
     assert "remove restore.from (exit 1)" in run(controller, "restore status")
 
 
-@pytest.mark.full
 def test_the_old_backup_is_needed_until_the_cluster_has_its_own(backup, new_node, run, tmp_path):
     node = new_node(1, restore_from=backup.as_uri())
     node.start()

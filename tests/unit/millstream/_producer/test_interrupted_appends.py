@@ -200,7 +200,6 @@ def test_a_producer_that_is_closed_in_the_middle_of_an_append_leaves_nothing_ope
     assert at > 300
 
 
-@pytest.mark.full
 @_with_own_exception_state
 def test_an_exception_in_the_middle_of_an_append_costs_at_most_that_record() -> None:
     def run(at: int) -> bool:
