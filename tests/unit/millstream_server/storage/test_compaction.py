@@ -183,6 +183,7 @@ def test_any_history_ends_with_the_same_values(first_seed: int) -> None:
             assert rows_of(appender.log, middle) == [row for row in after if row[0] >= middle]
 
 
+@pytest.mark.slow
 def test_a_kill_or_power_cut_at_any_step_loses_nothing() -> None:
     for operation in range(400):
         appender = log_with(*([(b"%d" % (n % 3), b"%d" % n), (b"t", None)] for n in range(8)))
