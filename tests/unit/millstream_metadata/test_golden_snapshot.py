@@ -1,0 +1,28 @@
+"""The state of metadata version 16 that the data folder of a single, healthy node lacks."""
+
+from pathlib import Path
+
+from millstream_metadata.clock.state import ClockState
+from millstream_metadata.clock.timeline import ClockJump
+from millstream_metadata.image import Handover, Trim
+from millstream_metadata.image_codec import decode_image
+from tests.fakes.moved_partitions import partition
+
+GOLDEN = Path(__file__).parent / "golden" / "version-16.hex"
+CLOCK = ClockState(
+    revision=1,
+    steady_ms=2,
+    boot_id="boot",
+    elapsed_ms=3,
+    offset_ms=-4,
+    unverified_ms=5,
+    jumps=(ClockJump(9, 1, -8), ClockJump(2, 6, 4, is_unexplained=True, may_be_real=True)),
+    probation_end_ms=6,
+    wrong_clocks_ms={3: -7},
+)
+
+
+def test_a_stored_snapshot_keeps_its_clock_jumps_handover_and_trim():
+    image = decode_image(bytes.fromhex(GOLDEN.read_text()))
+    assert image.clock == CLOCK
+    assert (partition(image).handover, partition(image).trim) == (Handover(2), Trim(1, 40))
