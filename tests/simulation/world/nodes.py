@@ -461,9 +461,10 @@ class MetadataMachine(Machine):
         held_back = world.seed <= LAST_HELD_BACK_SEED and not (
             needs_features or world.tokens.are_sent or world.queues or settings.has_wrong_clocks
         )
-        version_max = 0 if world.hands_over else HANDOVER_VERSION - 1
-        if held_back:
-            version_max = 1
+        version_max = 1 if held_back else 0
+        config = settings.metadata
+        if not world.hands_over:
+            config = replace(config, metadata_version_max=HANDOVER_VERSION - 1)
 
         def consensus(machine: Any) -> ModelConsensus:
             judged = JudgedMachine(machine, world.decisions)
@@ -473,7 +474,7 @@ class MetadataMachine(Machine):
             return self.consensus
 
         self.app = MetadataApp(
-            world.settings.metadata,
+            config,
             self.identity(process, "metadata"),
             consensus,
             clock=process,

@@ -121,7 +121,8 @@ def _last_in_sync_dies(random: Random) -> Plan:
 
 def _last_in_sync_drained(random: Random) -> Plan:
     """A leader that is the only ISR member is drained."""
-    return scene_plan([*_alone_in_sync(4.0), Fault(random.uniform(2.5, 3.5), "drain", _A, 1)])
+    # The followers stay cut off until the handover has timed out.
+    return scene_plan([*_alone_in_sync(8.0), Fault(random.uniform(2.5, 3.5), "drain", _A, 1)])
 
 
 def _leads_again(random: Random) -> Plan:
@@ -181,7 +182,8 @@ def _drained_unawares(random: Random) -> Plan:
             link(1.0, "cut_one_way", _METADATA, _A, 3.0),
             Fault(1.0, "drain", _A, 1),
             Fault(random.uniform(1.6, 2.2), "drain", _A, lasts_s=2.0),
-        ]
+        ],
+        hands_over=False,
     )
 
 

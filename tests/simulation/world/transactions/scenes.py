@@ -178,7 +178,7 @@ def _markers_truncated(random: Random) -> Plan:
         for number in range(2)
         for one in (_SDK, _KAFKA)
     ]
-    return _plan(faults, *programs, lag_ms=10_000)
+    return _plan(faults, *programs, lag_ms=10_000, hands_over=False)
 
 
 def _compacted_transactions(random: Random) -> Plan:
