@@ -86,11 +86,6 @@ class Timeline(Struct, frozen=True):
         """Return the timeline that measures ages up to a recent stored time."""
         return Timeline(self.as_known().corrected(stored_ms), self.jumps, self.is_stale)
 
-    def has_jumped(self, earlier_ms: int, later_ms: int) -> bool:
-        """Return True if the difference of two consecutive readings is not the time between."""
-        real_ms = self._converted(later_ms) - self._converted(earlier_ms)
-        return went_back(earlier_ms, later_ms) or later_ms - earlier_ms > real_ms + UNRECORDED_MS
-
     def explains(self, earlier_ms: int, later_ms: int) -> bool:
         """Return True if a known jump lies between two consecutive readings that decrease."""
         return any(

@@ -12,7 +12,7 @@ from typing import NamedTuple, NoReturn
 
 from msgspec import Struct
 
-from millstream_metadata.clock.timeline import Timeline
+from millstream_metadata.clock.timeline import Timeline, went_back
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.sealing.format.jobs import (
@@ -261,7 +261,7 @@ class LogSealer:
             self._times.last_ms(rolled, number, config, now),
             needs_trim,
             needs_refresh,
-            now.has_jumped(previous_ms, segment.load_first_append_ms()),
+            went_back(previous_ms, segment.load_first_append_ms()),
         )
 
     def _next_plan_ms(

@@ -69,8 +69,8 @@ class SettledSegment(NamedTuple):
     last_append_ms: int
     needs_trim: bool = False
     needs_refresh: bool = False
-    # True if the clock has jumped since the previous segment.
-    follows_jump: bool = False
+    # True if the clock has jumped back since the previous segment.
+    follows_jump_back: bool = False
 
 
 class SealChoice(NamedTuple):
@@ -150,7 +150,7 @@ def _groups(
         if group and (
             is_large
             or follows_large
-            or segment.follows_jump
+            or segment.follows_jump_back
             or len(group) == _SOURCES_MAX
             or segment.is_sealed != group[0].is_sealed
             or record_bytes + segment.record_bytes > policy.file_bytes

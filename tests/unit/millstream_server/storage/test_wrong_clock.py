@@ -6,6 +6,7 @@ import pytest
 
 from millstream_metadata.clock.timeline import ClockJump, Timeline
 from millstream_server.archive.broker.rules.expiry import SegmentExpiry
+from millstream_server.sealing.format.outline import needed_headers
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.follower import take_frames
 from millstream_server.storage.model.producers import ProducerTable
@@ -162,3 +163,16 @@ def test_a_time_that_every_boot_repeats_does_not_retain_the_later_segments():
         assert archive.add(span) == (end < 3)
     appender.log.retain(now, 3)
     assert (appender.log.start_offset, archive.start_offset) == (2, 2)
+
+
+@pytest.mark.parametrize(
+    ("hours", "needed"), [((0, 0, 20, 40), {0, 2, 3}), ((0, 0, 40, 40), {0, 1, 2, 3})]
+)
+def test_sealing_expires_no_producer_across_a_gap_that_may_be_a_jump(hours, needed):
+    headers = [
+        make_batch([b"x"], producer_id=offset + 1).header._replace(
+            base_offset=offset, append_timestamp_ms=hour * 3_600_000
+        )
+        for offset, hour in enumerate(hours)
+    ]
+    assert needed_headers(headers, DAY_MS, set()) == needed
