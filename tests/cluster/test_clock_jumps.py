@@ -117,6 +117,7 @@ def test_records_offsets_and_backups_expire_by_their_real_ages(server, tmp_path,
     assert remaining() == (4, 2, 2)
     server.set_clock(0)
     assert server.findings()["CLOCK_CORRECTED"].status == "OK"
+    server.run("cluster health")
     assert main(["backup", "verify", str(tmp_path)]) == 0
     server.cluster.advance(6 * DAY_S)
     assert remaining() == (4, 2, 2)
@@ -203,20 +204,20 @@ def test_a_mute_keeps_its_duration(server):
     assert round((alert.muted_until_ms / 1000 - time.time()) / DAY_S) == 1
 
 
-def test_a_rule_fires_during_and_after_a_jump(server):
+@pytest.mark.parametrize("error_s", [YEAR_S, -YEAR_S])
+def test_a_single_line_fires_a_rule_during_and_after_a_jump(server, error_s):
     server.write("logs")
     server.admin.create_alert(
-        AlertRule("errors", ["logs"], "level=error", above=0, group_by=["phase"])
+        AlertRule("errors", ["logs"], "level=error", above=0, group_by=["sender"])
     )
 
-    def fires(phase):
-        timestamp_ms = SystemClock().wall_ms()
-        server.producer.send_and_wait(
-            "logs", f"level=error phase={phase}", timestamp_ms=timestamp_ms
-        )
-        return phase in str(server.admin.list_alerts())
+    def fire(sender, **options):
+        server.producer.send_and_wait("logs", f"level=error sender={sender}", **options)
+        wait_until(lambda: sender in str(server.admin.list_alerts()), sender, pause_s=0.1)
 
-    for phase, error_s in (("year_later", YEAR_S), ("returned", 0)):
-        server.set_clock(error_s)
-        wait_until(lambda phase=phase: fires(phase), pause_s=0.3)
-    assert "year_later" not in str(server.admin.list_alerts())
+    fire("before_jump")
+    server.set_clock(error_s)
+    fire("wrong_clock", timestamp_ms=SystemClock().wall_ms())
+    fire("right_clock")
+    server.set_clock(0)
+    fire("after_jump")

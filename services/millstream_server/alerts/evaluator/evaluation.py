@@ -15,7 +15,6 @@ from prometheus_client.registry import Collector
 
 from millstream.v1 import alert_service_pb2 as alert_pb
 from millstream_metadata.catalog import StoredDestination
-from millstream_metadata.clock.timeline import went_back
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
@@ -61,11 +60,11 @@ class AlertEvaluator(Collector):
         self._forgetting = asyncio.Lock()
 
     def image_changed(self, delta: Delta) -> None:
-        """Begin or end a term if the leadership has changed. A jump back of the clock begins
-        a term too, because all the times in its memory are then in the future."""
+        """Begin or end a term if the leadership has changed. A jump of the clock begins a term
+        too, because the times and the senders' lags in its memory no longer apply."""
         epoch = self._context.own_epoch()
-        has_jumped_back = went_back(delta.previous.clock.offset_ms, delta.image.clock.offset_ms)
-        if epoch != self._epoch or has_jumped_back:
+        has_jumped = delta.previous.clock.jumps != delta.image.clock.jumps
+        if epoch != self._epoch or has_jumped:
             self._epoch = epoch
             self._restart()
         elif self._term is not None and delta.catalog_changed:

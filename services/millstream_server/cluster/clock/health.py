@@ -28,7 +28,7 @@ def clock_findings(state: ClockState, wall_ms: int) -> Iterator[Finding]:
             f"the clock was corrected from {format_timestamp(last.from_ms)} to "
             f"{format_timestamp(last.to_ms)}; retention ignores that jump"
         )
-        yield Finding(FindingCode.CLOCK_CORRECTED, Severity.OK, text)
+        yield Finding(FindingCode.CLOCK_CORRECTED, Severity.OK, text, advisory=True)
     for node_id, error_ms in sorted(state.wrong_clocks_ms.items()):
         text = (
             f"the clock of node {node_id} is {format_rough_duration(abs(error_ms))} "
@@ -46,7 +46,7 @@ def _unexplained_jump(state: ClockState, since_ms: int) -> Finding:
     if state.probation_end_ms and not unexplained_ms(state.jumps[: first_plausible(state)]):
         end = format_timestamp(state.probation_end_ms + state.offset_ms)
         text = f"{jump}, probably during a pause; retention counts that time from {end} on"
-        return Finding(FindingCode.CLOCK_JUMPED, Severity.OK, text)
+        return Finding(FindingCode.CLOCK_JUMPED, Severity.OK, text, advisory=True)
     text = (
         f"{jump}, and retention and delayed jobs ignore that jump; correct the clock, or "
         "run `millstream cluster accept-clock` if it is right"

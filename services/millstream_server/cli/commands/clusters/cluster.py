@@ -54,10 +54,11 @@ def health(
 ) -> None:
     """List the problems of the cluster.
 
-    The exit code is 0 if the cluster is healthy, and 1 otherwise. Warnings about the number or the
-    placement of replicas are listed, but do not change the exit code, and `--wait` does not wait
-    for them. Use this command in a terminal or a script. `millstream health` runs the same check
-    for monitoring systems, with the output and the exit codes of a Nagios plug-in.
+    The exit code is 0 if the cluster is healthy, and 1 otherwise. Warnings that do not show a
+    failure, such as those about clocks or the placement of replicas, do not change the exit code,
+    and `--wait` does not wait for them. Use this command in a terminal or a script.
+    `millstream health` runs the same check for monitoring systems, with the output and the exit
+    codes of a Nagios plug-in.
     """
     deadline = time.monotonic() + invocation.timeout_s
     assessment = assess_cluster(invocation)

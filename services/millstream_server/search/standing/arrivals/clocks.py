@@ -12,6 +12,8 @@ from typing import NamedTuple
 from msgspec import Struct
 from msgspec.structs import replace
 
+from millstream_metadata.clock.state import ClockState
+from millstream_metadata.clock.timeline import unexplained_ms
 from millstream_protocol.v1.standing_scan_pb2 import UntimelyRun
 from millstream_server.search.standing.arrivals.ranges import FAR_MS, LATE_MS, ArrivalRange
 
@@ -46,6 +48,20 @@ class _Sighting(NamedTuple):
     #: The smallest lag of a run. The others include the time for which the sender has buffered.
     lag_ms: int
     is_lone: bool
+
+
+def left_behind(clock: ClockState) -> tuple[ArrivalRange, ...]:
+    """Return the lines of the senders whose clocks have not jumped ahead with the cluster's."""
+    jump_ms = unexplained_ms(clock.jumps)
+    if jump_ms <= LATE_MS:
+        return ()
+    lines = ArrivalRange(
+        first_arrival_ms=clock.jumps[-1].to_ms,
+        last_arrival_ms=FAR_MS,
+        lag_min_ms=max(LATE_MS + 1, jump_ms - LATE_MS),
+        lag_max_ms=jump_ms + LATE_MS,
+    )
+    return (lines,)
 
 
 class WrongClocks:

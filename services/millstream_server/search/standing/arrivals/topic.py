@@ -113,7 +113,11 @@ class _Delivery(Struct):
 class TopicArrivals:
     """Its memory is bounded, however many lines and senders the topic has."""
 
-    def __init__(self, name: str, state: TopicArrivalState) -> None:
+    def __init__(
+        self, name: str, state: TopicArrivalState, left_behind: tuple[ArrivalRange, ...] = ()
+    ) -> None:
+        """The lines in ``left_behind`` count on arrival without further evidence."""
+        self._left_behind = left_behind
         self.name = name
         self._clocks = WrongClocks()
         self._clocks.known = list(state.clocks)
@@ -134,7 +138,7 @@ class TopicArrivals:
     @property
     def slow_clocks(self) -> tuple[ArrivalRange, ...]:
         """The lines of the clocks that are behind."""
-        return tuple(clock.lines for clock in self._clocks.known)
+        return (*self._left_behind, *(clock.lines for clock in self._clocks.known))
 
     @property
     def wrong_clock_ms(self) -> int:
@@ -145,6 +149,8 @@ class TopicArrivals:
         """Take the result of a survey. Runs may come in any order."""
         for run in runs:
             lines = ArrivalRange.of(run.range)
+            if any(known.joined(lines) == known for known in self._left_behind):
+                continue
             if lines.lag_max_ms < 0:
                 self._ahead_seen_ms = max(self._ahead_seen_ms, lines.last_arrival_ms)
                 self._note_clock(ArrivalReport("ahead", lines))

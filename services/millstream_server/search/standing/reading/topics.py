@@ -18,7 +18,7 @@ class TopicSelection:
     """The topics of one image. Many queries have the same patterns, so each is matched once."""
 
     def __init__(self, image: Image, log_topics: LogTopics) -> None:
-        self._image = image
+        self.image = image
         self._log_topics = log_topics
         #: Returns the parsers of a topic, given its name.
         self.parsers_of = cache(lambda topic: parsers_for(image, topic, log_topics))
@@ -40,7 +40,7 @@ class TopicSelection:
                     gaps.append(WindowGap("no_topic", f"no topic{readable} matches {entry!r}"))
             elif not access.permits(TOPIC, entry):
                 gaps.append(WindowGap("denied", f"the owner may not read the topic {entry!r}"))
-            elif (topic := self._image.topic(entry)) is None:
+            elif (topic := self.image.topic(entry)) is None:
                 gaps.append(WindowGap("no_topic", f"there is no topic {entry!r}"))
             else:
                 topics[entry] = topic
@@ -51,7 +51,7 @@ class TopicSelection:
         if not access.enforced:
             return []
         scope = Scope(entries, self._log_topics, access)
-        return scope.permission_warnings(self._image, RULE_OWNER)
+        return scope.permission_warnings(self.image, RULE_OWNER)
 
 
 def retention_warnings(topics: Sequence[TopicState], window_ms: int) -> list[str]:
