@@ -98,6 +98,7 @@ def test_forgotten_settings_delete_nothing_until_they_are_confirmed(operator, lo
         30 * DAY_MS, log_retention_ms=90 * DAY_MS, offsets_retention_minutes=90 * 24 * 60
     )
     with operator.started():
+        operator.admin.accept_clock()  # Nothing can verify a downtime of 30 days.
         operator.await_warning("(7d instead of 90d): set log.retention.ms=7776000000")
         assert "`millstream cluster confirm-retention` to delete" in operator.run("cluster health")
         (warning,) = [line for line in logged if line.get("setting") == "log.retention.ms"]
