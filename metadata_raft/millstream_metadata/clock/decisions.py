@@ -12,7 +12,7 @@ plus an offset, and follows the clocks of the majority of the nodes. When those 
   fits into an allowance of four days. A longer gap is unexplained as a whole.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import pairwise
 from statistics import median_high, median_low
 
@@ -135,6 +135,7 @@ def _jump(state: ClockState, step_ms: int, evidence: ClockEvidence) -> ClockStat
         skipped_ms=step_ms,
         is_unexplained=True,
         may_be_real=evidence.is_restart or evidence.is_single_node,
+        is_downtime=evidence.is_restart,
     )
     state = replace(
         state,
@@ -183,13 +184,17 @@ def _count_as_real(state: ClockState) -> ClockState:
     )
 
 
-def _explained(jumps: Iterable[ClockJump], real_ms: int) -> Iterator[ClockJump]:
+def _explained(jumps: Sequence[ClockJump], real_ms: int) -> Iterator[ClockJump]:
     """Distribute the time that has really passed over the unexplained jumps, and omit those that
-    it fills. A jump back receives all of the remainder, so that later records do not age."""
+    it fills. A jump back receives all of the remainder, so that later records do not age, unless
+    the nodes were running during it and a downtime explains the time better."""
+    has_downtime = any(jump.is_downtime for jump in jumps)
     for jump in jumps:
         share_ms = 0
-        if jump.is_unexplained:
-            share_ms = min(jump.skipped_ms, real_ms) if jump.skipped_ms > 0 else real_ms
+        if jump.is_unexplained and jump.skipped_ms > 0:
+            share_ms = min(jump.skipped_ms, real_ms)
+        elif jump.is_unexplained and (jump.is_downtime or not has_downtime):
+            share_ms = real_ms
         real_ms -= share_ms
         if jump.skipped_ms != share_ms:
             yield ClockJump(jump.from_ms, jump.to_ms, jump.skipped_ms - share_ms)

@@ -60,6 +60,13 @@ def jump_records(jumps: Iterable[ClockJump]) -> list[pb.ClockJumpRecord]:
 def jumps_of(records: Iterable[pb.ClockJumpRecord]) -> tuple[ClockJump, ...]:
     """Return the jumps that records store."""
     return tuple(
-        ClockJump(jump.from_ms, jump.to_ms, jump.skipped_ms, jump.is_unexplained, jump.may_be_real)
+        ClockJump(
+            jump.from_ms,
+            jump.to_ms,
+            jump.skipped_ms,
+            jump.is_unexplained,
+            jump.may_be_real,
+            jump.is_downtime,
+        )
         for jump in records
     )

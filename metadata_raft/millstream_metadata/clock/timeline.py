@@ -40,6 +40,8 @@ class ClockJump(Struct, frozen=True):
     is_unexplained: bool = False
     #: True if no monotonic clock can refute it.
     may_be_real: bool = False
+    #: True if all nodes were stopped during it.
+    is_downtime: bool = False
 
 
 class _Period(NamedTuple):

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n millstream_server/v1/clock.proto\x12\x14millstream_server.v1\"\xd6\x02\n\x0b\x43lockRecord\x12\x10\n\x08revision\x18\x01 \x01(\x04\x12\x11\n\tsteady_ms\x18\x02 \x01(\x03\x12\x0f\n\x07\x62oot_id\x18\x03 \x01(\t\x12\x12\n\nelapsed_ms\x18\x04 \x01(\x03\x12\x11\n\toffset_ms\x18\x05 \x01(\x03\x12\x15\n\runverified_ms\x18\x06 \x01(\x03\x12\x34\n\x05jumps\x18\x07 \x03(\x0b\x32%.millstream_server.v1.ClockJumpRecord\x12\x18\n\x10probation_end_ms\x18\x08 \x01(\x03\x12M\n\x0fwrong_clocks_ms\x18\t \x03(\x0b\x32\x34.millstream_server.v1.ClockRecord.WrongClocksMsEntry\x1a\x34\n\x12WrongClocksMsEntry\x12\x0b\n\x03key\x18\x01 \x01(\r\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"r\n\x0f\x43lockJumpRecord\x12\x0f\n\x07\x66rom_ms\x18\x01 \x01(\x03\x12\r\n\x05to_ms\x18\x02 \x01(\x03\x12\x12\n\nskipped_ms\x18\x03 \x01(\x03\x12\x16\n\x0eis_unexplained\x18\x04 \x01(\x08\x12\x13\n\x0bmay_be_real\x18\x05 \x01(\x08\"X\n\x0b\x43lockReport\x12\x0f\n\x07wall_ms\x18\x01 \x01(\x03\x12\x12\n\nelapsed_ms\x18\x02 \x01(\x03\x12\x16\n\tsteady_ms\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x0c\n\n_steady_ms\">\n\x0c\x43lockReading\x12\x11\n\tsteady_ms\x18\x01 \x01(\x03\x12\x1b\n\x13reported_elapsed_ms\x18\x02 \x01(\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n millstream_server/v1/clock.proto\x12\x14millstream_server.v1\"\xd6\x02\n\x0b\x43lockRecord\x12\x10\n\x08revision\x18\x01 \x01(\x04\x12\x11\n\tsteady_ms\x18\x02 \x01(\x03\x12\x0f\n\x07\x62oot_id\x18\x03 \x01(\t\x12\x12\n\nelapsed_ms\x18\x04 \x01(\x03\x12\x11\n\toffset_ms\x18\x05 \x01(\x03\x12\x15\n\runverified_ms\x18\x06 \x01(\x03\x12\x34\n\x05jumps\x18\x07 \x03(\x0b\x32%.millstream_server.v1.ClockJumpRecord\x12\x18\n\x10probation_end_ms\x18\x08 \x01(\x03\x12M\n\x0fwrong_clocks_ms\x18\t \x03(\x0b\x32\x34.millstream_server.v1.ClockRecord.WrongClocksMsEntry\x1a\x34\n\x12WrongClocksMsEntry\x12\x0b\n\x03key\x18\x01 \x01(\r\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"\x87\x01\n\x0f\x43lockJumpRecord\x12\x0f\n\x07\x66rom_ms\x18\x01 \x01(\x03\x12\r\n\x05to_ms\x18\x02 \x01(\x03\x12\x12\n\nskipped_ms\x18\x03 \x01(\x03\x12\x16\n\x0eis_unexplained\x18\x04 \x01(\x08\x12\x13\n\x0bmay_be_real\x18\x05 \x01(\x08\x12\x13\n\x0bis_downtime\x18\x06 \x01(\x08\"X\n\x0b\x43lockReport\x12\x0f\n\x07wall_ms\x18\x01 \x01(\x03\x12\x12\n\nelapsed_ms\x18\x02 \x01(\x03\x12\x16\n\tsteady_ms\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x0c\n\n_steady_ms\">\n\x0c\x43lockReading\x12\x11\n\tsteady_ms\x18\x01 \x01(\x03\x12\x1b\n\x13reported_elapsed_ms\x18\x02 \x01(\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,10 +37,10 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CLOCKRECORD']._serialized_end=401
   _globals['_CLOCKRECORD_WRONGCLOCKSMSENTRY']._serialized_start=349
   _globals['_CLOCKRECORD_WRONGCLOCKSMSENTRY']._serialized_end=401
-  _globals['_CLOCKJUMPRECORD']._serialized_start=403
-  _globals['_CLOCKJUMPRECORD']._serialized_end=517
-  _globals['_CLOCKREPORT']._serialized_start=519
-  _globals['_CLOCKREPORT']._serialized_end=607
-  _globals['_CLOCKREADING']._serialized_start=609
-  _globals['_CLOCKREADING']._serialized_end=671
+  _globals['_CLOCKJUMPRECORD']._serialized_start=404
+  _globals['_CLOCKJUMPRECORD']._serialized_end=539
+  _globals['_CLOCKREPORT']._serialized_start=541
+  _globals['_CLOCKREPORT']._serialized_end=629
+  _globals['_CLOCKREADING']._serialized_start=631
+  _globals['_CLOCKREADING']._serialized_end=693
 # @@protoc_insertion_point(module_scope)

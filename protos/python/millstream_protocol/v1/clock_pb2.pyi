@@ -107,6 +107,7 @@ class ClockJumpRecord(_message.Message):
     SKIPPED_MS_FIELD_NUMBER: _builtins.int
     IS_UNEXPLAINED_FIELD_NUMBER: _builtins.int
     MAY_BE_REAL_FIELD_NUMBER: _builtins.int
+    IS_DOWNTIME_FIELD_NUMBER: _builtins.int
     from_ms: _builtins.int
     """The reading before the step, in milliseconds since 1970."""
     to_ms: _builtins.int
@@ -117,6 +118,8 @@ class ClockJumpRecord(_message.Message):
     """True until the clock returns, or the jump is accepted."""
     may_be_real: _builtins.bool
     """True if no monotonic clock can refute the jump."""
+    is_downtime: _builtins.bool
+    """True if all nodes were stopped during the jump."""
     def __init__(
         self,
         *,
@@ -125,10 +128,11 @@ class ClockJumpRecord(_message.Message):
         skipped_ms: _builtins.int = ...,
         is_unexplained: _builtins.bool = ...,
         may_be_real: _builtins.bool = ...,
+        is_downtime: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_ms", b"from_ms", "is_unexplained", b"is_unexplained", "may_be_real", b"may_be_real", "skipped_ms", b"skipped_ms", "to_ms", b"to_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_ms", b"from_ms", "is_downtime", b"is_downtime", "is_unexplained", b"is_unexplained", "may_be_real", b"may_be_real", "skipped_ms", b"skipped_ms", "to_ms", b"to_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -292,3 +292,13 @@ def test_a_delay_keeps_its_length_across_jumps(error_ms, sender_jumps):
     site.run(HOUR)
     site.set_clocks(0)
     assert due_ms - site.now.continuous_ms == 2 * HOUR
+
+
+def test_an_accepted_downtime_ages_the_records_since_an_earlier_correction():
+    site = Site(error_ms=3 * DAY)
+    site.set_clocks(0)
+    record = site.write()
+    site.reboot(30 * DAY)
+    assert site.unexplained_ms == 27 * DAY
+    site.accept()
+    assert site.ages(record) == [27 * DAY + HOUR]
