@@ -13,10 +13,7 @@ from tests.sdks.driver import DriverError, poll_until, record, values
 from tests.sdks.languages import LANGUAGES
 from tests.security.secured import acl, secured_cluster
 
-pytestmark = [
-    pytest.mark.parametrize("language", sorted(set(LANGUAGES) - {"python"}), indirect=True),
-    pytest.mark.full,
-]
+pytestmark = pytest.mark.parametrize("language", sorted(set(LANGUAGES) - {"python"}), indirect=True)
 PASSWORD = " pä:ss with spaces "
 
 
@@ -95,6 +92,7 @@ def read_error(driver, topic, **keys):
     return refusal.value.args[0]
 
 
+@pytest.mark.full
 def test_a_token_with_minimal_acls_produces_and_consumes(secured, driver, name):
     token = minimal_token(secured, name)
     driver.producer(token=token).deliver([record(name, b"line")])
@@ -102,6 +100,7 @@ def test_a_token_with_minimal_acls_produces_and_consumes(secured, driver, name):
     driver.ask("commit")
 
 
+@pytest.mark.full
 def test_only_the_exact_password_logs_in(secured, driver, name):
     secured.set_password(name, PASSWORD)
     secured.add_acls(*topic_acls(name))
@@ -112,6 +111,7 @@ def test_only_the_exact_password_logs_in(secured, driver, name):
     assert error["reason"] == "UNAUTHENTICATED"
 
 
+@pytest.mark.full
 def test_clients_continue_when_the_callback_replaces_a_token(secured, driver, name, tmp_path):
     old, path = minimal_token(secured, name), tmp_path / "token"
     path.write_text(old)
@@ -126,6 +126,7 @@ def test_clients_continue_when_the_callback_replaces_a_token(secured, driver, na
     driver.ask("commit")
 
 
+@pytest.mark.full
 def test_a_consumer_reports_a_lost_permission_and_continues_after_a_grant(secured, driver, name):
     token = minimal_token(secured, name)
     driver.producer(token=token).deliver([record(name, b"before")])
@@ -139,6 +140,7 @@ def test_a_consumer_reports_a_lost_permission_and_continues_after_a_grant(secure
     assert values(driver.records) == [b"after"]
 
 
+@pytest.mark.full
 def test_clients_lose_and_repeat_nothing_when_a_topic_is_hidden_and_returns(secured, driver, name):
     """A watch reports a forbidden topic as missing, but it returns with its id and its log."""
     token = minimal_token(secured, name)
@@ -159,6 +161,7 @@ def test_clients_lose_and_repeat_nothing_when_a_topic_is_hidden_and_returns(secu
 
 
 @pytest.mark.parametrize(("kind", "expires"), [("group", False), ("topic", True)])
+@pytest.mark.full
 def test_a_member_reports_a_denial_and_continues_after_a_grant(
     secured, driver, name, kind, expires
 ):
@@ -182,6 +185,7 @@ def test_a_member_reports_a_denial_and_continues_after_a_grant(
 
 
 @pytest.mark.parametrize("in_group", [False, True])
+@pytest.mark.full
 def test_a_consumer_reads_its_other_topics_while_one_is_forbidden(secured, driver, name, in_group):
     other = secured.create_topic(f"{name}-other").name
     secured.add_acls(acl(name, "READ", f"topic:{other}"))
@@ -207,6 +211,7 @@ def test_a_consumer_reads_its_other_topics_while_one_is_forbidden(secured, drive
 
 
 @pytest.mark.parametrize("in_group", [False, True])
+@pytest.mark.full
 def test_clients_continue_after_a_failed_login_and_a_failed_callback(
     secured, driver, name, tmp_path, in_group
 ):
@@ -243,6 +248,7 @@ def test_a_wrong_token_is_reported_but_not_shown(driver, name, error_of):
     assert "wrong-secret" not in error["message"]
 
 
+@pytest.mark.full
 def test_a_failing_token_callback_is_reported(driver, name, tmp_path):
     error = send_error(driver, name, token_file=tmp_path / "missing")
     assert error["reason"] == "UNAUTHENTICATED"
@@ -252,6 +258,7 @@ def test_a_failing_token_callback_is_reported(driver, name, tmp_path):
 
 @pytest.mark.parametrize("visible", [False, True])
 @pytest.mark.parametrize(("error_of", "operation"), [(send_error, "WRITE"), (read_error, "READ")])
+@pytest.mark.full
 def test_a_denial_names_the_principal_operation_and_topic(
     secured, driver, language, name, error_of, operation, visible
 ):
@@ -267,6 +274,7 @@ def test_a_denial_names_the_principal_operation_and_topic(
     assert f"User:{name}" in error["message"]
 
 
+@pytest.mark.full
 def test_an_encrypted_private_key_is_named_as_the_cause(driver, tmp_path):
     settings = Authority(tmp_path).client()
     path, formats = Path(settings["ssl.key.location"]), serialization.PrivateFormat

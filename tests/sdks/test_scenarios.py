@@ -401,6 +401,7 @@ def test_follows_the_retry_advice_of_an_unknown_error(stage, relay):
     assert values(driver.consumer(topic).read(2)) == numbers(2)
 
 
+@pytest.mark.parametrize("language", LANGUAGES, indirect=True)
 def test_uses_mutual_tls_and_rejects_an_unknown_ca(language, tls_node, tls_driver, tmp_path):
     (_, keys), topic = tls_node, language
     tls_driver.producer(**keys).deliver(numbered(topic, 3))
