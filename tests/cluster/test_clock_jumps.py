@@ -148,7 +148,7 @@ def test_a_long_downtime_counts_only_after_the_command_that_health_names(server,
 
 
 @pytest.mark.parametrize("is_accepted", [False, True])
-def test_a_jump_neither_hastens_nor_strands_delayed_jobs(server, is_accepted):
+def test_a_jump_neither_hastens_nor_strands_delayed_jobs(server, capsys, is_accepted):
     def send(value, delay_s):
         now_ms = SystemClock().wall_ms()
         headers = [("millstream-not-before", b"%d" % (now_ms + delay_s * 1000))]
@@ -167,7 +167,9 @@ def test_a_jump_neither_hastens_nor_strands_delayed_jobs(server, is_accepted):
         server.producer.send("jobs", b"right clock", delay=0.3)
         expect(b"right clock")
         if is_accepted:
-            server.admin.accept_clock()
+            assert "accept-clock --keep-ages`" in server.findings()["CLOCK_JUMPED"].text
+            server.run("cluster accept-clock --yes")
+            assert "raise retention.ms of jobs first" in capsys.readouterr().err
         else:
             server.set_clock(0)
             server.cluster.advance(3600)

@@ -47,8 +47,13 @@ def _unexplained_jump(state: ClockState, since_ms: int) -> Finding:
         end = format_timestamp(state.probation_end_ms + state.offset_ms)
         text = f"{jump}, probably during a pause; retention counts that time from {end} on"
         return Finding(FindingCode.CLOCK_JUMPED, Severity.OK, text, advisory=True)
+    command = "millstream cluster accept-clock"
+    if any(each.is_downtime for each in state.jumps):
+        jump += ", across a downtime that the cluster cannot verify"
+    else:
+        command += " --keep-ages"
     text = (
-        f"{jump}, and retention and delayed jobs ignore that jump; correct the clock, or "
-        "run `millstream cluster accept-clock` if it is right"
+        f"{jump}; retention and delayed jobs ignore that jump: if the clock is right, run "
+        f"`{command}`, and otherwise correct the clock"
     )
     return Finding(FindingCode.CLOCK_JUMPED, Severity.WARNING, text, advisory=True)

@@ -1,12 +1,16 @@
 """``millstream cluster accept-clock``: accept a jump of the cluster's clock."""
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cluster.clock.health import describe_step
+from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_rough_duration
+
+if TYPE_CHECKING:
+    from millstream import Admin
 
 
 def accept(
@@ -34,6 +38,7 @@ def accept(
         duration = format_rough_duration(abs(jump_ms))
         effect = "deletes nothing"
         if jump_ms > 0 and not keep_ages:
+            _warn_of_unfinished_jobs(invocation, admin)
             effect = (
                 f"makes all earlier data {duration} older, so records, committed offsets and "
                 "deleted topics in backups can expire, and delayed jobs can become due; add "
@@ -45,3 +50,13 @@ def accept(
         invocation.confirm("Accept the clock?")
         admin.accept_clock(keep_ages=keep_ages, expected_jump_ms=jump_ms)
     output.note("the clock is accepted")
+
+
+def _warn_of_unfinished_jobs(invocation: Invocation, admin: "Admin") -> None:
+    for queue in admin.list_queues().queues:
+        if queue.depth:
+            invocation.output.warn(
+                f"warning: queue {queue.group_id} has {counted(queue.depth, 'unfinished job')}, "
+                "which can expire before a worker runs them; raise retention.ms of "
+                f"{', '.join(queue.topics)} first, or add --keep-ages"
+            )

@@ -13,6 +13,7 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.sizes import parse_size
 from millstream_server.cli.records.positions import PartitionId
+from millstream_server.runtime.text.quantities import counted
 
 _PARTITIONS = Annotated[
     list[str] | None,
@@ -104,8 +105,8 @@ def _preview_election(
 ) -> None:
     from millstream import UnsupportedError
 
-    count = "all" if chosen is None else str(len(chosen))
-    summary = f"would elect {kind} leaders of {count} partitions"
+    subject = "all partitions" if chosen is None else counted(len(chosen), "partition")
+    summary = f"would elect {kind} leaders of {subject}"
     try:
         rows = gateway.elect_leaders(admin, kind, chosen, validate_only=True)
     except UnsupportedError as error:
