@@ -134,6 +134,7 @@ def test_no_other_operating_page_has_commands_to_run() -> None:
         "archive",
         "erasing",
         "retention",
+        "single-sign-on",  # tests/keycloak runs its steps, because they need a provider.
         *SECURED_PAGES,
         *CLUSTER_PAGES,
     }

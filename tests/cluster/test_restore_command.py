@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from uuid import uuid4
 
 import grpc
 import pytest
@@ -75,6 +76,7 @@ def test_a_deleted_topic_returns_from_the_continuous_backup(servers, run):
 
 @pytest.mark.parametrize("topic", ["trimmed", "logs.trimmed"])
 def test_trimmed_records_return_except_those_that_no_backup_saw(servers, run, tmp_path, topic):
+    topic += uuid4().hex[:8]  # The test is repeated with small batches.
     write(servers, topic)
     run(f"backup {tmp_path}")
     write(servers, topic)

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from millstream.record import parse_header
 from millstream.v1.search_service_pb2 import SearchRequest
+from millstream_metadata.clock.state import ClockState
 from millstream_metadata.image import TopicState
 from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
@@ -88,6 +89,7 @@ class Log:
 
 class _Image:
     metadata_version = LATEST_VERSION
+    clock = ClockState()
 
     def __init__(self, topics, nodes):
         self.catalog = catalog_with(NO_PARSERS)

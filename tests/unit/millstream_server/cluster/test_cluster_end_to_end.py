@@ -190,6 +190,15 @@ async def test_draining_waits_until_no_partition_needs_the_node() -> None:
         leader_id = one.view.image.topics[topic_id].partitions[0].leader_id
         leaves, stays = (one, two) if leader_id == 1 else (two, one)
         assert not await leaves.view.drain(timeout_ms=500)
+        image = await until(leaves.view, lambda image: image.partition(topic_id, 0).handover)
+        state = image.partition(topic_id, 0)
+        report = pb.ReportHandovers(node_id=leader_id, node_epoch=leaves.view.node_epoch)
+        report.handovers.add(
+            topic_id=topic_id,
+            leader_epoch=state.leader_epoch,
+            partition_epoch=state.partition_epoch,
+        )
+        await leaves.view.execute(pb.ExecuteRequest(report_handovers=report))
         image = await until(
             stays.view,
             lambda image: image.topics[topic_id].partitions[0].leader_id not in (leader_id, None),

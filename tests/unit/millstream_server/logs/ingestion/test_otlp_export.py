@@ -24,6 +24,7 @@ from millstream_server.logs.ingestion.otlp.core_fields import ResourceFields, Sc
 from millstream_server.logs.ingestion.otlp.lines import LineScope
 from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP, decode
 from tests.fakes.broker_node import with_config
+from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 
@@ -304,7 +305,7 @@ def conversion_workers():
     return found
 
 
-async def test_only_large_exports_need_a_worker_and_its_death_can_be_retried(broker):
+async def test_only_large_exports_need_a_worker_and_a_dead_one_is_replaced(broker):
     await broker.lead(TOPIC)
     others = set(conversion_workers())
     await export(broker, logs(*[line("small")] * 500))
@@ -314,7 +315,7 @@ async def test_only_large_exports_need_a_worker_and_its_death_can_be_retried(bro
     [worker] = set(conversion_workers()) - others
     assert os.getpriority(os.PRIO_PROCESS, worker) == os.nice(0)
     os.kill(worker, signal.SIGKILL)
-    assert (await failure(broker, large))[0] == "UNAVAILABLE"
+    await until(lambda: worker not in conversion_workers())
     await export(broker, large)
     assert await messages(broker, 4_500) == ["small"] * 500 + ["large"] * 4_000
     await broker.stop()

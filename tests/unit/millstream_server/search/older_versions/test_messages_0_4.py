@@ -155,7 +155,7 @@ def test_the_untyped_messages_have_the_fields_of_the_release(form, name, for_era
             if field.name not in for_erasures
         }
 
-    path = Path(scans.__file__).parents[2] / "tools/checks/released_protos.binpb"
+    path = Path(scans.__file__).with_name("scan_protos_0_4.binpb")
     files = FileDescriptorSet.FromString(path.read_bytes()).file
     [released] = [
         message for file in files for message in file.message_type if message.name == name

@@ -84,7 +84,9 @@ def names(admin):
     return [alert.name for alert in admin.list_alerts()]
 
 
-def test_a_rule_is_created_fires_is_tested_muted_and_deleted(run, address, webhook):
+def test_a_rule_is_created_fires_is_tested_muted_and_deleted(run, address, admin, webhook):
+    admin.delete_topics(["logs.shop"])  # The test is repeated with small batches.
+    admin.create_topics(["logs.shop"])
     create = "create checkout 'logs.*' 'service=shop level>=error' --above 10 --within 5m"
     assert (
         run(f"{create} --webhook $URL") == "destination webhook-1 created\nrule checkout created\n"

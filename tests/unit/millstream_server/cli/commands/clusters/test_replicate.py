@@ -77,7 +77,8 @@ class FakeAdmin:
         self.after_start()
         return targets
 
-    def elect_leaders(self, kind, partitions):
+    def elect_leaders(self, kind, partitions, validate_only):
+        assert not validate_only
         assert (kind, partitions, self.moving) == ("preferred", None, {})
         self.elections += 1
         return {}

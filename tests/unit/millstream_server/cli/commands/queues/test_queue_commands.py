@@ -4,6 +4,7 @@ import json
 import shlex
 import time
 from concurrent.futures import ThreadPoolExecutor
+from zlib import crc32
 
 import pytest
 
@@ -63,7 +64,8 @@ def cluster():
 def operator(cluster, capsys, request):
     client = {"bootstrap_servers": cluster.bootstrap_servers}
     with Admin(**client) as admin:
-        yield Operator(request.node.name[5:45].replace("_", "-"), client, admin, capsys)
+        name = f"{request.node.name[5:35]}-{crc32(request.node.name.encode()):x}"
+        yield Operator(name.replace("_", "-"), client, admin, capsys)
 
 
 def test_list_and_describe_show_the_backlog_and_the_dead_letters(operator):
@@ -92,24 +94,25 @@ def test_purge_discards_the_waiting_records_and_keeps_the_dead_letters(operator)
 
 
 def test_retry_sends_each_dead_letter_once_and_only_to_its_own_queue(operator):
+    other = f"other-{operator.name}"
     name = operator.name
     operator.send("a", "b", key="k", headers={"trace": "7"})
     operator.fail(2)
-    operator.fail(1, "other")
+    operator.fail(1, other)
     assert operator.json("queue retry NAME --dry-run") == [{"topic": name, "count": 2}]
     assert f"Send 2 dead letters of {name} again?" in operator.run("queue retry NAME", code=1)[1]
     assert operator.waiting() == ["a", "b"]
     assert operator.json("queue retry NAME --yes") == [{"topic": name, "count": 2}]
     assert operator.json("queue retry NAME --yes") == []
     assert operator.json("queue describe NAME")["deadLettersWaiting"] == 0
-    assert operator.json("queue describe other")["deadLettersWaiting"] == 1
+    assert operator.json(f"queue describe {other}")["deadLettersWaiting"] == 1
 
     (job,) = operator.fail(1)
     assert (job.key, job.value, job.attempt) == (b"k", b"a", 1)
     assert list(job.headers) == [("trace", b"7"), (queue_headers.ONLY_GROUP, name.encode())]
     assert operator.waiting() == ["a"]
     operator.send("new")
-    assert [job.value for job in operator.fail(2, "other")] == [b"b", b"new"]
+    assert [job.value for job in operator.fail(2, other)] == [b"b", b"new"]
 
 
 def test_records_that_are_sent_again_are_no_backlog_for_another_idle_queue(operator):
