@@ -13,7 +13,7 @@ from millstream.celery._worker import TaskLocks
 
 
 class Job:
-    """Records what the cluster would be told about a task."""
+    """Records the outcomes of a task that the cluster would receive."""
 
     value = b"[]"
     headers = ((ENVELOPE, encode_envelope(Outgoing(b"", None, None, {"task": "t"}, {}), "", "q")),)

@@ -1,4 +1,4 @@
-"""What a broker accepts as the metadata of the identity provider."""
+"""A broker validates the metadata of the identity provider."""
 
 import asyncio
 import json
