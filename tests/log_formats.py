@@ -3,11 +3,12 @@
 import json
 from datetime import UTC
 
-from millstream_server.logs.line.core_fields import interpret
-from millstream_server.logs.line.fields import LineField, ParsedLine
-from millstream_server.logs.line.formats.table import FORMATS
-from millstream_server.logs.line.layers import LAYERS_MAX, unwrap
-from millstream_server.logs.line.line_time import line_time_ns
+from millstream_server.logs.fields.core_fields import interpret
+from millstream_server.logs.fields.layers import LAYERS_MAX, unwrap
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.line_time import line_time_ns
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.formats.table import FORMATS
 
 SAMPLES = [sample for row in FORMATS for sample in row.samples]
 #: The second in which every sample was written.
@@ -34,7 +35,9 @@ def check_line(data: bytes) -> None:
     assert len(line.layers) <= LAYERS_MAX
     assert all(isinstance(text, str) for text in line.texts())
     for field in map(LineField, ["message", "level", *sorted(line.names())[:8]]):
-        assert set(field.shown_texts(line)) <= set(field.texts(line))
+        values = field.read(line)
+        if values.rank is None:
+            assert set(values.own_texts) <= set(values.texts(with_mentions=False))
     text = data.decode("utf-8", "replace")
     unwrap(text)
     line_time_ns(text, UTC, SAMPLE_SECOND * 10**9)

@@ -11,7 +11,7 @@ from millstream import Admin, NewTopic, Policy, search
 from millstream.testing import Cluster
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.entries import cut_lines
-from millstream_server.logs.line import split_lines
+from millstream_server.logs.fields import split_lines
 from millstream_server.policies.broker import feature
 from tests.cluster.loki_pushes import as_json, push
 from tests.cluster.uploads import post

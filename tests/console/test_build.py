@@ -7,9 +7,9 @@ import tomllib
 
 import pytest
 
-from millstream_server.logs.line.fields import NESTED
-from millstream_server.logs.line.formats.text import COLOUR
-from millstream_server.logs.line.levels import LEVELS
+from millstream_server.logs.fields.members import NESTED
+from millstream_server.logs.formats.level_names import LEVELS
+from millstream_server.logs.formats.text import COLOUR
 from tests.console.pages import ROOT, SOURCE
 
 BUILT = ROOT / "services/millstream_server/runtime/web/console_files"

@@ -2,10 +2,11 @@
 
 import re
 
-from millstream_server.logs.line.fields import LineField
-from millstream_server.logs.line.formats.table import ALIASES
-from millstream_server.logs.line.levels import LEVEL, LEVELS, line_rank
-from millstream_server.search.language.numbers import number_in
+from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.numbers import number_in
+from millstream_server.logs.formats.level_names import LEVELS
+from millstream_server.logs.formats.table import ALIASES
 from millstream_server.search.language.values import quoted_name, quoted_value
 
 _COLOURS = ("\x1b[0m", "\x1b[1;31m\x1b[K", "\x1b(B\x1b[m", "#033[32m")
@@ -52,10 +53,10 @@ MUTATIONS = {
 def queries_about(random, line):
     """Return queries for the level, the fields and the words of a line. Nearly all match it."""
     queries = []
-    if (rank := line_rank(line, LEVEL)[0]) is not None:
+    if (rank := LEVEL.read(line).rank) is not None:
         queries += [f"level{sign}{LEVELS[rank][0]}" for sign in ("=", ">=")]
     for name in sorted(line.names() | set(ALIASES)):
-        for text in LineField(name).texts(line)[:1]:
+        for text in LineField(name).read(line).texts(with_mentions=True)[:1]:
             queries += [f"{quoted_name(name)}={value}" for value in ("*", quoted_value(text))]
             if number_in(text) is not None:
                 queries.append(f"{quoted_name(name)}>={text}")

@@ -5,11 +5,13 @@ from typing import NamedTuple
 
 import numpy as np
 
-from millstream_server.logs.columns.cells import IRREGULAR, as_readings, cell_of
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.columns.raw_lines import RawLines
-from millstream_server.logs.line.fields import LineField, ParsedLine
-from millstream_server.logs.line.levels import line_rank, rank_of
+from millstream_server.logs.columns.cells import IRREGULAR, as_readings
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.cells import cell_of
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.formats.level_names import rank_of
 from tests.fakes.escaped_lines import MUTATIONS
 from tests.log_formats import SAMPLES, WRAPPERS
 
@@ -94,19 +96,19 @@ def check_extraction(fields, lines):
     to_store = lines.parsed()
     for name, cells in extract(fields, lines).columns.items():
         field = LineField(name)
-        assert to_store.table_to_store([name], [name]).cells(name).at(rows) == cells.at(rows), name
+        assert to_store.table_to_store([name]).cells(name).at(rows) == cells.at(rows), name
         for line, cell in zip(parsed, cells.at(rows), strict=True):
-            assert cell == cell_of(field, line), (name, line.text, line.headers, cell)
+            assert cell == cell_of(field.read(line)), (name, line.text, line.headers, cell)
             if cell is IRREGULAR:
                 continue
             readings = as_readings(cell)
-            assert set(readings.texts) == set(field.texts(line))
-            assert readings.exists == field.exists(line)
-            rank = line_rank(line, field)[0] if field.is_level else None
+            assert set(readings.texts) == set(field.read(line).texts(with_mentions=True))
+            assert readings.exists == field.read(line).exists(with_mentions=True)
+            rank = field.read(line).rank if field.is_level else None
             if field.is_level:
                 assert rank_of(readings.value or "") == rank
             if rank is None:
-                assert [readings.value] == (field.shown_texts(line) or [None])
+                assert [readings.value] == (field.read(line).own_texts or [None])
 
 
 def odd_lines(random, count):

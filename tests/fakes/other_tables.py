@@ -11,7 +11,7 @@ from msgspec import convert, to_builtins
 from msgspec.structs import replace
 
 import millstream_server
-from millstream_server.logs.line.streams import PushedStream
+from millstream_server.logs.fields.streams import PushedStream
 from millstream_server.sealing.format_changes.definition import (
     DefaultLevel,
     KeyedDefinition,
@@ -72,7 +72,7 @@ def _remove_copied_modules():
 
 def _install(table):
     level_names, formats, rows = (
-        import_module(f"millstream_server.logs.line.formats.{name}")
+        import_module(f"millstream_server.logs.formats.{name}")
         for name in ("level_names", "table", "rows")
     )
     levels = list(dict.fromkeys(each.level for each in table.level_names))

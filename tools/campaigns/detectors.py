@@ -26,7 +26,7 @@ from pathlib import Path
 from random import Random
 from urllib.parse import unquote
 
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS
 from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.records import record_mask
 from millstream_server.logs.masking.rule import MaskRule

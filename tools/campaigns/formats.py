@@ -19,8 +19,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from millstream_server.logs.entries.reader import EntryReader
-from millstream_server.logs.line.fields import ParsedLine
-from millstream_server.logs.line.levels import LEVEL, level_name
+from millstream_server.logs.fields.levels import LEVEL, shown_level
+from millstream_server.logs.fields.parsed_line import ParsedLine
 from tools.campaigns.format_samples import SOURCES, Sample, level_class
 from tools.figures import print_result, progress
 
@@ -63,7 +63,7 @@ def judge(sample: Sample) -> str:
         pairs.append((read_time(sample, time + timedelta(days=1)), time))
     if sample.level:
         line = ParsedLine("logs", None, sample.text.encode(), ())
-        pairs.append((level_class(level_name(line, LEVEL)), sample.level))
+        pairs.append((level_class(shown_level(LEVEL.read(line))), sample.level))
     verdicts = ["right"]
     for found, expected in pairs:
         if found != expected:

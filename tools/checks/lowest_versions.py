@@ -33,7 +33,7 @@ TESTS = (
     f"{_SERVER}/search/test_query.py",  # google-re2, stringzilla
     f"{_SERVER}/logs/ingestion/test_otlp_layout.py",  # opentelemetry-proto
     f"{_SERVER}/sealing/test_rewrite.py",  # pyarrow, numpy
-    f"{_SERVER}/logs/columns/test_bulk_parts.py",
+    f"{_SERVER}/logs/fields/bulk/test_bulk_parts.py",
     f"{_SERVER}/search/scan/test_sealed_results.py",
     f"{_SERVER}/broker/test_metrics.py",  # prometheus-client
     f"{_SERVER}/node/test_config.py",  # pydantic

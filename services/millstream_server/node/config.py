@@ -14,8 +14,8 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationInfo, field_validat
 
 from millstream._units import is_number, unit_of
 from millstream_server.broker.resources.config import BrokerConfig
+from millstream_server.logs.formats.time_zones import zone_named
 from millstream_server.logs.ingestion.templates import check_key_template, check_topic_template
-from millstream_server.logs.line.time_zones import zone_named
 from millstream_server.node.listener_checks import check_listeners
 from millstream_server.node.listener_syntax import parse_entries, split_override_key
 from millstream_server.node.listeners import Listener, listeners_of

@@ -11,7 +11,7 @@ import structlog
 from prometheus_client import CollectorRegistry
 
 from millstream_metadata.image import NamedListener
-from millstream_server.logs.line.time_zones import zone_named
+from millstream_server.logs.formats.time_zones import zone_named
 from millstream_server.node import settings
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.listeners import Listener, Port

@@ -19,7 +19,7 @@ from millstream_server.catalog.names import invalid
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.catalog.topic_permissions import TopicItemPermissions
 from millstream_server.cluster.topic_parsers import decode_rule, rules_for
-from millstream_server.logs.line.parsers.rule import ParserRule
+from millstream_server.logs.formats.parsers.rule import ParserRule
 from millstream_server.parsers.trial.task import LINES_MAX, TrialLine, TrialTask
 from millstream_server.runtime.rpc.account import SEARCH_TIME
 from millstream_server.runtime.rpc.callers import Caller
@@ -172,7 +172,7 @@ def _may_hide_lines(stored: Iterable[ParserRecord], rule: ParserRule) -> bool:
     The condition ``host=web1`` tests the host that sent a line. A search for it sees the field
     that a parser took from ``<host>`` in its text instead, and so it misses lines.
     """
-    from millstream_server.logs.line.fields import LineField
+    from millstream_server.logs.fields.line_field import LineField
 
     tested = {
         name

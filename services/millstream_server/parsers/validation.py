@@ -15,8 +15,8 @@ def record_of(requested: pb.Parser) -> ParserRecord:
     """Check a definition except for its name, fill in its defaults, and compile it. Raises
     ServiceError INVALID_REQUEST."""
     # On first use, because RE2 slows the start of a node.
-    from millstream_server.logs.parsers.definition import rule_of
-    from millstream_server.logs.parsers.notations import FormatError
+    from millstream_server.logs.formats.parsers.definition import rule_of
+    from millstream_server.logs.formats.parsers.notations import FormatError
 
     if requested.ByteSize() > ITEM_BYTES_MAX:
         raise invalid(f"a parser can have at most {ITEM_BYTES_MAX} bytes")

@@ -10,8 +10,8 @@ from millstream_server.catalog.limits import ITEM_BYTES_MAX, POLICY_TOPICS_MAX
 from millstream_server.catalog.names import check_topics, invalid
 from millstream_server.cluster.topic_parsers import rules_for
 from millstream_server.cluster.topic_policies import is_compacted, policies_of, removes_lines
-from millstream_server.logs.line.parsers.parser_set import ParserSet
-from millstream_server.logs.line.parsers.rule import ParserRule
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.logs.formats.parsers.rule import ParserRule
 from millstream_server.logs.masking.rule import MaskRule, check_rule
 from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
 from millstream_server.runtime.text.log_topics import LogTopics

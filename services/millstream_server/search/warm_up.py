@@ -10,8 +10,8 @@ from millstream.record import build_batch, encode_records, parse_header
 from millstream.record.batch import frame
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.formats.table import FORMATS
-from millstream_server.logs.line.streams import PushedStream
+from millstream_server.logs.fields.streams import PushedStream
+from millstream_server.logs.formats.table import FORMATS
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.scan import scan
 from millstream_server.storage.batches.compacted_batches import placed_like

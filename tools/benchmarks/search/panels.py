@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.streams import PushedStream
+from millstream_server.logs.fields.streams import PushedStream
 from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.sealing.format.jobs import PlainSource, RewriteJob, Rewritten, SealedPaths
 from millstream_server.sealing.worker.run import run_job

@@ -3,7 +3,7 @@
 import json
 from random import Random
 
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS
 from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.records import record_mask
 from millstream_server.logs.masking.rule import MaskRule

@@ -8,9 +8,10 @@ import pyarrow as pa
 
 from millstream.record import encode_records
 from millstream.record.batch import ATTRIBUTE_KAFKA
-from millstream_server.logs.columns.cells import IRREGULAR, cell_of
-from millstream_server.logs.line.fields import LineField
-from millstream_server.logs.line.fine_time import nanos_of
+from millstream_server.logs.columns.cells import IRREGULAR
+from millstream_server.logs.fields.cells import cell_of
+from millstream_server.logs.fields.fine_time import nanos_of
+from millstream_server.logs.fields.line_field import LineField
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names
 from millstream_server.sealing.format.jobs import SealedSource
 from millstream_server.sealing.index.lookup import TextLookup
@@ -86,6 +87,6 @@ def _check_derived(disk: Disk, source: SealedSource) -> None:
         parsed = list(map(lines.line, checked.tolist()))
         for name, cells in from_arrow(columns, pa.table(rows)).columns.items():
             for line, cell in zip(parsed, cells.at(checked), strict=True):
-                assert cell in (IRREGULAR, cell_of(LineField(name), line)), (name, line.text)
+                assert cell in (IRREGULAR, cell_of(LineField(name).read(line))), (name, line.text)
         texts = [[text] for line in parsed for text in islice(line.texts(), _TEXTS_MAX)]
         assert TextLookup(texts).candidates(index, [group]) == [group]

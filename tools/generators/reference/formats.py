@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable
 
-from millstream_server.logs.line.formats.level_names import LEVELS
-from millstream_server.logs.line.formats.rows import Format, TextFormat
-from millstream_server.logs.line.formats.table import ALIASES, FORMATS, JSON_FORMATS
-from millstream_server.logs.line.layers import LAYERS_MAX
+from millstream_server.logs.fields.layers import LAYERS_MAX
+from millstream_server.logs.formats.level_names import LEVELS
+from millstream_server.logs.formats.rows import Format, TextFormat
+from millstream_server.logs.formats.table import ALIASES, FORMATS, JSON_FORMATS
 from tools.generators.reference.markdown import NOTE, table
 
 

@@ -1,6 +1,6 @@
 """Finds the core fields of a hit that arrived without them, as from a broker of version 0.3.0.
 
-This logic is frozen. New formats and field names belong in the server's ``logs.line``.
+This logic is frozen. New formats and field names belong in the server's ``logs.fields``.
 """
 
 import re

@@ -1,6 +1,6 @@
 """The field names and levels that every broker since version 0.3.0 knows.
 
-These tables are frozen. The current ones are in the server's ``logs.line``.
+These tables are frozen. The current ones are in the server's ``logs.fields``.
 """
 
 #: The objects of a line in which a field is also looked up.

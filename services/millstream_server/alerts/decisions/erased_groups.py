@@ -12,7 +12,7 @@ import msgspec
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.alerts.decisions.wording import group_of
-from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.search.language.parser import parse_query, required_terms
 
 _EXAMPLES = ", such as "

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, Status
-from millstream_server.logs.line.fields import LineField
+from millstream_server.logs.fields.line_field import LineField
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import (
     format_duration,

@@ -31,8 +31,8 @@ from millstream_server.erasure.planning.scanned_offsets import (
     aborted_offsets,
     intersections,
 )
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
-from millstream_server.logs.line.split_lines import SPLIT_HEADER
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.fields.split_lines import SPLIT_HEADER
 from millstream_server.search.broker.partition_search import PartitionSearch
 from millstream_server.search.workers import Workers
 from millstream_server.storage.model.config import LogConfig

@@ -1,1 +1,1 @@
-"""Many lines as columns. They give the same results as `logs.line` gives for each line."""
+"""Columns of texts, headers and cells, and their kernels. Nothing here interprets a line."""

@@ -19,8 +19,7 @@ from millstream_server.logs.columns.buffers import Strings, binary_array, listed
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import integers_of, lengths_of
 from millstream_server.logs.columns.table import Integers, group_rows, occurrence_numbers
-from millstream_server.logs.line.fields import STREAM_HEADER
-from millstream_server.logs.line.streams import Headers
+from millstream_server.logs.formats.headers import STREAM_HEADER, Headers
 
 HEADERS_TYPE = pa.list_(
     pa.field("element", pa.struct([("name", pa.binary()), ("value", pa.binary())]))

@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 from millstream_server.logs.columns import buffers
 from millstream_server.logs.columns.buffers import Flags, Numbers, Strings, kernels
 from millstream_server.logs.columns.text_tests import NumberBound, TextPattern, TextTest
-from millstream_server.logs.line.folding import fold_all
+from millstream_server.logs.formats.folding import fold_all
 
 #: Punctuation, symbols and the scripts of East Asia have no letter case.
 MAY_HAVE_CASE = "[^\x01-\x7f\u2000-\u20ff\u2500-\u2bff\u2e80-\ua63f\uac00-\ud7ff\uff00-\uff20]"

@@ -29,7 +29,7 @@ from millstream_server.logs.columns.buffers import (
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import Objects, lengths_of, mask_of, objects_of
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.line.formats.text import COLOUR
+from millstream_server.logs.formats.text import COLOUR
 
 Codes = NDArray[np.uint8]
 

@@ -20,9 +20,9 @@ from millstream_server.logs.entries.sparse_columns import (
     where,
     without,
 )
-from millstream_server.logs.line.formats.pairs import QUOTED
-from millstream_server.logs.line.formats.text import COLOUR
-from millstream_server.logs.line.layers import compiled_formats, unwrap
+from millstream_server.logs.fields.layers import compiled_formats, unwrap
+from millstream_server.logs.formats.table.shared import QUOTED
+from millstream_server.logs.formats.text import COLOUR
 
 Headers = tuple[tuple[str, bytes], ...]
 #: Matches the start of every line of Docker, kubectl, CRI and Compose.

@@ -19,7 +19,7 @@ from millstream.logging.cut_points import VALUE_LENGTH_MAX
 from millstream_server.logs.entries.containers import UnwrappedLine
 from millstream_server.logs.entries.encodings import ends_with_invalid_byte, restore_invalid_bytes
 from millstream_server.logs.entries.split_ids import SplitIds
-from millstream_server.logs.line.split_lines import piece_length
+from millstream_server.logs.fields.split_lines import piece_length
 
 # The parts of a line are held while the source advances by up to this much.
 _HELD_BYTES_MAX = 4 * 1024 * 1024

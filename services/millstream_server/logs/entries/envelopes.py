@@ -16,7 +16,7 @@ from operator import contains, or_
 from typing import NamedTuple
 
 from millstream_server.logs.entries.joining import PYTHON_HEADING
-from millstream_server.logs.line.layers import recognize
+from millstream_server.logs.fields.layers import recognize
 
 # A joined entry keeps only its first envelope, so lines that differ in these are not joined.
 _SENDER_FIELDS = {

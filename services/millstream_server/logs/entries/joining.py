@@ -13,10 +13,10 @@ from enum import Enum, auto
 from itertools import repeat, takewhile
 from operator import contains, itemgetter, not_, or_
 
-from millstream_server.logs.line.fields import ParsedLine
-from millstream_server.logs.line.formats.level_names import RANKS
-from millstream_server.logs.line.layers import recognize
-from millstream_server.logs.line.levels import LEVEL, line_rank
+from millstream_server.logs.fields.layers import recognize
+from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.formats.level_names import RANKS
 
 # The signs are near the start of a line. This limit keeps the time linear.
 _EXAMINED_CHARS = 200
@@ -361,7 +361,7 @@ class LineJoiner:
         return not _EXCEPTION.match(start) and self._has_level(lowest)
 
     def _has_level(self, lowest: str) -> bool:
-        rank, _ = line_rank(ParsedLine("", None, self._start.encode(errors="replace"), ()), LEVEL)
+        rank = LEVEL.read(ParsedLine("", None, self._start.encode(errors="replace"), ())).rank
         return rank is not None and rank >= RANKS[lowest]
 
     def _is_postgresql_part(self, text: str) -> bool:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of, suggests_code_page
 from millstream_server.logs.entries.split_ids import SplitIds
-from millstream_server.logs.line.split_lines import SPLIT_HEADER_BYTES, piece_length, split_point
+from millstream_server.logs.fields.split_lines import SPLIT_HEADER_BYTES, piece_length, split_point
 
 _DETECTION_BYTES = 64
 # Concatenated files have byte-order marks inside, and a truncated file may start with zeros.

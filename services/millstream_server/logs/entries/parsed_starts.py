@@ -21,8 +21,8 @@ from millstream_server.logs.entries.rule_columns import RuleMatches, visible_tex
 from millstream_server.logs.entries.source_parsers import FieldTimeline, SourceParsers, stated_rank
 from millstream_server.logs.entries.sparse_columns import mapped, without
 from millstream_server.logs.entries.unwrapped_lines import UnwrappedLines
-from millstream_server.logs.line.parsers.compiled_rule import CompiledRule
-from millstream_server.logs.line.parsers.times import MILLISECONDS_FIELD, milliseconds_in
+from millstream_server.logs.fields.parsers.compiled_rule import CompiledRule
+from millstream_server.logs.formats.parsers.times import MILLISECONDS_FIELD, milliseconds_in
 
 
 class ParsedStarts:

@@ -64,7 +64,7 @@ from millstream_server.logs.entries.split_ids import SplitIds
 from millstream_server.logs.entries.time_conventions import TimeConventions
 from millstream_server.logs.entries.timeline import SourceTimeline
 from millstream_server.logs.entries.unwrapped_lines import UnwrappedLines
-from millstream_server.logs.line.split_lines import SPLIT_HEADER, pieces_of
+from millstream_server.logs.fields.split_lines import SPLIT_HEADER, pieces_of
 
 #: Leaves space for a key and headers within the default max.message.bytes.
 ENTRY_BYTES_MAX = 1024 * 1024 - 8192

@@ -1,6 +1,6 @@
 """Reads the times of many lines at once, with loops that run in C.
 
-The notations, and the places at which a line has its time, are those of ``logs.line``. Its parser
+The notations, and the places at which a line has its time, are those of ``logs.fields``. Its parser
 converts one example of each minute, and only the seconds are added here. For example, the times
 ``10:20:07.5`` and ``10:20:09.25`` of one day are 7,500 and 9,250 ms after the same minute.
 """
@@ -22,18 +22,18 @@ from millstream_server.logs.entries.sparse_columns import (
     where,
     without,
 )
-from millstream_server.logs.line.formats.pairs import WHOLE_LOGFMT
-from millstream_server.logs.line.formats.table import TEXT_FORMAT_PART, TEXT_FORMAT_START
-from millstream_server.logs.line.formats.times import EPOCH, TIME, matched_time_ns
-from millstream_server.logs.line.layers import compiled_formats
-from millstream_server.logs.line.line_time import (
+from millstream_server.logs.fields.layers import compiled_formats
+from millstream_server.logs.fields.line_time import (
     BEFORE_TIME,
     MAY_HAVE_TIME,
     TIME_KEYS,
     decode_json_times,
 )
-from millstream_server.logs.line.parsers.rule import ParserRule
-from millstream_server.logs.line.parsers.times import layout_pattern, rule_time_ns
+from millstream_server.logs.fields.pairs import WHOLE_LOGFMT
+from millstream_server.logs.formats.parsers.rule import ParserRule
+from millstream_server.logs.formats.parsers.times import layout_pattern, rule_time_ns
+from millstream_server.logs.formats.table import TEXT_FORMAT_PART, TEXT_FORMAT_START
+from millstream_server.logs.formats.times import EPOCH, TIME, matched_time_ns
 
 #: Converts the match of a time to nanoseconds, or returns None if it is no valid time.
 TimeConverter = Callable[[re.Match[str]], int | None]

@@ -14,8 +14,8 @@ from functools import partial
 from itertools import chain
 
 from millstream_server.logs.entries.unformatted_times import unformatted_time_ns
-from millstream_server.logs.line.formats.times import DATE_LAYOUTS, SECOND_NS, TIME, full_year
-from millstream_server.logs.line.line_time import line_time_ns
+from millstream_server.logs.fields.line_time import line_time_ns
+from millstream_server.logs.formats.times import DATE_LAYOUTS, SECOND_NS, TIME, full_year
 
 # Each starts with a literal, which makes a search fast.
 _DATE_SIGNS = [

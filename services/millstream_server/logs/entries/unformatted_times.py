@@ -10,10 +10,10 @@ import re
 from collections.abc import Iterator
 from datetime import tzinfo
 
-from millstream_server.logs.line.formats.json_object import parse_object
-from millstream_server.logs.line.formats.text import visible_text
-from millstream_server.logs.line.formats.times import SECOND_NS, TIME, parse_time_ns
-from millstream_server.logs.line.line_time import MAY_HAVE_TIME
+from millstream_server.logs.fields.json_object import parse_object
+from millstream_server.logs.fields.line_time import MAY_HAVE_TIME
+from millstream_server.logs.formats.text import visible_text
+from millstream_server.logs.formats.times import SECOND_NS, TIME, parse_time_ns
 
 _DAY_NS = 86_400 * SECOND_NS
 _BEFORE_CHARS_MAX = 140

@@ -16,8 +16,8 @@ from millstream_server.logs.columns import buffers
 from millstream_server.logs.columns.buffers import Strings, strings_of
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.line.parsers.parser_set import ParserSet
-from millstream_server.logs.line.streams import Headers
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.logs.formats.headers import Headers
 from millstream_server.logs.masking.candidates import EncodedHeaders, JoinedItems, form_of
 from millstream_server.logs.masking.records import RecordMask, record_mask
 from millstream_server.logs.masking.rule import MaskRule

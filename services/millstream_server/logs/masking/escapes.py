@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import NamedTuple
 
-from millstream_server.logs.line.formats.text import COLOUR
+from millstream_server.logs.formats.text import COLOUR
 
 #: Escapes within more levels than this stay as they are.
 LEVELS_MAX = 16

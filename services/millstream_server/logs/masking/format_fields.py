@@ -9,13 +9,13 @@ from collections.abc import Iterator, Sequence
 from functools import cache
 from typing import Any
 
-from millstream_server.logs.line.fields import ParsedLine
-from millstream_server.logs.line.formats.rows import PATTERN_FLAGS, ParserFormat, TextFormat
-from millstream_server.logs.line.formats.table import TEXT_FORMATS
-from millstream_server.logs.line.formats.text import visible_text
-from millstream_server.logs.line.layers import ABSENT_VALUES, BYTES_KEY, MESSAGE, Layer
-from millstream_server.logs.line.parsers.parser_set import ParserSet
-from millstream_server.logs.line.streams import Headers
+from millstream_server.logs.fields.layers import ABSENT_VALUES, BYTES_KEY, MESSAGE, Layer
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.logs.formats.headers import Headers
+from millstream_server.logs.formats.rows import PATTERN_FLAGS, ParserFormat, TextFormat
+from millstream_server.logs.formats.table import TEXT_FORMATS
+from millstream_server.logs.formats.text import visible_text
 from millstream_server.logs.masking.byte_arrays import ByteArray
 from millstream_server.logs.masking.escapes import (
     BACKSLASHES,

@@ -4,11 +4,10 @@ import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
 
-from millstream_server.logs.line.fields import STREAM_HEADER
-from millstream_server.logs.line.formats.table import ALIASES
-from millstream_server.logs.line.parsers.parser_set import ParserSet
-from millstream_server.logs.line.split_lines import SPLIT_HEADER
-from millstream_server.logs.line.streams import Headers
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.logs.fields.split_lines import SPLIT_HEADER
+from millstream_server.logs.formats.headers import STREAM_HEADER, Headers
+from millstream_server.logs.formats.table import ALIASES
 from millstream_server.logs.masking.finder import finder_for
 from millstream_server.logs.masking.findings import Finding, findings_at, replaced
 from millstream_server.logs.masking.format_fields import FormatFields

@@ -6,7 +6,7 @@ replaces every digit with 0. Most messages then equal an earlier one, whose resu
 A long message, such as a printed request, rarely does, but the *clauses* between its commas do. The
 expensive rules therefore apply to each clause, and these results are cached too.
 
-``zeroed_texts`` and ``shapes`` in ``logs.columns.signatures`` rely on the rules below, so read them
+``zeroed_texts`` and ``shapes`` in ``logs.patterns.bulk`` rely on the rules below, so read them
 before you change one.
 """
 

@@ -9,12 +9,18 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
-from millstream_server.logs.line.core_fields import EXCEPTION, raised_in, shown_layers
-from millstream_server.logs.line.exceptions import ParsedException
-from millstream_server.logs.line.fields import Fields, LineField, ParsedLine
-from millstream_server.logs.line.formats.text import visible_text
-from millstream_server.logs.line.layers import MESSAGE, Layer, by_precedence
-from millstream_server.logs.line.levels import LEVEL, LEVELS, line_rank
+from millstream_server.logs.fields.core_fields import EXCEPTION, raised_in, shown_layers
+from millstream_server.logs.fields.exceptions import ParsedException
+from millstream_server.logs.fields.layers import MESSAGE, Layer
+from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.members import Fields
+from millstream_server.logs.fields.occurrences import in_headers
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.places import Kind
+from millstream_server.logs.fields.precedence import layer_order
+from millstream_server.logs.formats.level_names import LEVELS
+from millstream_server.logs.formats.text import visible_text
 from millstream_server.logs.patterns.masking import TEXT_LENGTH_MAX, masked, one_line
 
 #: These fields continue a message, which is often just "request failed".
@@ -90,7 +96,7 @@ def signature_of(line: ParsedLine) -> Signature:
     parts = shown_parts(line)
     chain = traced_in(parts.message, parts.exception, parts.reason)
     text = traced_text(chain) if chain else masked(parts.statement) or EMPTY_TEXT
-    rank, _ = line_rank(line, LEVEL)
+    rank = LEVEL.read(line).rank
     return Signature(level_of(rank), text)
 
 
@@ -100,7 +106,7 @@ def example_of(line: ParsedLine) -> str:
     chain = traced_in(parts.message, parts.exception, parts.reason)
     if not chain:
         text = parts.statement if parts.body is None else line.text
-        return short_example(text, STATUS.first_text(line) if is_request(text) else None)
+        return short_example(text, STATUS.read(line).main_text if is_request(text) else None)
     heading = parts.message.partition("\n")[0][: _EXAMPLE_LENGTH_MAX // 2].rstrip(": ")
     text = ", caused by ".join(
         ": ".join(filter(None, (raised.type, raised.message))) for raised in chain
@@ -132,12 +138,11 @@ def shown_parts(line: ParsedLine) -> ShownParts:
     """Return the texts of a line from which its signature is made."""
     layers = shown_layers(line)
     inner = layers[-1].inner if layers else line.text
-    detailed = [
-        layer for layer in by_precedence(layers) if not _DETAIL_KEYS.isdisjoint(layer.fields)
-    ]
+    ordered = [layers[depth] for depth in layer_order(line.shape.layers[: len(layers)])]
+    detailed = [layer for layer in ordered if not _DETAIL_KEYS.isdisjoint(layer.fields)]
     exception = _first_text((EXCEPTION,), detailed)
     if not exception and line.headers:
-        exception = next((text for text, _ in EXCEPTION.locate_in_envelope(line)), "")
+        exception = next((text for _, text in in_headers(EXCEPTION, line.headers)), "")
     body = None
     if inner is None:
         members = layers[-1].fields
@@ -173,8 +178,8 @@ def is_telling(key: str) -> bool:
 def _first_text(fields: tuple[LineField, ...], layers: list[Layer]) -> str:
     for layer in layers:
         for field in fields:
-            for value, _ in field.locate_in(layer.fields):
-                if value and type(value) is str:
+            for place, value in field.occurrences_in(layer.fields):
+                if value and type(value) is str and place.kind is Kind.SCALAR:
                     return value
     return ""
 

@@ -9,18 +9,19 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from millstream.v1 import parser_service_pb2 as pb
-from millstream_server.logs.line.fields import ParsedLine
-from millstream_server.logs.line.formats.times import SECOND_NS
-from millstream_server.logs.line.levels import LEVEL, LEVELS, line_rank
-from millstream_server.logs.line.parsers import matching
-from millstream_server.logs.line.parsers.parser_set import ParserSet
-from millstream_server.logs.line.parsers.rule import ParserRule
-from millstream_server.logs.line.parsers.times import (
+from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsers import matching
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.logs.formats.level_names import LEVELS
+from millstream_server.logs.formats.parsers.rule import ParserRule
+from millstream_server.logs.formats.parsers.times import (
     MILLISECONDS_FIELD,
     counts_milliseconds,
     milliseconds_in,
     rule_time_ns,
 )
+from millstream_server.logs.formats.times import SECOND_NS
 from millstream_server.parsers.trial.task import LINES_MAX, TrialTask
 from millstream_server.runtime.text.quantities import counted
 
@@ -147,10 +148,10 @@ def _lost_levels(rule: ParserRule, matched: Sequence[_MatchedLine]) -> Iterator[
     parsers = ParserSet([replace(rule, alternatives=((),))])
     texts = []
     for line, match, _ in matched:
-        if match.fields.get("level") or line_rank(line, LEVEL)[0] is None:
+        if match.fields.get("level") or LEVEL.read(line).rank is None:
             continue
         parsed = ParsedLine(line.topic, line.key, line.value, line.headers, parsers)
-        if line_rank(parsed, LEVEL)[0] is None:
+        if LEVEL.read(parsed).rank is None:
             texts.append(match.text)
     if texts:
         yield (

@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from millstream_server.logs.line.parsers.rule import ParserRule
+from millstream_server.logs.formats.parsers.rule import ParserRule
 
 #: The number of lines that one trial tests.
 LINES_MAX = 1000

@@ -9,8 +9,8 @@ from typing import NamedTuple
 import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.line.parsers.parser_set import ParserSet
-from millstream_server.logs.line.split_lines import KEPT_ID_PREFIX, SPLIT_HEADER
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.logs.fields.split_lines import KEPT_ID_PREFIX, SPLIT_HEADER
 from millstream_server.logs.masking.columns import RecordColumns, mask_columns
 from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
 from millstream_server.policies.rewriting.sampling import sample_positions

@@ -14,8 +14,8 @@ from millstream_server.logs.columns.buffers import listed, taken
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
 from millstream_server.logs.columns.lists import integers_of
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.line.fields import LineField
-from millstream_server.logs.line.split_lines import SPLIT_HEADER
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.split_lines import SPLIT_HEADER
 from millstream_server.search.scan.selected_rows import SelectedRows
 
 #: The first of these fields that a line has identifies its group. The last one keeps the pieces of
@@ -60,7 +60,7 @@ def _groups_by(field: LineField, rows: SelectedRows, is_wanted: NDArray[np.bool_
     cells = rows.table([field.name]).cells(field.name)
     groups = integers_of(map(_group_of_cell, cells.distinct), len(cells.distinct))[cells.codes]
     for index in rows.one_by_one(cells.irregular() & is_wanted):
-        groups[index] = _group_of(field.first_text(rows.line(index)))
+        groups[index] = _group_of(field.read(rows.line(index)).main_text)
     return groups[is_wanted]
 
 

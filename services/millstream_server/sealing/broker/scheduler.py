@@ -18,7 +18,7 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.unsealed import is_in_isr
 from millstream_server.broker.resources.jobs import run_job
-from millstream_server.logs.line.version import PARSER_VERSION
+from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.sealing.broker.backlog import SealBacklog
 from millstream_server.sealing.broker.lasting_backlog import LastingBacklog

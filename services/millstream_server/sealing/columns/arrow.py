@@ -25,8 +25,9 @@ from millstream_server.logs.columns.buffers import (
 )
 from millstream_server.logs.columns.cells import Cell
 from millstream_server.logs.columns.lists import Objects, identical_to, integers_of
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Floats, Integers, group_rows
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.cells import main_cell
 from millstream_server.sealing.columns.notes import (
     IRREGULAR_NOTE,
     NO_NOTE,
@@ -64,7 +65,7 @@ def to_arrow(
         values, note_codes, notes = split_cells(cells.distinct, column.kind)
         codes = cells.codes
         if column.field in FIXED_KINDS and len(irregular := np.flatnonzero(cells.irregular())):
-            main = ParsedLines(lines().raw.take(irregular)).main_values(column.field)
+            main = ParsedLines(lines().raw.take(irregular)).column(column.field).reduced(main_cell)
             codes = codes.astype(np.intp)
             codes[irregular] = len(values) + main.codes
             values = np.append(values, split_cells(main.distinct, column.kind).values)
@@ -163,7 +164,7 @@ def converted(
     cells = dict(from_arrow(kept, stored).columns)
     row_count = stored.num_rows
     if missing := [field for field in kinds if field not in cells]:
-        added = lines().table_to_store(missing, FIXED_KINDS)
+        added = lines().table_to_store(missing)
         row_count = added.row_count
         cells |= added.columns
     return to_arrow(new, FieldTable(row_count, cells), lines)

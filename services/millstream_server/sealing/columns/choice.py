@@ -15,12 +15,12 @@ from collections.abc import Collection
 import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, as_readings
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells
-from millstream_server.logs.line.fields import ParsedLine
-from millstream_server.logs.line.formats.pairs import WHOLE_LOGFMT
-from millstream_server.logs.line.formats.table import ALIASES
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.pairs import WHOLE_LOGFMT
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.formats.table import ALIASES
 from millstream_server.sealing.columns.notes import kind_of
 from millstream_server.sealing.columns.schema import FIXED_KINDS, FieldColumn, Kind, columns_for
 
@@ -50,7 +50,7 @@ _GOLDEN_RATIO = (5**0.5 - 1) / 2
 def choose_columns(lines: RawLines, reserved: Collection[str]) -> list[FieldColumn]:
     """Return the columns for lines like these. No column gets one of the ``reserved`` names."""
     candidates = _frequent_names(_sample(lines, _NAME_SAMPLE_LINES))
-    table = ParsedLines(_sample(lines, _VALUE_SAMPLE_LINES)).table_to_store(candidates, exact=())
+    table = ParsedLines(_sample(lines, _VALUE_SAMPLE_LINES)).table_to_store(candidates)
     values = {field: _value_counts(cells) for field, cells in table.columns.items()}
     kinds: dict[str, Kind] = {}
     # Senders add many constant fields, which must not displace those that tell lines apart.
@@ -94,7 +94,7 @@ def _names_only_in_long_sentence(line: ParsedLine) -> set[str]:
     message = next(iter(line.messages()), "")
     if len(message) <= _SENTENCE_LENGTH_MAX or WHOLE_LOGFMT.fullmatch(message):
         return set()
-    pairs, _ = line.pairs()
+    pairs = line.pairs().pairs
     return set(pairs).difference(dict(line.headers), *(layer.fields for layer in line.layers))
 
 

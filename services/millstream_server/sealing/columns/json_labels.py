@@ -21,17 +21,19 @@ from numpy.typing import NDArray
 
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, CellReadings, Mask
 from millstream_server.logs.columns.lists import identical_to
-from millstream_server.logs.columns.parsing.members.flat import MISSING
-from millstream_server.logs.columns.parsing.members.label_members import (
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
+from millstream_server.logs.fields.bulk.members.flat import MISSING
+from millstream_server.logs.fields.bulk.members.label_members import (
     LabelMember,
     label_members,
     may_have_too_many_labels,
 )
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
-from millstream_server.logs.line.fields import NESTED, LineField
-from millstream_server.logs.line.layers import MESSAGE
-from millstream_server.logs.line.streams import JSON_OBJECT_FIELD, JSON_PREFIX, sanitized
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.layers import MESSAGE
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.members import NESTED
+from millstream_server.logs.fields.places import Kind, Place, Role, Source
+from millstream_server.logs.fields.streams import JSON_OBJECT_FIELD, JSON_PREFIX, sanitized
 
 # The kinds of rows. Only the line shows what `| json` does with an unusual row, such as an object
 # that is indented, repeats a key, or is rearranged by its format.
@@ -123,7 +125,8 @@ class _LabelStates:
         fields = dict.fromkeys(_ERROR_LABELS, _NO_FIELD)
         own_paths = defaultdict(set)
         for field in self._table.columns:
-            paths = [path for path in self._lines.member_rows(field) if _is_named(path, field)]
+            members_of_field = filter(_is_member, self._lines.column(field).places)
+            paths = {each.path for each in members_of_field if _is_named(each.path, field)}
             fields.setdefault(sanitized(field), field)
             for path in sorted(paths):
                 label = sanitized("_".join(path))
@@ -152,13 +155,11 @@ class _LabelStates:
         is_in_line = is_in_cell.copy()
         for rows, (_, path, holders) in members:
             if path in own_paths:
-                places = self._lines.member_rows(field)
                 has_label = np.zeros(len(self._lines), bool)
-                has_label[rows] = ~holders.containers(path[-1])
-                has_label &= places[path]
+                is_present = ~identical_to(holders.values(path[-1]), MISSING)
+                has_label[rows] = is_present & ~holders.containers(path[-1])
                 is_in_cell |= has_label
-                for other in places.keys() - {path}:  # One alias may hide another.
-                    is_in_line |= has_label & places[other]
+                is_in_line |= has_label & self._may_differ(field, path)
             else:
                 is_in_line[rows[~identical_to(holders.values(path[-1]), MISSING)]] = True
         states = np.full(len(self._lines), _IN_CELL, np.uint8)
@@ -167,6 +168,20 @@ class _LabelStates:
             states[is_absent & ~self._table.cells(field).missing()] = _ABSENT
         states[is_in_line & self._is_object] = _IN_LINE
         return states
+
+    def _may_differ(self, field: str, path: tuple[str, ...]) -> Mask:
+        """Return the lines whose cell may have another value than their member at a path."""
+
+        def is_doubtful(place: Place, role: Role | None) -> bool:
+            is_own = role in (Role.OWN, Role.VARIANT) and place.kind is not Kind.ZERO_ID
+            return _is_member(place) and not (is_own and place.path == path)
+
+        column = self._lines.column(field)
+        return column.rows_with(column.where(is_doubtful))
+
+
+def _is_member(place: Place) -> bool:
+    return place.source is Source.LAYER and place.depth == 0
 
 
 def _is_named(path: tuple[str, ...], field: str) -> bool:

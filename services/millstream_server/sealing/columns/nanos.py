@@ -18,18 +18,19 @@ from numpy.typing import NDArray
 from millstream_server.logs.columns.buffers import listed, taken
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.lists import Objects, integers_of, mask_of, objects_of
-from millstream_server.logs.columns.origins import PushedSets
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines, is_json
 from millstream_server.logs.columns.table import Integers, group_rows
-from millstream_server.logs.line.fine_time import (
+from millstream_server.logs.fields.bulk.layers.groups import is_json
+from millstream_server.logs.fields.bulk.origins import PushedSets
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.fine_time import (
     NANOS_PER_MS,
     TIMESTAMPS_MS,
     ZONE_OFFSETS_MS,
     finer_digits,
     nanos_of,
 )
-from millstream_server.logs.line.formats.times import TIME, matched_time_ns, parse_time_ns
-from millstream_server.logs.line.line_time import BEFORE_TIME, TIME_KEYS
+from millstream_server.logs.fields.line_time import BEFORE_TIME, TIME_KEYS
+from millstream_server.logs.formats.times import TIME, matched_time_ns, parse_time_ns
 
 _ZERO_DIGITS = bytes.maketrans(b"123456789", b"0" * 9)
 # The usual notation of a time in JSON, with zeros for its digits.
@@ -76,7 +77,7 @@ def _json_nanos(lines: ParsedLines, timestamps_ms: Integers) -> Integers:
     nanos = np.full(len(lines), _UNKNOWN)
     for group in filter(is_json, chain(*lines.layers.depths[:1])):
         key = next((key for key in TIME_KEYS if key in group.members.keys), None)
-        if key is None or not group.spells_names:
+        if key is None or not lines.layers.is_written(group):
             continue
         times_ns = _uniform_times_ns(group.values(key).tolist())
         if times_ns is not None:

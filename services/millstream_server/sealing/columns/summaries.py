@@ -16,7 +16,7 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, CellReadings, MatchVerdict
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
-from millstream_server.logs.line.version import PARSER_VERSION
+from millstream_server.logs.fields.version import PARSER_VERSION
 
 _LAYOUT_VERSION = 1
 SUMMARY_VERSION = PARSER_VERSION << 8 | _LAYOUT_VERSION

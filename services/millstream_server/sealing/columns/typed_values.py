@@ -26,7 +26,7 @@ from millstream_server.logs.columns.lists import (
     objects_of,
 )
 from millstream_server.logs.columns.table import Integers, group_rows
-from millstream_server.logs.line.formats.pairs import PUNCTUATION
+from millstream_server.logs.fields.pairs import PUNCTUATION
 from millstream_server.sealing.columns.notes import (
     FLOAT,
     INTEGER,

@@ -17,7 +17,7 @@ from typing import NamedTuple, TypeVar
 from msgspec import ValidationError
 from msgspec.structs import replace
 
-from millstream_server.logs.line.formats.rows import PATTERN_FLAGS, fields_of_groups
+from millstream_server.logs.formats.rows import PATTERN_FLAGS, fields_of_groups
 from millstream_server.sealing.format_changes.definition import (
     TableDefinition,
     TextDefinition,

@@ -8,11 +8,11 @@ from functools import cache
 
 from msgspec import Struct
 
-from millstream_server.logs.line.formats.level_names import LEVELS, RANKS
-from millstream_server.logs.line.formats.rows import Format, JsonFormat, TextFormat
-from millstream_server.logs.line.formats.table import ALIASES, JSON_FORMATS, TEXT_FORMATS
-from millstream_server.logs.line.layers import KEYED_ROWS
-from millstream_server.logs.line.levels import CODED_LEVELS
+from millstream_server.logs.fields.layer_levels import CODED_LEVELS
+from millstream_server.logs.fields.layers import KEYED_ROWS
+from millstream_server.logs.formats.level_names import LEVELS, RANKS
+from millstream_server.logs.formats.rows import Format, JsonFormat, TextFormat
+from millstream_server.logs.formats.table import ALIASES, JSON_FORMATS, TEXT_FORMATS
 
 
 class _Definition(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):

@@ -17,12 +17,12 @@ from millstream_server.logs.columns.lists import (
     mask_of,
     objects_of,
 )
-from millstream_server.logs.columns.parsing.layers.chains import LayerChains
-from millstream_server.logs.columns.parsing.layers.groups import LayerGroup
-from millstream_server.logs.columns.parsing.members.flat import MISSING, ListedMembers
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.texts import visible_texts
-from millstream_server.logs.line.layers import TIMED_TEXT
+from millstream_server.logs.fields.bulk.layers.chains import LayerChains
+from millstream_server.logs.fields.bulk.layers.groups import LayerGroup
+from millstream_server.logs.fields.bulk.members.flat import MISSING, ListedMembers
+from millstream_server.logs.fields.layers import TIMED_TEXT
 
 
 class ExaminedTexts(NamedTuple):

@@ -23,14 +23,14 @@ from millstream_server.logs.columns.buffers import (
 )
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import mask_of
-from millstream_server.logs.columns.parsing.layers.chains import LayerChains
-from millstream_server.logs.columns.parsing.layers.relaxed_patterns import relaxed
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.texts import Texts, matching
-from millstream_server.logs.line.layers import BYTES_KEY
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS
+from millstream_server.logs.fields.bulk.layers.chains import LayerChains
+from millstream_server.logs.fields.bulk.layers.relaxed_patterns import relaxed
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.layers import BYTES_KEY
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS
 from millstream_server.sealing.format_changes.changes import TableChange, Word
 from millstream_server.sealing.format_changes.examined_texts import examined_texts
 

@@ -16,14 +16,14 @@ import numpy as np
 from msgspec import ValidationError
 
 from millstream_server.logs.columns.cells import CellReadings, CellTable, Mask
-from millstream_server.logs.columns.parsing.layers.chains import LayerChains
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, FieldTable
-from millstream_server.logs.line.parsers.compiled_rule import STATUS_FORMAT
-from millstream_server.logs.line.parsers.conditions import has_value
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
-from millstream_server.logs.line.parsers.rule import FieldTest, ParserRule
+from millstream_server.logs.fields.bulk.layers.chains import LayerChains
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.parsers.compiled_rule import STATUS_FORMAT
+from millstream_server.logs.fields.parsers.conditions import has_value
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.formats.parsers.rule import FieldTest, ParserRule
 from millstream_server.sealing.format.manifest import ParserRecord
 from millstream_server.sealing.format_changes.changes import TableChange, changes_since
 from millstream_server.sealing.format_changes.definition import TableDefinition, current_table

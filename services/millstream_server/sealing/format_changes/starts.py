@@ -21,9 +21,9 @@ from msgspec import msgpack
 
 from millstream_server.logs.columns.buffers import binary_array
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.parsing.layers.chains import LayerChains
-from millstream_server.logs.columns.parsing.layers.relaxed_patterns import relaxed
 from millstream_server.logs.columns.texts import START_LENGTH, matching
+from millstream_server.logs.fields.bulk.layers.chains import LayerChains
+from millstream_server.logs.fields.bulk.layers.relaxed_patterns import relaxed
 
 _LENGTHS = (1, 2, 4, 8, 16, 24, START_LENGTH)
 # Each of the lengths adds at most this many starts to a summary.

@@ -20,9 +20,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.raw_lines import RawLines
-from millstream_server.logs.line.parsers.conditions import required_texts
-from millstream_server.logs.line.parsers.rule import ParserRule
+from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.parsers.conditions import required_texts
+from millstream_server.logs.formats.parsers.rule import ParserRule
 from millstream_server.sealing.columns.summaries import ValueSummaries
 from millstream_server.sealing.format_changes.changes import TableChange, Word
 from millstream_server.sealing.format_changes.outdated_rows import outdated_rows

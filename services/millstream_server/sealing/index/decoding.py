@@ -23,8 +23,8 @@ import numpy as np
 import stringzilla
 
 from millstream_server.logs.columns.buffers import listed, slice_codes
-from millstream_server.logs.line.formats.text import COLOUR
-from millstream_server.logs.line.layers import BYTES_KEY
+from millstream_server.logs.fields.layers import BYTES_KEY
+from millstream_server.logs.formats.text import COLOUR
 
 #: Separates independent texts.
 BOUNDARY = b'","'

@@ -18,7 +18,7 @@ import numpy as np
 import stringzilla
 from numpy.typing import NDArray
 
-from millstream_server.logs.line.folding import fold
+from millstream_server.logs.formats.folding import fold
 from millstream_server.sealing.index.layout import STRIPES
 
 #: A fingerprint of each window. Its lowest bit is set if the window has no digit.

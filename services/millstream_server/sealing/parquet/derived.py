@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from msgspec import json, msgpack
 
-from millstream_server.logs.line.version import PARSER_VERSION
+from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.summaries import SUMMARY_VERSION

@@ -13,10 +13,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells
-from millstream_server.logs.line.parsers.parser_set import ParserSet
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.columns.choice import choose_columns
 from millstream_server.sealing.columns.schema import FieldColumn, Kind, columns_for, merged_columns
@@ -76,7 +76,7 @@ def revised_columns(established: Sequence[FieldColumn], sample: RawLines) -> lis
         return chosen
     old = {column.field: column.kind for column in established}
     new = {column.field: column.kind for column in chosen}
-    cells = ParsedLines(sample).table_to_store(sorted(old.keys() ^ new.keys()), exact=()).columns
+    cells = ParsedLines(sample).table_to_store(sorted(old.keys() ^ new.keys())).columns
     counts = {field: _count_lines(cells[field]) for field in cells}
     added = [field for field in new if field not in old]
     displacing = [field for field in added if counts[field] >= _DISPLACING_SHARE_MIN * len(sample)]

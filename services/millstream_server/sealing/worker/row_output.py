@@ -11,9 +11,9 @@ from functools import cache
 import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import number_array, numbers_of
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.line.parsers.parser_set import ParserSet
-from millstream_server.logs.line.version import PARSER_VERSION
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.sealing.columns.arrow import (
     arrow_fields,
     converted,
@@ -23,7 +23,7 @@ from millstream_server.sealing.columns.arrow import (
 )
 from millstream_server.sealing.columns.json_labels import labels_of_fields, summarize_labels
 from millstream_server.sealing.columns.nanos import line_nanos, with_pushed_nanos
-from millstream_server.sealing.columns.schema import FIXED_KINDS, FieldColumn
+from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.streams.summaries import summarize_streams
 from millstream_server.sealing.columns.summaries import summarize_counts, summarize_values
 from millstream_server.sealing.format.manifest import (
@@ -137,7 +137,7 @@ def _derive(
     names = stored_names(columns)
     sort_ms = numbers_of(rows[schema.SORT_TIME])
     if reusable.columns is None:
-        table = lines().table_to_store([column.field for column in columns], FIXED_KINDS)
+        table = lines().table_to_store([column.field for column in columns])
         derived = dict(zip(names, to_arrow(columns, table, lines), strict=True))
         derived[schema.NANOS] = number_array(line_nanos(lines(), sort_ms), pa.int32())
     else:

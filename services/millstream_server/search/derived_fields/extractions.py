@@ -9,7 +9,7 @@ from functools import cached_property, lru_cache
 from typing import Any, Literal
 
 from millstream._search.extractions import extraction_term
-from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.fields.parsed_line import ParsedLine
 
 EXTRACTIONS_MAX = 4
 _LENGTH_MAX = 1000
@@ -22,7 +22,7 @@ class Extraction:
     def __init__(self, keyword: str, text: str) -> None:
         """Raises ValueError with a message for users."""
         # Loading the notations would delay the start of every broker and worker.
-        from millstream_server.logs.parsers.notations import compile_format
+        from millstream_server.logs.formats.parsers.notations import compile_format
 
         if keyword not in _SYNTAXES:
             raise ValueError(f"{keyword!r} is not a kind of extraction")

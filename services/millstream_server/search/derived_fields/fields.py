@@ -10,7 +10,10 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from functools import lru_cache
 
-from millstream_server.logs.line.fields import LineField, ParsedLine
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.values import LineValues
+from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.search.derived_fields.extractions import (
     EXTRACTIONS_MAX,
     Extraction,
@@ -50,18 +53,9 @@ class DerivedField(LineField, ABC):
     def spelled_part(self, text: str) -> str:
         """Return a text that a record contains if its value contains this text. It may be empty."""
 
-    def texts(self, line: ParsedLine) -> list[str]:
+    def read(self, line: ParsedLine) -> LineValues:
         text = self.first_text(line)
-        return [] if text is None else [text]
-
-    def shown_texts(self, line: ParsedLine) -> list[str]:
-        return self.texts(line)
-
-    def exists(self, line: ParsedLine) -> bool:
-        return self.first_text(line) is not None
-
-    def enclosing_text(self, line: ParsedLine) -> None:
-        return None
+        return LineValues.computed(text, rank_of(text) if text and self.is_level else None)
 
 
 class ExtractedField(DerivedField):
@@ -85,7 +79,7 @@ class RouteField(DerivedField):
 
     def first_text(self, line: ParsedLine) -> str | None:
         for name, source in self.sources.items():
-            texts = source.shown_texts(line)
+            texts = source.read(line).own_texts
             if name == PATH and not isinstance(source, ExtractedField):
                 texts = [text for text in texts if not _is_parameter(text, line)]
             if texts and (route := next(filter(None, routes_in(name, texts)), None)):

@@ -11,8 +11,8 @@ from collections.abc import Iterable
 from functools import cache
 from operator import itemgetter
 
-from millstream_server.logs.line.fields import without_surrogates
-from millstream_server.logs.line.layers import MESSAGE
+from millstream_server.logs.fields.layers import MESSAGE
+from millstream_server.logs.formats.text import without_surrogates
 
 PATH = "path"
 #: The first of these fields that has a path gives the route. The message precedes the rarer names,

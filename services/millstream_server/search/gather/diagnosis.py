@@ -13,7 +13,7 @@ from itertools import islice
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.levels import LEVEL
+from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.search.derived_fields.fields import (
     PATTERN,
     ROUTE,

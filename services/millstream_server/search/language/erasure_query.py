@@ -16,10 +16,11 @@ from functools import cached_property
 from typing import Any, NamedTuple
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
-from millstream_server.logs.line.fields import STREAM_HEADER, ParsedLine
-from millstream_server.logs.line.formats.rows import ParserFormat
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
-from millstream_server.logs.line.split_lines import SPLIT_HEADER
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.fields.split_lines import SPLIT_HEADER
+from millstream_server.logs.formats.headers import STREAM_HEADER
+from millstream_server.logs.formats.rows import ParserFormat
 from millstream_server.search.language.parser import QueryError, has_blank_value, parse_query
 from millstream_server.search.language.requirements import Requirements
 from millstream_server.search.language.terms import AllOf, AnyOf, FieldCondition, Not, Term

@@ -7,7 +7,7 @@ also occurs in log lines is searched as text, and gets a *hint*. Quoted text get
 import re
 from typing import NamedTuple
 
-from millstream_server.logs.line.levels import LEVELS
+from millstream_server.logs.formats.level_names import LEVELS
 
 LEVEL_NAMES = ", ".join(names[0] for names in LEVELS)
 _QUOTE_IT = "to search for this text, quote it"

@@ -8,8 +8,10 @@ from collections.abc import Iterator
 
 from millstream_server.logs.columns.cells import CellReadings, CellTable, MatchVerdict
 from millstream_server.logs.columns.text_tests import CellTest, TextPattern, TextTest
-from millstream_server.logs.line.fields import LineField, ParsedLine, without_surrogates
-from millstream_server.logs.line.levels import LEVELS, line_rank, rank_of
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.formats.level_names import LEVELS, rank_of
+from millstream_server.logs.formats.text import without_surrogates
 from millstream_server.search.derived_fields.fields import PATTERN
 from millstream_server.search.language.requirements import Requirements
 from millstream_server.search.language.terms import Equals, Exists, FieldCondition
@@ -28,10 +30,10 @@ from millstream_server.search.language.values import (
 def labels_of(field: LineField, line: ParsedLine) -> list[str]:
     """Return the distinct values under which a line counts. A missing field counts as empty."""
     if field.is_level:
-        rank, _ = line_rank(line, field)
+        rank = field.read(line).rank
         if rank is not None:
             return [LEVELS[rank][0].upper()]
-    texts = field.shown_texts(line)
+    texts = field.read(line).own_texts
     if len(texts) <= 1:
         return [label_for(texts[0]) if texts else ""]
     return [label_for(text) for text in {digest(text): text for text in texts}.values()]
@@ -79,7 +81,7 @@ class InGroup:
         return table.test(self.field.name, CellTest(self.text_test, is_for_value=True))
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
-        return (text for text in self.field.shown_texts(line) if digest(text) == self._digest)
+        return (text for text in self.field.read(line).own_texts if digest(text) == self._digest)
 
     def required(self) -> Requirements:
         if not self._label or self.field.is_level:

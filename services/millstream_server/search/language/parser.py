@@ -24,8 +24,9 @@ import operator
 import re
 from functools import lru_cache
 
-from millstream_server.logs.line.fields import LineField
-from millstream_server.logs.line.levels import rank_of
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.numbers import number_in
+from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.search.derived_fields.extractions import (
     EXTRACTIONS_MAX,
     Extraction,
@@ -39,7 +40,6 @@ from millstream_server.search.derived_fields.fields import (
 )
 from millstream_server.search.language import foreign_syntax
 from millstream_server.search.language.groups import InGroup
-from millstream_server.search.language.numbers import number_in
 from millstream_server.search.language.pasted_json import (
     HasMember,
     PastedJson,

@@ -6,7 +6,11 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
-from millstream_server.logs.line.fields import LineField, ParsedLine, as_text
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.members import as_text
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.places import Place, Role, Source
+from millstream_server.logs.fields.values import LineValues
 from millstream_server.search.language.terms import Equals, FieldCondition
 
 _JSON = json.JSONDecoder(parse_int=str, parse_float=str, parse_constant=str, strict=False)
@@ -38,8 +42,8 @@ class HasMember(Equals):
 
 
 class _FieldAtAnyDepth(LineField):
-    def texts(self, line: ParsedLine) -> list[str]:
-        texts = super().texts(line)
+    def read(self, line: ParsedLine) -> LineValues:
+        texts = super().read(line).texts(with_mentions=True)
         whole = f"{self.name}."
         # Each value comes with the ends of the name that remain after the keys above it.
         pending: list[tuple[Any, list[str]]] = [(layer.fields, []) for layer in line.layers]
@@ -54,7 +58,8 @@ class _FieldAtAnyDepth(LineField):
                 pending += [(element, ends) for element in value]
             elif "" in ends:
                 texts.append(as_text(value))
-        return texts
+        place = Place(Source.COMPUTED)
+        return LineValues([(place, text) for text in texts], {place: Role.VARIANT})
 
 
 def pasted_json_at(text: str, start: int) -> PastedJson | None:

@@ -9,8 +9,10 @@ from functools import cached_property
 from typing import Any
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
-from millstream_server.logs.line.fields import LineField, ParsedLine, without_surrogates
-from millstream_server.logs.line.folding import fold, unfolded
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.formats.folding import fold, unfolded
+from millstream_server.logs.formats.text import without_surrogates
 from millstream_server.search.derived_fields.fields import DerivedField
 from millstream_server.search.language.derived_literals import required_for
 from millstream_server.search.language.requirements import Requirements
@@ -54,7 +56,7 @@ class _ScreenText:
         return table.undecided()
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
-        texts = self._field.texts(line) if self._field else line.texts()
+        texts = self._field.read(line).texts(with_mentions=True) if self._field else line.texts()
         for text in map(without_surrogates, texts):
             folded = fold(text)
             if found := self._compiled.search(folded):

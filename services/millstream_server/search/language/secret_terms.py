@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
-from millstream_server.logs.line.fields import ParsedLine
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.masking.rule import MaskRule, check_rule
 from millstream_server.search.language.requirements import Requirements
 from millstream_server.search.language.terms import FieldCondition

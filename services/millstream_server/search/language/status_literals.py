@@ -7,7 +7,7 @@ unusual one. For ``status>=500``, only the lines with a text such as ``" 502`` a
 
 from collections.abc import Callable
 
-from millstream_server.logs.line.formats.table import TEXT_FORMATS
+from millstream_server.logs.formats.table import TEXT_FORMATS
 from millstream_server.search.language.requirements import FormatLiteral
 
 STATUS = "status"

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
-from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.patterns.novelty import without_names
 from millstream_server.logs.patterns.signatures import Signature, signature_of
 from millstream_server.logs.patterns.words import Phrase

@@ -22,20 +22,15 @@ from millstream_server.logs.columns.text_tests import (
     TextTest,
     escaped,
 )
-from millstream_server.logs.line.fields import LineField, ParsedLine
-from millstream_server.logs.line.folding import fold, unfolded
-from millstream_server.logs.line.layers import MESSAGE
-from millstream_server.logs.line.levels import (
-    CODED_LEVELS,
-    LEVEL,
-    LEVELS,
-    level_literals,
-    line_rank,
-    rank_of,
-)
+from millstream_server.logs.fields.layer_levels import CODED_LEVELS, level_literals
+from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.numbers import number_in, scientific_parts
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.formats.folding import fold, unfolded
+from millstream_server.logs.formats.level_names import LEVELS, rank_of
 from millstream_server.search.derived_fields.fields import DerivedField
 from millstream_server.search.language.derived_literals import required_for
-from millstream_server.search.language.numbers import number_in, scientific_parts
 from millstream_server.search.language.patterns import Regex
 from millstream_server.search.language.requirements import (
     FormatLiteral,
@@ -198,13 +193,13 @@ class ValueTerm(FieldTerm, ABC):
         return status_literals(self._accepts) if self.field.name == STATUS else None
 
     def matches(self, line: ParsedLine) -> bool:
-        return any(map(self._accepts, self.field.texts(line)))
+        return any(map(self._accepts, self.field.read(line).texts(with_mentions=True)))
 
     def decide(self, table: CellTable) -> MatchVerdict:
         return table.test(self.field.name, CellTest(self.text_test))
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
-        return filter(self._accepts, self.field.texts(line))
+        return filter(self._accepts, self.field.read(line).texts(with_mentions=True))
 
 
 class Exists(FieldTerm):
@@ -213,7 +208,7 @@ class Exists(FieldTerm):
     _kind = "exists"
 
     def matches(self, line: ParsedLine) -> bool:
-        return self.field.exists(line)
+        return self.field.read(line).exists(with_mentions=True)
 
     def decide(self, table: CellTable) -> MatchVerdict:
         return table.test(self.field.name, lambda cell: cell.exists)
@@ -335,16 +330,16 @@ class ComparesLevel(FieldTerm):
         self._ranks = {other for other in range(len(LEVELS)) if compare(other, rank)}
 
     def matches(self, line: ParsedLine) -> bool:
-        rank, _ = line_rank(line, self.field)
+        rank = self.field.read(line).rank
         return rank in self._ranks
 
     def decide(self, table: CellTable) -> MatchVerdict:
         return table.test(self.field.name, lambda cell: rank_of(cell.value or "") in self._ranks)
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
-        rank, text = line_rank(line, self.field)
-        if text and rank in self._ranks:
-            yield text
+        values = self.field.read(line)
+        if values.rank in self._ranks:
+            yield from (str(text) for _, text in values.own if text)
 
     def required(self) -> Requirements:
         literals: list[RequiredLiteral] = [name for rank in self._ranks for name in LEVELS[rank]]
@@ -364,7 +359,6 @@ class MatchesPattern(ValueTerm):
         """Raises ValueError if RE2 rejects the pattern."""
         super().__init__(field)
         self.regex = Regex(pattern)
-        self._needs_inner_layers = field.name == MESSAGE or bool(field.format_literals)
 
     def _accepts(self, text: str) -> bool:
         return self.regex.first_match(text) is not None
@@ -372,12 +366,10 @@ class MatchesPattern(ValueTerm):
     def _kernel(self) -> TextPattern:
         return TextPattern(self.regex.source)
 
-    def matches(self, line: ParsedLine) -> bool:
-        around = self.field.enclosing_text(line) if self._needs_inner_layers else None
-        return (around is None or self.regex.may_match_within(around)) and super().matches(line)
-
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
-        return filter(None, map(self.regex.first_match, self.field.texts(line)))
+        return filter(
+            None, map(self.regex.first_match, self.field.read(line).texts(with_mentions=True))
+        )
 
     def _in_value(self) -> Requirements:
         return self.regex.literals()

@@ -2,8 +2,8 @@
 
 import re
 
-from millstream_server.logs.line.formats.times import parse_time_ns
-from millstream_server.search.language.numbers import number_in
+from millstream_server.logs.fields.numbers import number_in
+from millstream_server.logs.formats.times import parse_time_ns
 
 # ISO 8601 with a lower precision than seconds: a month, a day, an hour or a minute.
 _PARTIAL = re.compile(r"(\d{4}-\d\d)(?:-(\d\d)(?:[T ](\d\d)(?::(\d\d))?(Z|[-+][\d:]{2,5})?)?)?")

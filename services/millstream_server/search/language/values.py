@@ -8,8 +8,8 @@ import re
 from hashlib import blake2b
 
 from millstream_server.logs.columns.text_tests import TextPattern, escaped
-from millstream_server.logs.line.folding import fold
-from millstream_server.search.language.numbers import in_plain_notation, number_in
+from millstream_server.logs.fields.numbers import in_plain_notation, number_in
+from millstream_server.logs.formats.folding import fold
 
 #: An abbreviation has at most this many characters.
 ABBREVIATION_LENGTH = 200

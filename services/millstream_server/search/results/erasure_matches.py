@@ -4,7 +4,7 @@ An erasure scans each partition on its leader, so `erasure/broker` merges these 
 """
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.split_lines import split_ids_in
+from millstream_server.logs.fields.split_lines import split_ids_in
 from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.language.terms import Term
 from millstream_server.search.results.hits import HitCollector

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 from millstream.v1 import errors_pb2
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.core_fields import interpret
-from millstream_server.logs.line.fields import without_surrogates
+from millstream_server.logs.fields.core_fields import interpret
+from millstream_server.logs.formats.text import without_surrogates
 from millstream_server.search.derived_fields.extractions import extracted_names
 from millstream_server.search.language.parser import extractions_in
 from millstream_server.search.language.terms import Term

@@ -15,10 +15,10 @@ import numpy as np
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.buffers import listed, string_array, taken
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.collectors import LineCollector
 from millstream_server.search.scan.selected_rows import HANDFUL, SelectedRows

@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 from millstream_server.logs.columns.cells import MatchVerdict
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.search.language.terms import Term
 
 _CACHE_BYTES = 64 << 20

@@ -9,22 +9,16 @@ from collections.abc import Collection, Sequence
 
 import numpy as np
 
-from millstream_server.logs.columns.buffers import string_array, taken
-from millstream_server.logs.columns.cells import IRREGULAR
-from millstream_server.logs.columns.lists import identical_to, objects_of
-from millstream_server.logs.columns.origins import label_fields
-from millstream_server.logs.columns.parsing.members.places import Place
-from millstream_server.logs.columns.parsing.parsed_lines import (
+from millstream_server.logs.columns.table import Cells, FieldTable
+from millstream_server.logs.fields.bulk.origins import label_fields
+from millstream_server.logs.fields.bulk.parsed_lines import (
     counted_field,
     has_cells,
 )
-from millstream_server.logs.columns.table import Cells, FieldTable
-from millstream_server.logs.columns.text_column import TextColumn
-from millstream_server.logs.line.fields import LineField
-from millstream_server.logs.line.layers import MESSAGE
+from millstream_server.logs.fields.layers import MESSAGE
+from millstream_server.logs.fields.line_field import LineField
 from millstream_server.search.derived_fields.fields import derived_field
 from millstream_server.search.scan import selected_rows
-from millstream_server.search.scan.filtering.field_texts import LineMessages, counted_messages
 from millstream_server.search.scan.header_cells import counted_header_cells
 from millstream_server.search.scan.selected_rows import SelectedRows
 
@@ -58,27 +52,15 @@ def _named(rows: SelectedRows, name: str) -> Cells:
 
 
 def _messages(rows: SelectedRows) -> Cells:
-    return counted_messages(rows.lines)
+    return rows.lines.column(MESSAGE).counted_cells
 
 
 def _exceptions(rows: SelectedRows) -> Cells:
-    traces = LineMessages(rows.lines).traces
-    return rows.lines.counted_cells(_EXCEPTION, [Place(traces.rows, traces.texts.tolist())])
+    return rows.lines.column(_EXCEPTION).counted_cells
 
 
 def _keys(rows: SelectedRows) -> Cells:
-    named = rows.lines.counted_cells(_KEY)
-    keys = rows.block.keys
-    if keys is None:
-        return named
-    keyed = np.arange(len(rows))
-    if keys.is_null is not None:
-        keyed = keyed[~keys.is_null[rows.rows]]
-    texts = np.full(len(keyed), IRREGULAR, object)
-    is_only_value = identical_to(named.distinct, None)[named.codes[keyed]]
-    own = taken(string_array(keys), rows.rows[keyed[is_only_value]])
-    texts[is_only_value] = objects_of(TextColumn.decoded(own).texts(), len(own))
-    return named.replaced(keyed, Cells.of(texts.tolist()))
+    return rows.lines.key_column(rows.keys).counted_cells
 
 
 def _topics(rows: SelectedRows) -> Cells:

@@ -12,10 +12,10 @@ import numpy as np
 
 from millstream_server.logs.columns.buffers import binary_array
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines, counted_field
-from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, Integers, group_rows
-from millstream_server.logs.line.fields import LineField
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines, counted_field
+from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.line_field import LineField
 from millstream_server.search.language.terms import Exists
 from millstream_server.search.scan.filtering.line_block import is_most
 from millstream_server.search.scan.literal_rows import has_literal_in_value
@@ -69,5 +69,5 @@ def _has_prefix(name: str) -> bool:
 def _cells_of_empty_lines(headers: HeaderSets, name: str) -> Cells:
     sets, examples = group_rows(len(headers.codes), [headers.codes])
     empty = RawLines(binary_array([b""] * len(examples)), headers.take(examples))
-    codes, distinct = ParsedLines(empty).counted_cells(name)
+    codes, distinct = ParsedLines(empty).column(name).counted_cells
     return Cells(codes[sets], distinct)

@@ -4,7 +4,7 @@ from typing import Literal, NamedTuple
 
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 
 #: The value of ``SearchSpanResponse.scan_version``.
 SCAN_VERSION = 2

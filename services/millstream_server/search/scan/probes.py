@@ -12,9 +12,10 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import LineField, ParsedLine
-from millstream_server.logs.line.parsers.parser_set import ParserSet
-from millstream_server.search.language.numbers import number_in
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.numbers import number_in
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.literal_rows import rows_with_literals
@@ -109,7 +110,7 @@ class Probes:
         for name, line in islice(self._examples.items(), _NAMES_MAX):
             if 0 < len(name) <= _NAME_LENGTH_MAX and name.isprintable():
                 results.fields.append(name)
-                if number_in(LineField(name).first_text(line) or "") is not None:
+                if number_in(LineField(name).read(line).main_text or "") is not None:
                     results.numeric_fields.append(name)
 
     def _examine_candidates(self, source: RecordSource, results: pb.ProbeResults) -> None:

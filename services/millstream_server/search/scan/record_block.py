@@ -17,11 +17,11 @@ import pyarrow as pa
 from millstream_server.logs.columns.buffers import Strings, strings_of
 from millstream_server.logs.columns.cells import Mask, MatchVerdict
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.columns.origins import RowOrigins
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
-from millstream_server.logs.line.parsers.parser_set import ParserSet
+from millstream_server.logs.fields.bulk.origins import RowOrigins
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.search.derived_fields.fields import SIZE_FIELD
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.block_cache import BlockMemory, ExtractedCells, ParsedRows

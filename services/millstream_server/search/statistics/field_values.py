@@ -7,9 +7,10 @@ from msgspec import Struct
 
 from millstream.v1.search_service_pb2 import SearchStatistic
 from millstream_server.logs.columns.cells import CellReadings
-from millstream_server.logs.line.fields import LineField, ParsedLine
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.numbers import number_in
+from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.search.language.groups import labels_of
-from millstream_server.search.language.numbers import number_in
 from millstream_server.search.language.values import normalized
 from millstream_server.search.statistics.distinct import DistinctValues, hash_of
 from millstream_server.search.statistics.names import Statistic
@@ -28,11 +29,11 @@ _ENTRY_BYTES = 70
 
 def texts_in_line(field: LineField, line: ParsedLine) -> list[str]:
     """Return the distinct values of a field. As in SQL, null is not a value."""
-    texts = field.shown_texts(line)
+    texts = field.read(line).own_texts
     if field.is_level and (labels := labels_of(field, line)) != [""]:
         texts = labels
     if not texts:
-        return [OBJECT] if field.exists(line) else []
+        return [OBJECT] if field.read(line).exists(with_mentions=True) else []
     if len(texts) > 1:
         texts = list({normalized(text): text for text in texts}.values())
     return [text for text in texts if text != "null"]

@@ -3,7 +3,7 @@
 import json
 
 from millstream.v1 import parser_service_pb2 as pb
-from millstream_server.logs.parsers.definition import rule_of
+from millstream_server.logs.formats.parsers.definition import rule_of
 from millstream_server.parsers.trial.report import report_of
 from millstream_server.parsers.trial.task import TrialLine, TrialTask
 

@@ -5,9 +5,10 @@ from random import Random
 
 import pytest
 
-from millstream_server.logs.line.fields import LineField, ParsedLine
-from millstream_server.logs.line.folding import fold
-from millstream_server.logs.line.formats.table import FORMATS
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.formats.folding import fold
+from millstream_server.logs.formats.table import FORMATS
 from millstream_server.search.language.patterns import Regex
 from tests.fakes.escaped_lines import MUTATIONS
 from tests.log_formats import WRAPPERS
@@ -66,5 +67,7 @@ def test_the_enclosing_text_contains_every_value_of_a_field():
             for field in map(LineField, {"message", "exception", "key", "topic", *line.names()}):
                 if (around := field.enclosing_text(line)) is not None:
                     checked += 1
-                    assert all(text in around for text in field.texts(line)), (field.name, value)
+                    assert all(
+                        text in around for text in field.read(line).texts(with_mentions=True)
+                    ), (field.name, value)
     assert checked > 1000

@@ -10,8 +10,8 @@ import pytest
 
 from millstream.record import parse_header
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import ParsedLine
-from millstream_server.logs.line.formats.table import FORMATS
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.formats.table import FORMATS
 from millstream_server.sealing.rows.decoding import decode_batch
 from millstream_server.sealing.rows.from_batches import rows_from
 from millstream_server.search.language.parser import parse_query

@@ -6,9 +6,10 @@ from random import Random
 import pytest
 
 from millstream.v1.parser_service_pb2 import PARSER_SYNTAX_NGINX, PARSER_SYNTAX_REGEX
-from millstream_server.logs.line.core_fields import interpret
-from millstream_server.logs.line.fields import LineField, ParsedLine
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.fields.core_fields import interpret
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.search.language.groups import labels_of
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.language.values import digest
@@ -69,7 +70,10 @@ async def test_each_attempt_of_nginx_is_a_value(copies, tmp_path):
     records = Records(values, [[]] * len(values))
     batches = batches_of(records)
     lines = ParsedRecords(records, parsers).lines()
-    assert LineField("upstream_response_time").texts(lines[2]) == ["4.0", "8.0"]
+    assert LineField("upstream_response_time").read(lines[2]).texts(with_mentions=True) == [
+        "4.0",
+        "8.0",
+    ]
     for log in (UnsealedLog(batches), SealedLog(tmp_path, batches, parsers=parsers)):
         log.parsers = parsers
         assert len((await log.search("upstream_status=502")).hits) == 2 * copies

@@ -16,8 +16,8 @@ from millstream import (
 from millstream._search.results import attach_line
 from millstream_server.cli.commands.logs.hit_writers import Group
 from millstream_server.cli.commands.logs.session import SearchSession
-from millstream_server.logs.line.core_fields import interpret
-from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.fields.core_fields import interpret
+from millstream_server.logs.fields.parsed_line import ParsedLine
 
 _POLL_MS = 100
 _GROUPS_PER_WRITE = 200

@@ -25,7 +25,7 @@ from millstream_server.cli.commands.mcp.line_rows import reference
 from millstream_server.cli.commands.mcp.marking import ELLIPSIS, shortened
 from millstream_server.cli.commands.mcp.report import Report
 from millstream_server.cli.invocation.durations import duration_ms
-from millstream_server.logs.line.levels import LEVELS
+from millstream_server.logs.formats.level_names import LEVELS
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_timestamp
 

@@ -13,7 +13,7 @@ from collections.abc import Callable
 
 from millstream_server.cli.commands.sql.statement import TOKEN
 from millstream_server.cli.invocation.failures import UsageError
-from millstream_server.logs.line.formats.level_names import LEVELS, rank_of
+from millstream_server.logs.formats.level_names import LEVELS, rank_of
 
 _NAMES = [names[0].upper() for names in LEVELS]
 _ORDERS = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}

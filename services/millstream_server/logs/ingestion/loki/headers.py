@@ -13,13 +13,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain, compress, repeat
 from operator import add, attrgetter, mod
 
+from millstream_server.logs.fields.streams import DETECTED_LEVEL, PushedStream
+from millstream_server.logs.formats.headers import STREAM_HEADER
 from millstream_server.logs.ingestion.encoded_headers import (
     EncodedHeaders,
     LineHeaders,
     sizes_column,
 )
-from millstream_server.logs.line.fields import STREAM_HEADER
-from millstream_server.logs.line.streams import DETECTED_LEVEL, PushedStream
 
 _NANOS_DIGITS_MAX = 6
 # The labels are encoded once more for each level in the metadata.

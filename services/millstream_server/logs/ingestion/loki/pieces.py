@@ -3,22 +3,22 @@
 import re
 from collections.abc import Iterator
 
-from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders
-from millstream_server.logs.ingestion.loki.headers import Pairs
-from millstream_server.logs.ingestion.loki.push import PushEntry
-from millstream_server.logs.ingestion.whole_lines import WholeLine
-from millstream_server.logs.line.fields import ParsedLine
-from millstream_server.logs.line.fine_time import NANOS_PER_MS
-from millstream_server.logs.line.levels import LEVEL
-from millstream_server.logs.line.split_lines import SPLIT_HEADER, new_split_id, pieces_of
-from millstream_server.logs.line.streams import (
+from millstream_server.logs.fields.fine_time import NANOS_PER_MS
+from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.split_lines import SPLIT_HEADER, new_split_id, pieces_of
+from millstream_server.logs.fields.streams import (
     DETECTED_LEVEL,
     UNKNOWN_LEVEL,
-    Headers,
     PushedStream,
     split_headers,
     stream_label,
 )
+from millstream_server.logs.formats.headers import Headers
+from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders
+from millstream_server.logs.ingestion.loki.headers import Pairs
+from millstream_server.logs.ingestion.loki.push import PushEntry
+from millstream_server.logs.ingestion.whole_lines import WholeLine
 
 # Parsing a whole long line would block the event loop, so only its two ends can give its level.
 _END_BYTES = 4096

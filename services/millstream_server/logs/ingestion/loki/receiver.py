@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from prometheus_client import CollectorRegistry
 
 from millstream.v1.line_service_pb2 import PushStreamsRequest, PushStreamsResponse
+from millstream_server.logs.fields.otlp_names import LOKI_OTLP_PATH
 from millstream_server.logs.ingestion.line_service import (
     line_service_with,
     register_unserved,
@@ -18,7 +19,6 @@ from millstream_server.logs.ingestion.line_service import (
 from millstream_server.logs.ingestion.loki.reports import PushReports
 from millstream_server.logs.ingestion.retries import RetryFilter
 from millstream_server.logs.ingestion.writer import LineStore
-from millstream_server.logs.line.otlp_names import LOKI_OTLP_PATH
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.table import ApiCounters, CallTable
 from millstream_server.runtime.web.call import Translation, WebCall, WebContext

@@ -8,6 +8,9 @@ from operator import add, floordiv, mod
 from millstream.v1.line_service_pb2 import PushStreamsRequest, PushStreamsResponse
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.fields.fine_time import NANOS_PER_MS
+from millstream_server.logs.fields.split_lines import kept_split_id, new_split_id
+from millstream_server.logs.fields.streams import PushedStream
 from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders, LineHeaders
 from millstream_server.logs.ingestion.loki.decoding import decode, decode_export, decode_if_quick
 from millstream_server.logs.ingestion.loki.labels import StreamLabels
@@ -27,9 +30,6 @@ from millstream_server.logs.ingestion.loki.push import (
 )
 from millstream_server.logs.ingestion.retries import Attempt, RetryFilter
 from millstream_server.logs.ingestion.writer import LineSource, LineTarget, LineWriter
-from millstream_server.logs.line.fine_time import NANOS_PER_MS
-from millstream_server.logs.line.split_lines import kept_split_id, new_split_id
-from millstream_server.logs.line.streams import PushedStream
 from millstream_server.runtime.rpc.account import BYTES_IN
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.web.converter import ThreadedConverter

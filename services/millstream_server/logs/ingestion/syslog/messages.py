@@ -14,13 +14,13 @@ from typing import NamedTuple
 
 from millstream_server.logs.entries.encodings import UTF_8, decode
 from millstream_server.logs.entries.time_columns import matched_times_ms
-from millstream_server.logs.line.formats.times import TIME, parse_time_ns, zoned_time_ns
-from millstream_server.logs.line.layers import (
+from millstream_server.logs.fields.layers import (
     ABSENT_VALUES,
     CompiledFormat,
     compiled_formats,
     unwrap,
 )
+from millstream_server.logs.formats.times import TIME, parse_time_ns, zoned_time_ns
 
 #: A relay may deliver its queue after an outage of a weekend.
 BEHIND_MS_MAX = 3 * 24 * 3_600_000

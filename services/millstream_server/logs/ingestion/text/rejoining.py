@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from millstream_server.logs.entries.reader import TextEntry
-from millstream_server.logs.line.split_lines import split_ids_in
+from millstream_server.logs.fields.split_lines import split_ids_in
 
 
 def with_whole_lines(entries: Iterable[TextEntry]) -> Iterator[list[TextEntry] | TextEntry]:

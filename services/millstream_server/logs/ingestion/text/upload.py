@@ -11,12 +11,12 @@ from millstream.v1.line_service_pb2 import WriteLinesRequest
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.entries.decompression import CorruptInputError, Decompressor
 from millstream_server.logs.entries.encodings import is_binary
+from millstream_server.logs.formats.time_zones import zone_named
 from millstream_server.logs.ingestion.text.json_array import (
     NotAnArrayError,
     array_lines,
     may_be_array,
 )
-from millstream_server.logs.line.time_zones import zone_named
 from millstream_server.runtime.text.field_names import quoted_name
 
 TEXT_BYTES_MAX = 64 * 1024 * 1024

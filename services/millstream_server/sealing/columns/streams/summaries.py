@@ -21,15 +21,15 @@ from millstream_server.logs.columns.cells import (
     CellTable,
     MatchVerdict,
 )
-from millstream_server.logs.columns.origins import (
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.logs.fields.bulk.origins import (
     LineOrigin,
     RowOrigins,
     label_fields,
     label_name,
 )
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.columns.table import Cells, FieldTable, Integers
-from millstream_server.logs.line.streams import DERIVED_FROM, label_field, stream_label
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.streams import DERIVED_FROM, label_field, stream_label
 from millstream_server.sealing.columns.streams.counts import (
     DERIVED_FIELDS,
     ENTRY_LENGTH,

@@ -12,14 +12,14 @@ from millstream_server.logs.columns.lists import (
     mask_of,
     objects_of,
 )
-from millstream_server.logs.columns.parsing.members.json_decoding import decode_objects
-from millstream_server.logs.columns.parsing.members.json_objects import JsonObjects
-from millstream_server.logs.columns.parsing.members.label_members import (
+from millstream_server.logs.columns.text_column import TextColumn
+from millstream_server.logs.fields.bulk.members.json_decoding import decode_objects
+from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
+from millstream_server.logs.fields.bulk.members.label_members import (
     label_members,
     may_have_too_many_labels,
 )
-from millstream_server.logs.columns.text_column import TextColumn
-from millstream_server.logs.line.formats.json_object import JsonNumber
+from millstream_server.logs.fields.json_object import JsonNumber
 from millstream_server.search.logql.columns.label_values import LabelValues
 from millstream_server.search.logql.syntax import tree
 

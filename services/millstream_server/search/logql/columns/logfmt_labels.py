@@ -12,8 +12,8 @@ import numpy as np
 
 from millstream_server.logs.columns.lists import containing, identical_to, mask_of, objects_of
 from millstream_server.logs.columns.text_column import TextColumn
-from millstream_server.logs.line.formats.pairs import QUOTED
-from millstream_server.logs.line.streams import sanitized
+from millstream_server.logs.fields.streams import sanitized
+from millstream_server.logs.formats.table.shared import QUOTED
 from millstream_server.search.logql.columns.label_values import LabelValues
 from millstream_server.search.logql.pipeline.parsers import unquoted
 from millstream_server.search.logql.syntax import tree

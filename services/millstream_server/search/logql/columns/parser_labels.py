@@ -6,8 +6,8 @@ from itertools import chain
 import numpy as np
 
 from millstream_server.logs.columns.lists import are_texts
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.line.formats.rows import ParserFormat
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.formats.rows import ParserFormat
 from millstream_server.search.logql.columns.label_values import LabelValues
 
 

@@ -3,7 +3,7 @@
 If a template fails, the line or label keeps its value, and the line gets the label ``__error__``.
 """
 
-from millstream_server.logs.line.formats.text import without_colours
+from millstream_server.logs.formats.text import without_colours
 from millstream_server.search.logql.pipeline.processed import ProcessedLine
 from millstream_server.search.logql.syntax import tree
 from millstream_server.search.logql.templates.functions.limits import Budget, TemplateError

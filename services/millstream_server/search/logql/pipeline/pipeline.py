@@ -4,9 +4,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 
 from millstream_server.logs.columns.cells import CellReadings, CellTable, MatchVerdict
-from millstream_server.logs.line import streams
-from millstream_server.logs.line.fields import Fields, LineField, ParsedLine
-from millstream_server.logs.line.layers import BYTES_KEY
+from millstream_server.logs.fields import streams
+from millstream_server.logs.fields.layers import BYTES_KEY
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.members import Fields
+from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.search.language.parser import QueryError
 from millstream_server.search.language.requirements import Requirements
 from millstream_server.search.language.terms import FieldCondition

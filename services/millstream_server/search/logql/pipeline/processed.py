@@ -3,12 +3,8 @@
 from collections.abc import Callable
 from typing import Any
 
-from millstream_server.logs.line.streams import (
-    EXTRACTED,
-    MILLSTREAM_LABELS,
-    Headers,
-    is_added_label,
-)
+from millstream_server.logs.fields.streams import EXTRACTED, MILLSTREAM_LABELS, is_added_label
+from millstream_server.logs.formats.headers import Headers
 from millstream_server.search.logql.templates.functions.limits import Budget
 
 ERROR = "__error__"

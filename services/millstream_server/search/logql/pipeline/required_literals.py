@@ -8,8 +8,14 @@ spell, such as ``topic``.
 import operator
 from collections.abc import Iterator
 
-from millstream_server.logs.line.levels import LEVEL, rank_of
-from millstream_server.logs.line.streams import DETECTED_LEVEL, SERVICE_NAME, TOPIC, UNKNOWN_SERVICE
+from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.streams import (
+    DETECTED_LEVEL,
+    SERVICE_NAME,
+    TOPIC,
+    UNKNOWN_SERVICE,
+)
+from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.search.language.requirements import Requirements
 from millstream_server.search.language.terms import ComparesLevel
 from millstream_server.search.logql.pipeline.addresses import common_prefix

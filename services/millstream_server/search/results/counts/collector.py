@@ -2,7 +2,7 @@
 
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.search.derived_fields.fields import field_named
 from millstream_server.search.language.terms import Term
 from millstream_server.search.language.values import ABBREVIATION_LENGTH

@@ -9,13 +9,13 @@ import numpy as np
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.lists import lengths_of, mask_of
-from millstream_server.logs.columns.parsing.members.entries import numbered
-from millstream_server.logs.line.folding import fold
-from millstream_server.logs.line.formats.table import ALIASES
+from millstream_server.logs.fields.bulk.members.entries import numbered
+from millstream_server.logs.fields.numbers import number_in
+from millstream_server.logs.formats.folding import fold
+from millstream_server.logs.formats.table import ALIASES
 from millstream_server.search.derived_fields.extractions import extracted_names
 from millstream_server.search.derived_fields.fields import DerivedField, field_for
 from millstream_server.search.language.groups import label_for
-from millstream_server.search.language.numbers import number_in
 from millstream_server.search.language.parser import extractions_in
 from millstream_server.search.language.terms import Term
 from millstream_server.search.language.values import ABBREVIATION_LENGTH

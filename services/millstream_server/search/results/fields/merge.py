@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from millstream.v1 import search_fields_pb2 as fields_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import LineField
+from millstream_server.logs.fields.line_field import LineField
 from millstream_server.search.language.groups import condition_for
 from millstream_server.search.language.values import quoted_name
 from millstream_server.search.results.fields.tallying.names import PREFIXES

@@ -9,13 +9,13 @@ import numpy as np
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
 from millstream_server.logs.columns.lists import Objects, integers_of, mask_of
-from millstream_server.logs.columns.parsing.members.entries import numbered
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.columns.signatures.line_signatures import LineSignatures, signatures_of
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.line.fields import LineField
-from millstream_server.logs.line.levels import LEVEL
-from millstream_server.logs.line.streams import DETECTED_LEVEL, SERVICE_NAME, stream_label
+from millstream_server.logs.fields.bulk.members.entries import numbered
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.streams import DETECTED_LEVEL, SERVICE_NAME, stream_label
+from millstream_server.logs.patterns.bulk.line_signatures import LineSignatures, signatures_of
 from millstream_server.logs.patterns.masking import one_line
 from millstream_server.logs.patterns.signatures import (
     STATUS,
@@ -199,7 +199,7 @@ def _first_text(field: LineField, cell: Cell, lines: ParsedLines, row: int) -> s
         text = as_readings(cell).value
         if text != "null":  # A cell does not show whether this is a text.
             return text
-    return field.first_text(lines.line(row))
+    return field.read(lines.line(row)).main_text
 
 
 class _Trend(NamedTuple):

@@ -7,10 +7,10 @@ import numpy as np
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.line.fields import ParsedLine
-from millstream_server.logs.line.fine_time import NANOS_PER_MS
-from millstream_server.logs.line.levels import LEVEL
-from millstream_server.logs.line.streams import DETECTED_LEVEL, TOPIC, loki_nanos
+from millstream_server.logs.fields.fine_time import NANOS_PER_MS
+from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.streams import DETECTED_LEVEL, TOPIC, loki_nanos
 from millstream_server.search.language.terms import Term
 from millstream_server.search.logql.columns.stored_labels import stored_json_labels
 from millstream_server.search.logql.pipeline.label_filters import filter_for

@@ -5,8 +5,8 @@ from collections.abc import Collection, Iterable
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_protocol.v1.standing_scan_pb2 import StandingResults
-from millstream_server.logs.line.layers import compiled_formats
-from millstream_server.logs.line.parsers.parser_set import ParserSet
+from millstream_server.logs.fields.layers import compiled_formats
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.sealing.format.cached import NotCachedError
 from millstream_server.search.derived_fields.fields import derived_field
 from millstream_server.search.language.terms import Term

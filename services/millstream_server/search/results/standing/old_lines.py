@@ -14,9 +14,9 @@ import numpy as np
 from millstream_server.logs.columns.buffers import listed, taken
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import mask_of
-from millstream_server.logs.line.fine_time import NANOS_PER_MS
-from millstream_server.logs.line.formats.times import DATE_LAYOUTS
-from millstream_server.logs.line.line_time import line_time_ns
+from millstream_server.logs.fields.fine_time import NANOS_PER_MS
+from millstream_server.logs.fields.line_time import line_time_ns
+from millstream_server.logs.formats.times import DATE_LAYOUTS
 from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.search.standing.arrivals.ranges import ArrivalRange
 

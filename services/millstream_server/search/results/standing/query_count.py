@@ -20,11 +20,11 @@ from millstream._search.deep_json import DEPTH_MAX
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import standing_scan_pb2 as pb
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.signatures.line_signatures import signatures_of
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
-from millstream_server.logs.line.fields import ParsedLine
-from millstream_server.logs.line.parsers.parser_set import ParserSet
-from millstream_server.logs.line.streams import label_field
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.logs.fields.streams import label_field
+from millstream_server.logs.patterns.bulk.line_signatures import signatures_of
 from millstream_server.logs.patterns.signatures import Signature, signature_of
 from millstream_server.search.derived_fields.fields import field_named
 from millstream_server.search.results.portions import stored_cells

@@ -7,13 +7,13 @@ import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import Strings, numbers_of, strings_of
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.columns.origins import (
+from millstream_server.logs.columns.table import FieldTable, Integers
+from millstream_server.logs.fields.bulk.origins import (
     RowOrigins,
     label_fields,
     line_fields,
     with_labels,
 )
-from millstream_server.logs.columns.table import FieldTable, Integers
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.search.scan.block_cache import BlockMemory

@@ -10,7 +10,7 @@ import numpy as np
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
-from millstream_server.logs.line.streams import LABEL_OR_METADATA_PREFIX, PUSHED_FIELD
+from millstream_server.logs.fields.streams import LABEL_OR_METADATA_PREFIX, PUSHED_FIELD
 from millstream_server.sealing.columns.summaries import CountSummaries
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.counting.bulk import add_counts, labels_for

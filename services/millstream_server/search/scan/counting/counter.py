@@ -12,7 +12,8 @@ from math import inf, prod
 from operator import itemgetter, not_
 from typing import NamedTuple
 
-from millstream_server.logs.line.fields import LineField, ParsedLine
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.search.language.groups import labels_of
 from millstream_server.search.language.series import series_of
 from millstream_server.search.scan.counting.bulk import add_counts, digests_of, series_names

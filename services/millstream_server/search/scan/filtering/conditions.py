@@ -14,18 +14,19 @@ import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import nulls_of
 from millstream_server.logs.columns.cells import Mask, MatchVerdict
-from millstream_server.logs.columns.parsing.parsed_lines import has_cells
-from millstream_server.logs.columns.text_column import TextColumn, accepted_texts
-from millstream_server.logs.columns.text_tests import CellTest, TextTest
-from millstream_server.logs.line.fields import ZERO_IDS, LineField, ParsedLine
-from millstream_server.logs.line.layers import MESSAGE
+from millstream_server.logs.columns.table import FieldTable
+from millstream_server.logs.columns.text_column import TextColumn
+from millstream_server.logs.columns.text_tests import TextTest
+from millstream_server.logs.fields.layers import MESSAGE
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.places import ZERO_IDS
 from millstream_server.search.derived_fields.fields import DerivedField
 from millstream_server.search.language.groups import InGroup
 from millstream_server.search.language.pasted_json import HasMember
 from millstream_server.search.language.requirements import with_parsers
 from millstream_server.search.language.terms import ComparesLevel, Exists, MatchesPattern, ValueTerm
 from millstream_server.search.scan.filtering.derived_cells import table_of
-from millstream_server.search.scan.filtering.field_texts import LineMessages, verdict_on_texts
 from millstream_server.search.scan.filtering.line_block import LineBlock
 from millstream_server.search.scan.filtering.nested_names import has_spelled_path, may_have_path
 
@@ -34,7 +35,6 @@ Condition = ValueTerm | Exists | ComparesLevel | InGroup
 _KEY = "key"
 # Each set of required literals costs a pass over the lines.
 _LITERAL_SETS_MAX = 3
-_ANY_TEXT = TextTest(re.compile("").match)
 
 
 def condition_by_bytes(term: Condition, block: LineBlock) -> MatchVerdict:
@@ -55,31 +55,16 @@ def condition_by_parsing(term: Condition, block: LineBlock) -> MatchVerdict:
     name = term.field.name
     if isinstance(term.field, DerivedField):
         return term.decide(table_of(block.lines, [name]))
-    table = block.lines.table([name])
-    if isinstance(term, HasMember):
-        certain = table.test(name, CellTest(term.text_test)).certain
-        return MatchVerdict(certain, np.ones(len(block), bool))
-    if isinstance(term, InGroup) and name == MESSAGE:
-        return _by_shown_messages(term, block)
-    by_cells = term.decide(table)
-    is_open = by_cells.possible & ~by_cells.certain
-    test = _sufficient_test(term)
-    has_too_many_places = term.field.is_only_found_by_name and not has_cells(name)
-    if test is None or has_too_many_places or not is_open.any():
-        return by_cells
-    headers = block.headers
-    # A cell is irregular only if the field has a value.
-    has_value = ~headers.lines_with(headers.named(term.field.header_names)) & has_cells(name)
-    lines = block.lines
-    certain, possible = verdict_on_texts(
-        lines, term.field, test, wanted=is_open, has_value=has_value
-    )
-    if isinstance(term, Exists) and (is_open & ~certain).any():
-        is_open &= ~certain
-        found = verdict_on_texts(lines, term.field, _ANY_TEXT, wanted=is_open, has_value=has_value)
-        possible = found.possible
-    possible |= _in_envelope(term, block).possible
-    return MatchVerdict(by_cells.certain | certain, by_cells.possible & possible)
+    if not term.field.is_in_record:
+        return block.undecided()
+    column = block.lines.key_column(block.keys) if name == _KEY else block.lines.column(name)
+    if isinstance(term, InGroup | ComparesLevel):
+        return term.decide(FieldTable(len(block), {name: column.counted_cells}))
+    if isinstance(term, Exists):
+        matches = column.exists(with_mentions=True)
+    else:
+        matches = column.accepted_by(term.text_test, with_mentions=True)
+    return MatchVerdict(matches, matches | column.is_unread | isinstance(term, HasMember))
 
 
 def _sufficient_test(term: Condition) -> TextTest | None:
@@ -166,13 +151,4 @@ def _by_whole_text(term: Condition, block: LineBlock) -> MatchVerdict:
     elif isinstance(term, ValueTerm):
         is_text &= ~spelled.has_invisible_edge
         certain[is_text] = spelled.visible.only(is_text).accepted_by(term.text_test)
-    return MatchVerdict(certain, possible)
-
-
-def _by_shown_messages(term: InGroup, block: LineBlock) -> MatchVerdict:
-    certain, possible = block.undecided()
-    shown = LineMessages(block.lines).shown
-    rows, texts = shown.only(~block.lines.layers.is_unsure[shown.rows])
-    certain[rows] = accepted_texts(term.text_test, texts.tolist())
-    possible[rows] = certain[rows]
     return MatchVerdict(certain, possible)

@@ -13,8 +13,8 @@ import pyarrow as pa
 
 from millstream._search.deep_json import DEPTH_MAX
 from millstream_server.logs.columns.cells import Mask, MatchVerdict
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.table import FieldTable, Integers
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.search.language.terms import AllOf, AnyOf, Not, Term, Words
 from millstream_server.search.scan.filtering.conditions import (
     Condition,

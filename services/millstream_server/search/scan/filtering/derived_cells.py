@@ -6,7 +6,6 @@ segment has a column for ``path``, its lines are not read for that.
 """
 
 from collections.abc import Collection, Iterator, Sequence
-from functools import cached_property
 from itertools import repeat
 from operator import attrgetter
 
@@ -22,14 +21,14 @@ from millstream_server.logs.columns.lists import (
     mask_of,
     objects_of,
 )
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines, counted_field
 from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.columns.text_tests import escaped
 from millstream_server.logs.columns.texts import visible_texts
-from millstream_server.logs.line.fields import LineField
-from millstream_server.logs.line.layers import MESSAGE
-from millstream_server.logs.line.levels import usual_name
+from millstream_server.logs.fields.bulk.messages import RowTexts
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines, counted_field
+from millstream_server.logs.fields.levels import usual_name
+from millstream_server.logs.fields.line_field import LineField
 from millstream_server.search.derived_fields.extractions import Extraction
 from millstream_server.search.derived_fields.fields import (
     DerivedField,
@@ -39,11 +38,6 @@ from millstream_server.search.derived_fields.fields import (
     derived_field,
 )
 from millstream_server.search.derived_fields.routes import PATH, PATH_PARAMETERS, routes_in
-from millstream_server.search.scan.filtering.field_texts import (
-    LineMessages,
-    RowTexts,
-    counted_messages,
-)
 
 _PLAIN_ROUTE = RouteField(()).name
 #: The query for the lines whose ``path`` may be a parameter of a URL. The search index needs six
@@ -130,11 +124,11 @@ class _Derivation:
     def _open_texts(self, is_open: Mask) -> Iterator[RowTexts]:
         """Yield the texts in the order in which an extraction tries them. The caller removes the
         lines that match from ``is_open``."""
-        for place in reversed(self._messages.places):
+        for place in reversed(self._lines.messages.depths):
             if is_open[place.rows].any():
                 yield place.only(is_open[place.rows])
         is_object = is_open.copy()
-        is_object[self._messages.places[0].rows] = False
+        is_object[self._lines.messages.depths[0].rows] = False
         rows = np.flatnonzero(is_object)
         if len(rows):
             whole = TextColumn.decoded(buffers.taken(self._lines.raw.values, rows)).texts()
@@ -160,21 +154,15 @@ class _Derivation:
     def _source_cells(self, source: LineField) -> Cells:
         if isinstance(source, ExtractedField):
             return self._extracted(source)
-        if source.name == MESSAGE:
-            return counted_messages(self._lines)
         return self._lines.cells(counted_field(source.name))
 
     def _pattern(self) -> Cells:
         # Loading the log patterns would delay the first search of every worker.
-        from millstream_server.logs.columns.signatures.line_signatures import signatures_of
+        from millstream_server.logs.patterns.bulk.line_signatures import signatures_of
 
         signatures = signatures_of(self._lines)
         codes, texts = Cells.of(list(map(attrgetter("text"), signatures.distinct)))
         return Cells(codes[signatures.codes], texts)
-
-    @cached_property
-    def _messages(self) -> LineMessages:
-        return LineMessages(self._lines)
 
     def _no_values(self) -> Objects:
         return np.full(len(self._lines), None, object)

@@ -10,11 +10,11 @@ from millstream_server.logs.columns import buffers
 from millstream_server.logs.columns.cells import Mask, MatchVerdict
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.lists import mask_of
-from millstream_server.logs.columns.origins import label_name, with_labels
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.columns.text_column import TextColumn
-from millstream_server.logs.line.streams import DERIVED_FROM
+from millstream_server.logs.fields.bulk.origins import label_name, with_labels
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.streams import DERIVED_FROM
 from millstream_server.search.scan.filtering.spelled_texts import SpelledTexts
 
 #: Returns the lines at some ascending rows.

@@ -14,8 +14,8 @@ written ``\"``, and the string may end in ``\n``. A line with any other escape s
 
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.text_tests import escaped
-from millstream_server.logs.line.fields import LineField
-from millstream_server.logs.line.formats.table import JSON_FORMATS
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.formats.table import JSON_FORMATS
 from millstream_server.search.scan.filtering.spelled_texts import SpelledTexts
 
 # A format puts objects under these names, which the line does not spell.

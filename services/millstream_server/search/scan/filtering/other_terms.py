@@ -2,7 +2,7 @@
 
 from millstream_server.logs.columns.cells import MatchVerdict
 from millstream_server.logs.columns.lists import mask_of
-from millstream_server.logs.columns.signatures.line_signatures import signatures_of
+from millstream_server.logs.patterns.bulk.line_signatures import signatures_of
 from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.language.secret_terms import HasSecret
 from millstream_server.search.language.templates import HasTemplate

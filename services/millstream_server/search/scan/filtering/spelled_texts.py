@@ -23,9 +23,9 @@ from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.columns.text_tests import escaped
-from millstream_server.logs.line.folding import fold
-from millstream_server.logs.line.formats.text import COLOUR
-from millstream_server.logs.line.layers import BYTES_KEY
+from millstream_server.logs.fields.layers import BYTES_KEY
+from millstream_server.logs.formats.folding import fold
+from millstream_server.logs.formats.text import COLOUR
 
 _SHORT_ESCAPES = dict(zip(b'"\\/bfnrt', '"\\/\b\f\n\r\t', strict=True))
 _HEXADECIMAL = re.compile(rb"[0-9a-fA-F]{4}")

@@ -15,12 +15,12 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import Mask, MatchVerdict
 from millstream_server.logs.columns.lists import mask_of
-from millstream_server.logs.columns.parsing.members.json_decoding import decode_objects
 from millstream_server.logs.columns.text_column import accepted_texts
 from millstream_server.logs.columns.text_tests import TextPattern, TextTest, escaped
-from millstream_server.logs.line.fields import SOURCE_HEADERS, STREAM_HEADER
-from millstream_server.logs.line.folding import fold
-from millstream_server.logs.line.layers import BYTES_KEY
+from millstream_server.logs.fields.bulk.members.json_decoding import decode_objects
+from millstream_server.logs.fields.layers import BYTES_KEY
+from millstream_server.logs.formats.folding import fold
+from millstream_server.logs.formats.headers import SOURCE_HEADERS, STREAM_HEADER
 from millstream_server.search.language.terms import (
     WORD_CHARACTERS,
     WholeWords,

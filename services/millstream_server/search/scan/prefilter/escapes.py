@@ -26,9 +26,9 @@ from typing import NamedTuple
 
 import stringzilla
 
-from millstream_server.logs.line.folding import FOLDS_TO_ASCII, fold
-from millstream_server.logs.line.formats.text import COLOUR
-from millstream_server.logs.line.layers import BYTES_KEY
+from millstream_server.logs.fields.layers import BYTES_KEY
+from millstream_server.logs.formats.folding import FOLDS_TO_ASCII, fold
+from millstream_server.logs.formats.text import COLOUR
 from millstream_server.search.scan.prefilter.excerpts import Excerpts, excerpts_of
 from millstream_server.search.scan.prefilter.raw_bytes import (
     UNICODE_ESCAPE,

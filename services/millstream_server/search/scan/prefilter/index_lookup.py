@@ -6,7 +6,7 @@ for any digit, as ``.go:``.
 
 import re
 
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.search.language.requirements import (
     FormatLiteral,

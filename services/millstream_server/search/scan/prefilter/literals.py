@@ -17,8 +17,8 @@ from functools import cache, cached_property
 from itertools import islice
 from typing import NamedTuple
 
-from millstream_server.logs.line.folding import characters_folding_to, fold
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.formats.folding import characters_folding_to, fold
 from millstream_server.search.language.requirements import (
     FormatLiteral,
     LevelNumbers,

@@ -12,7 +12,7 @@ import re
 
 import stringzilla
 
-from millstream_server.logs.line.folding import FOLDS_TO_ASCII
+from millstream_server.logs.formats.folding import FOLDS_TO_ASCII
 
 Data = bytes | memoryview
 

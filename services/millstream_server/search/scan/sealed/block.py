@@ -9,8 +9,8 @@ import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import Strings, numbers_of, strings_of
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.columns.origins import RowOrigins
 from millstream_server.logs.columns.table import FieldTable, Integers
+from millstream_server.logs.fields.bulk.origins import RowOrigins
 from millstream_server.sealing.format.manifest import RowGroup
 from millstream_server.sealing.rows import schema
 from millstream_server.search.scan.block_cache import (

@@ -19,18 +19,18 @@ import pyarrow as pa
 from millstream_server.logs.columns.buffers import Numbers, numbers_of
 from millstream_server.logs.columns.cells import IRREGULAR
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.columns.origins import (
+from millstream_server.logs.columns.table import Cells, FieldTable
+from millstream_server.logs.fields.bulk.origins import (
     RowOrigins,
     label_fields,
     line_fields,
     with_labels,
 )
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.columns.raw_lines import RawLines
-from millstream_server.logs.columns.table import Cells, FieldTable
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
-from millstream_server.logs.line.streams import JSON_PREFIX
-from millstream_server.logs.line.version import PARSER_VERSION
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.fields.streams import JSON_PREFIX
+from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names
 from millstream_server.sealing.columns.json_labels import RowLabels
 from millstream_server.sealing.columns.nanos import line_nanos, with_pushed_nanos

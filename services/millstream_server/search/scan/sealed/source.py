@@ -10,7 +10,7 @@ from itertools import groupby
 
 import numpy as np
 
-from millstream_server.logs.columns.origins import line_fields
+from millstream_server.logs.fields.bulk.origins import line_fields
 from millstream_server.search.derived_fields.fields import SIZE_FIELD
 from millstream_server.search.logql.columns.stored_labels import rows_needing_lines
 from millstream_server.search.scan.block_cache import BlockCache

@@ -2,12 +2,12 @@
 
 from random import Random
 
-from millstream_server.logs.columns.parsing.layers.logfmt import consist_of_pairs
-from millstream_server.logs.columns.parsing.layers.relaxed_patterns import for_whole_texts, relaxed
 from millstream_server.logs.columns.texts import Texts, matching, visible
-from millstream_server.logs.line.formats.pairs import WHOLE_LOGFMT
-from millstream_server.logs.line.formats.text import visible_text, without_colours
-from millstream_server.logs.line.layers import compiled_formats
+from millstream_server.logs.fields.bulk.layers.logfmt import consist_of_pairs
+from millstream_server.logs.fields.bulk.layers.relaxed_patterns import for_whole_texts, relaxed
+from millstream_server.logs.fields.layers import compiled_formats
+from millstream_server.logs.fields.pairs import WHOLE_LOGFMT
+from millstream_server.logs.formats.text import visible_text, without_colours
 from tests.fakes.odd_lines import SAMPLE_TEXTS
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from millstream_server.logs.entries import cut_lines
 from millstream_server.logs.entries.reader import ENTRY_BYTES_MAX, EntryReader
-from millstream_server.logs.line.split_lines import SPLIT_HEADER_BYTES, pieces_of
+from millstream_server.logs.fields.split_lines import SPLIT_HEADER_BYTES, pieces_of
 from tests.fakes.planted_secrets import FILLERS, SECRETS
 
 BEARER, _, _, QUOTED, *_ = SECRETS

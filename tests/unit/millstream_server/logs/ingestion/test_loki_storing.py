@@ -13,13 +13,13 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce.batch_building import batches_of_lines
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.validation import check_headers, check_payloads, parse_batches
+from millstream_server.logs.fields.streams import PushedStream
 from millstream_server.logs.ingestion import json_cursor, writer
 from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders
 from millstream_server.logs.ingestion.loki import pieces, protobuf_push, storing
 from millstream_server.logs.ingestion.loki.push import PushEntry
 from millstream_server.logs.ingestion.retries import RetryFilter
 from millstream_server.logs.ingestion.writer import LineSource, LineStore
-from millstream_server.logs.line.streams import PushedStream
 from millstream_server.runtime.rpc.callers import Caller
 from tests.cluster.loki_pushes import as_json, as_protobuf
 

@@ -6,15 +6,16 @@ import numpy as np
 import pytest
 from msgspec.structs import replace
 
-from millstream_server.logs.line.fields import LineField, ParsedLine
-from millstream_server.logs.line.formats.table import TEXT_FORMATS
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.formats.parsers.definition import compile_format
+from millstream_server.logs.formats.table import TEXT_FORMATS
 from millstream_server.logs.masking.candidates import _SEARCHED_ITEMS_MAX
 from millstream_server.logs.masking.columns import RecordColumns, mask_columns
 from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.replacements import replacement_of
 from millstream_server.logs.masking.rule import MaskRule, check_rule
-from millstream_server.logs.parsers.definition import compile_format
 from tests.masked_records import PlainRecord, columns_of, masked_lines, masked_records, records_of
 from tests.planted_secrets import unwrapped, wrapped
 
@@ -122,7 +123,11 @@ def test_every_field_of_every_text_format_can_be_masked():
     for sample in (sample for row in TEXT_FORMATS for sample in row.samples):
         for name, value in sample.fields.items():
             [line] = masked_lines(MaskRule("x", fields=(name,)), [sample.text])
-            texts = LineField(name).texts(ParsedLine("", None, line.encode(), ()))
+            texts = (
+                LineField(name)
+                .read(ParsedLine("", None, line.encode(), ()))
+                .texts(with_mentions=True)
+            )
             if value in texts and value in sample.text:
                 remaining.append((name, sample.text))
 

@@ -11,8 +11,8 @@ from msgspec.structs import astuple
 
 from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
 from millstream_server.logs.columns.cells import IRREGULAR
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
-from millstream_server.logs.line.streams import JSON_OBJECT_FIELD, json_field
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.fields.streams import JSON_OBJECT_FIELD, json_field
 from millstream_server.sealing.format.jobs import SealedPaths, SealedSource
 from millstream_server.sealing.index.reader import SearchIndex
 from millstream_server.sealing.parquet.derived import LABEL_SUMMARIES, read_summaries

@@ -9,8 +9,8 @@ import pytest
 
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.logs.columns.cells import IRREGULAR
-from millstream_server.logs.line import streams
-from millstream_server.logs.line.streams import PUSHED_FIELD, PushedStream, label_field
+from millstream_server.logs.fields import streams
+from millstream_server.logs.fields.streams import PUSHED_FIELD, PushedStream, label_field
 from millstream_server.sealing.columns.schema import STANDARD_FIELDS
 from millstream_server.sealing.columns.streams.counts import StreamCount, count_streams
 from millstream_server.sealing.format.jobs import VerifyJob

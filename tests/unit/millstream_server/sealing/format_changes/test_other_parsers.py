@@ -10,9 +10,10 @@ from msgspec.structs import astuple
 
 from millstream.v1.parser_service_pb2 import PARSER_SYNTAX_NGINX
 from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
-from millstream_server.logs.columns.cells import IRREGULAR, cell_of
-from millstream_server.logs.line.fields import LineField
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.columns.cells import IRREGULAR
+from millstream_server.logs.fields.cells import cell_of
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.sealing.format.jobs import SealedPaths, SealedSource
 from millstream_server.sealing.format.manifest import ParserRecord
 from millstream_server.sealing.format_changes.changes import TableChange
@@ -116,7 +117,7 @@ def test_columns_are_current_after_a_merge_of_files_with_different_parsers(seed)
             for cell, line in zip(
                 stored_cells(disk, merged, parsers, field.name), lines, strict=True
             ):
-                assert cell in (cell_of(field, line), IRREGULAR), (field.name, line.value)
+                assert cell in (cell_of(field.read(line)), IRREGULAR), (field.name, line.value)
 
 
 @pytest.mark.usefixtures("prompt_examinations")
@@ -141,7 +142,7 @@ def test_other_levels_of_statuses_in_the_table_change_the_parsers_of_access_line
     recording, compiled = modules_with(
         edited_table("alter codes"),
         "sealing.format_changes.recording",
-        "logs.line.parsers.compiled_rule",
+        "logs.fields.parsers.compiled_rule",
     )
     assert compiled.compiled_rule(edge).layer_of("web|502").rank == compiled.RANKS["debug"]
     record = ParserRecord(1, recording.current_recording(), parsers.encoded)

@@ -11,10 +11,11 @@ import pytest
 from msgspec import msgpack
 from msgspec.structs import astuple
 
-from millstream_server.logs.columns.cells import IRREGULAR, cell_of
-from millstream_server.logs.columns.parsing.layers.chains import LayerChains
-from millstream_server.logs.line import streams
-from millstream_server.logs.line.fields import LineField
+from millstream_server.logs.columns.cells import IRREGULAR
+from millstream_server.logs.fields import streams
+from millstream_server.logs.fields.bulk.layers.chains import LayerChains
+from millstream_server.logs.fields.cells import cell_of
+from millstream_server.logs.fields.line_field import LineField
 from millstream_server.sealing.format.jobs import SealedPaths, SealedSource, VerifyJob
 from millstream_server.sealing.format_changes import suspects
 from millstream_server.sealing.format_changes.recording import current_recording, recorded_table
@@ -95,7 +96,7 @@ def check_segment(disk, source, lines):
             found[frozenset((count.labels | {"topic": ""}).items())] += count.lines
         assert unknown or found == Counter(frozenset(each.items()) for each in labels)
         table = segment.fields([number], [*fields, LEVEL_LABEL])
-        expected = {name: [cell_of(LineField(name), line) for line in own] for name in fields}
+        expected = {name: [cell_of(LineField(name).read(line)) for line in own] for name in fields}
         expected[LEVEL_LABEL] = [each["detected_level"] for each in labels]
         for name, cells in expected.items():
             for stored, cell in zip(table.cells(name).at(np.arange(len(own))), cells, strict=True):

@@ -9,7 +9,7 @@ import pytest
 from msgspec import json, msgpack
 
 from millstream_server.logs.columns.texts import ZEROED
-from millstream_server.logs.line.formats.rows import Codes, JsonFormat, TextFormat
+from millstream_server.logs.formats.rows import Codes, JsonFormat, TextFormat
 from millstream_server.sealing.format_changes import recording, starts
 from millstream_server.sealing.format_changes.changes import (
     TableChange,
@@ -33,13 +33,13 @@ BROAD_EDITS = ("reorder aliases", "add an alias that a format implies")
 def results_with(table, lines):
     """Return what the line parser with a table derives from each line."""
     fields, cells, streams = modules_with(
-        table, "logs.line.fields", "logs.columns.cells", "logs.line.streams"
+        table, "logs.fields.line_field", "logs.columns.cells", "logs.fields.streams"
     )
     wanted = list(map(fields.LineField, (*FIELDS, "caller", "client")))
     results = []
     for value, headers in zip(*lines, strict=True):
         line = fields.ParsedLine("", None, value, headers)
-        found = [cells.cell_of(field, line) for field in wanted]
+        found = [cells.cell_of(field.read(line)) for field in wanted]
         nanos = streams.record_nanos(value, headers, TIME_MS)
         results.append(ascii((found, streams.stream_labels(line), nanos)))
     return results

@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from millstream_server.logs.line.formats.text import COLOUR
+from millstream_server.logs.formats.text import COLOUR
 from millstream_server.sealing.index import writer
 from millstream_server.sealing.index.layout import FORMAT_VERSION, NORMALIZATION_VERSION, Section
 from millstream_server.sealing.index.lookup import TextLookup

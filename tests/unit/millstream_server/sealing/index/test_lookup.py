@@ -7,8 +7,8 @@ from random import Random
 
 import pytest
 
-from millstream_server.logs.line.fields import ParsedLine
-from millstream_server.logs.line.formats.table import FORMATS
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.formats.table import FORMATS
 from millstream_server.sealing.index import bitmaps, windows
 from millstream_server.sealing.index.bitmaps import build_bitmap
 from millstream_server.sealing.index.lookup import TextLookup

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.search.derived_fields.fields import field_for
 from millstream_server.search.language.groups import labels_of
 from millstream_server.search.language.parser import extractions_in, parse_query

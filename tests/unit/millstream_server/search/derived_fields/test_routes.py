@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.search.derived_fields.fields import field_for
 from millstream_server.search.derived_fields.routes import routes_in
 
@@ -94,4 +94,6 @@ def test_versions_and_names_with_digits_are_kept():
 )
 def test_the_route_comes_from_the_usual_fields_or_the_message(line, route):
     text = line if isinstance(line, str) else json.dumps(line)
-    assert field_for("@route", ()).first_text(ParsedLine("logs", None, text.encode(), ())) == route
+    assert (
+        field_for("@route", ()).read(ParsedLine("logs", None, text.encode(), ())).main_text == route
+    )

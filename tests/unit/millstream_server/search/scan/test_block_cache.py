@@ -9,8 +9,8 @@ from random import Random
 import pytest
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.columns.parsing import parsed_lines
-from millstream_server.logs.line.parsers.parser_set import ParserSet
+from millstream_server.logs.fields.bulk import parsed_lines
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.search.results.counts import collector as count_collector
 from millstream_server.search.scan.batches import payload_layout

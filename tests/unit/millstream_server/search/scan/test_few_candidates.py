@@ -9,9 +9,10 @@ import pytest
 
 from millstream.record import parse_header
 from millstream_server.logs.columns.buffers import binary_array
-from millstream_server.logs.columns.parsing import parsed_lines
 from millstream_server.logs.columns.text_column import TextColumn
-from millstream_server.logs.line.fields import LineField, ParsedLine
+from millstream_server.logs.fields.bulk import parsed_lines
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.sealing.rows.decoding import decode_batch
 from millstream_server.sealing.rows.from_batches import rows_from
 from millstream_server.search.language.parser import parse_query
@@ -188,7 +189,13 @@ def test_no_line_with_a_dotted_field_is_ruled_out_by_its_spelling():
     for field in filter(has_spelled_path, map(LineField, sorted(names))):
         for row in np.flatnonzero(~may_have(field, values)):
             is_relevant = row >= 1500 or field.name.endswith((".b", ".c"))
-            assert not (is_relevant and (field.texts(lines[row]) or field.exists(lines[row])))
+            assert not (
+                is_relevant
+                and (
+                    field.read(lines[row]).texts(with_mentions=True)
+                    or field.read(lines[row]).exists(with_mentions=True)
+                )
+            )
 
 
 @pytest.mark.parametrize("wrap", [str, lambda text: json.dumps({"log": text + "\n"})])

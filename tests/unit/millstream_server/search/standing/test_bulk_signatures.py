@@ -3,7 +3,7 @@
 from collections import Counter
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.formats.table import FORMATS
+from millstream_server.logs.formats.table import FORMATS
 from millstream_server.search.results.standing import old_lines, query_count
 from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.batches.source import BatchSource

@@ -23,9 +23,9 @@ from millstream_server.cli.commands.logs.rendering.terminal_text import (
     words,
     wrapped,
 )
-from millstream_server.logs.line.fields import NESTED
-from millstream_server.logs.line.formats.text import visible_text
-from millstream_server.logs.line.streams import without_mark
+from millstream_server.logs.fields.members import NESTED
+from millstream_server.logs.fields.streams import without_mark
+from millstream_server.logs.formats.text import visible_text
 from millstream_server.runtime.text.control_characters import visible
 from millstream_server.runtime.text.time_formats import format_timestamp
 

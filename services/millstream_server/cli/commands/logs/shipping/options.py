@@ -11,8 +11,8 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.logs.entries.encodings import encoding_named
-from millstream_server.logs.line.split_lines import SPLIT_HEADER
-from millstream_server.logs.line.time_zones import zone_named
+from millstream_server.logs.fields.split_lines import SPLIT_HEADER
+from millstream_server.logs.formats.time_zones import zone_named
 
 _FIELD_NAME = re.compile(r"\w[\w./-]*")
 _NEXT_FIELD = re.compile(rf", *(?={_FIELD_NAME.pattern}=)")

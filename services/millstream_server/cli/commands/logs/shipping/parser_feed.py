@@ -17,9 +17,9 @@ import msgspec
 from millstream import Admin, MillstreamError, TimedOutError, UnavailableError, UnsupportedError
 from millstream_server.cli.commands.logs.shipping.options import ShipOptions
 from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.logs.line.parsers.compiled_rule import compiled_rule
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS, ParserSet
-from millstream_server.logs.line.parsers.rule import ParserRule
+from millstream_server.logs.fields.parsers.compiled_rule import compiled_rule
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.formats.parsers.rule import ParserRule
 from millstream_server.runtime.system.platform import sync_data
 
 _VERSION = 1

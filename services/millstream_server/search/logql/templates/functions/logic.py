@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from millstream_server.logs.line.fields import without_surrogates
+from millstream_server.logs.formats.text import without_surrogates
 from millstream_server.search.logql.templates.functions.values import Value, member_of, type_name
 
 _SURROGATE_ESCAPE = re.compile(r"\\u[dD][89a-fA-F]")

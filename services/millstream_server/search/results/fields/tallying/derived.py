@@ -5,8 +5,9 @@ from collections.abc import Collection
 
 import numpy as np
 
-from millstream_server.logs.columns.cells import IRREGULAR, as_readings, counted_cell
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
+from millstream_server.logs.columns.cells import IRREGULAR, as_readings
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.cells import counted_cell
 from millstream_server.search.derived_fields.fields import SIZE_FIELD, DerivedField
 from millstream_server.search.scan.filtering.derived_cells import table_of
 

@@ -13,11 +13,11 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import Objects, identical_to, lengths_of, objects_of
-from millstream_server.logs.columns.parsing.members.entries import ObjectEntries
-from millstream_server.logs.columns.parsing.members.flat import MISSING
 from millstream_server.logs.columns.table import Integers, group_rows
-from millstream_server.logs.line.fields import NESTED, Fields
-from millstream_server.logs.line.formats.json_object import RepeatedValues
+from millstream_server.logs.fields.bulk.members.entries import ObjectEntries
+from millstream_server.logs.fields.bulk.members.flat import MISSING
+from millstream_server.logs.fields.json_object import RepeatedValues
+from millstream_server.logs.fields.members import NESTED, Fields
 from millstream_server.search.results.fields.tallying.members import (
     KINDS,
     Member,

@@ -9,9 +9,9 @@ import pyarrow as pa
 from millstream_server.logs.columns.buffers import headers_of, listed, numbers_of, taken
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.lists import mask_of
-from millstream_server.logs.columns.parsing.members.entries import numbered
 from millstream_server.logs.columns.table import Integers, group_rows
-from millstream_server.logs.line.fields import STREAM_HEADER
+from millstream_server.logs.fields.bulk.members.entries import numbered
+from millstream_server.logs.formats.headers import STREAM_HEADER
 from millstream_server.search.results.fields.tallying.members import (
     HEADERS,
     MixedMembers,

@@ -14,12 +14,12 @@ import numpy as np
 from millstream_server.logs.columns.lists import Objects, integers_of, mask_of
 from millstream_server.logs.columns.text_column import accepted_texts
 from millstream_server.logs.columns.text_tests import NumberBound, TextTest
-from millstream_server.logs.line.core_fields import EXCEPTION
-from millstream_server.logs.line.fields import LineField
-from millstream_server.logs.line.formats.json_object import JsonNumber
-from millstream_server.logs.line.formats.table import ALIASES
-from millstream_server.logs.line.levels import LEVEL, usual_name
-from millstream_server.search.language.numbers import number_in
+from millstream_server.logs.fields.core_fields import EXCEPTION
+from millstream_server.logs.fields.json_object import JsonNumber
+from millstream_server.logs.fields.levels import LEVEL, usual_name
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.numbers import number_in
+from millstream_server.logs.formats.table import ALIASES
 from millstream_server.search.results.fields.tallying.members import Member, as_objects
 from millstream_server.search.results.fields.tallying.precedence import ShownValues
 from millstream_server.search.results.fields.tallying.records import DecodedRecords

@@ -13,9 +13,9 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import Objects, mask_of, objects_of
-from millstream_server.logs.columns.parsing.members.flat import MISSING
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.line.formats.json_object import JsonNumber, RepeatedValues
+from millstream_server.logs.fields.bulk.members.flat import MISSING
+from millstream_server.logs.fields.json_object import JsonNumber, RepeatedValues
 
 #: The class of every value. ``MixedMembers.kinds`` has indexes in this tuple.
 KINDS = (str, int, JsonNumber, bool, NoneType, dict, list, RepeatedValues, type(MISSING))

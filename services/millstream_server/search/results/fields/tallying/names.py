@@ -1,7 +1,7 @@
 """The names under which a listing shows fields."""
 
-from millstream_server.logs.line.fields import NESTED
-from millstream_server.logs.line.layers import MESSAGE
+from millstream_server.logs.fields.layers import MESSAGE
+from millstream_server.logs.fields.members import NESTED
 
 NAME_LENGTH_MAX = 200
 #: The members of these top-level objects are named without the object's key.

@@ -6,11 +6,11 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import Objects
-from millstream_server.logs.columns.parsing.layers.groups import LayerGroup
-from millstream_server.logs.columns.parsing.layers.logfmt import ExactPairs
-from millstream_server.logs.columns.parsing.members.pair_tokens import PairNames
-from millstream_server.logs.columns.parsing.members.pairs import TextPairs
 from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.fields.bulk.layers.groups import LayerGroup
+from millstream_server.logs.fields.bulk.layers.logfmt import ExactPairs
+from millstream_server.logs.fields.bulk.members.pair_tokens import PairNames
+from millstream_server.logs.fields.bulk.members.pairs import TextPairs
 from millstream_server.search.results.fields.tallying.flattening import FlatValues
 from millstream_server.search.results.fields.tallying.members import (
     PAIRS,

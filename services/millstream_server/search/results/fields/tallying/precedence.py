@@ -19,14 +19,17 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, Mask, as_readings
 from millstream_server.logs.columns.lists import identical_to, lengths_of, mask_of
-from millstream_server.logs.columns.parsing.members.entries import numbered
-from millstream_server.logs.columns.parsing.parsed_lines import has_cells
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.line.core_fields import EXCEPTION
-from millstream_server.logs.line.fields import HOST, SOURCE_HEADERS, ZERO_IDS, LineField
-from millstream_server.logs.line.formats.stack_traces import STACK_KEY
-from millstream_server.logs.line.layers import MESSAGE
-from millstream_server.logs.line.levels import LEVEL, LEVELS, line_rank, rank_of
+from millstream_server.logs.fields.bulk.members.entries import numbered
+from millstream_server.logs.fields.bulk.parsed_lines import has_cells
+from millstream_server.logs.fields.core_fields import EXCEPTION
+from millstream_server.logs.fields.layers import MESSAGE
+from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.line_field import HOST, LineField
+from millstream_server.logs.fields.places import ZERO_IDS
+from millstream_server.logs.formats.headers import SOURCE_HEADERS
+from millstream_server.logs.formats.level_names import LEVELS, rank_of
+from millstream_server.logs.formats.stack_traces import STACK_KEY
 from millstream_server.search.language.values import digest
 from millstream_server.search.results.fields.tallying.headers import PREFIXED_HEADERS
 from millstream_server.search.results.fields.tallying.members import (
@@ -172,12 +175,14 @@ class ShownValues:
     def _ask(self, row: int) -> list[str]:
         field = self._field
         line = self._records.line(row)
-        rank = line_rank(line, field)[0] if field.is_level else None
-        texts = field.shown_texts(line) if rank is None else [LEVELS[rank][0].upper()]
+        rank = field.read(line).rank if field.is_level else None
+        texts = field.read(line).own_texts if rank is None else [LEVELS[rank][0].upper()]
         if len(texts) > 1:
             texts = list({digest(text): text for text in texts}.values())
         is_doubtful = {"null", ZERO_IDS.get(field.name)}.issuperset(texts)
-        self.exists[row] = bool(texts) and (not is_doubtful or field.exists(line))
+        self.exists[row] = bool(texts) and (
+            not is_doubtful or field.read(line).exists(with_mentions=True)
+        )
         return texts
 
 

@@ -16,17 +16,13 @@ from millstream_server.logs.columns.lists import (
     lengths_of,
     mask_of,
 )
-from millstream_server.logs.columns.parsing.layers.chains import LayerChains
-from millstream_server.logs.columns.parsing.layers.groups import LayerGroup
-from millstream_server.logs.columns.parsing.members.entries import numbered
-from millstream_server.logs.columns.parsing.members.json_objects import JsonObjects
-from millstream_server.logs.columns.signatures.unusual_messages import are_unusual
 from millstream_server.logs.columns.table import Cells, Integers
 from millstream_server.logs.columns.texts import visible_texts
-from millstream_server.logs.line.fields import Fields, ParsedLine
-from millstream_server.logs.line.formats.rows import Format, JsonFormat
-from millstream_server.logs.line.formats.stack_traces import stack_trace_in
-from millstream_server.logs.line.layers import (
+from millstream_server.logs.fields.bulk.layers.chains import LayerChains
+from millstream_server.logs.fields.bulk.layers.groups import LayerGroup
+from millstream_server.logs.fields.bulk.members.entries import numbered
+from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
+from millstream_server.logs.fields.layers import (
     JSON,
     KEYED_ROWS,
     LOGFMT,
@@ -34,6 +30,11 @@ from millstream_server.logs.line.layers import (
     MESSAGE_KEYS,
     object_layer,
 )
+from millstream_server.logs.fields.members import Fields
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.formats.rows import Format, JsonFormat
+from millstream_server.logs.formats.stack_traces import stack_trace_in
+from millstream_server.logs.patterns.bulk.unusual_messages import are_unusual
 from millstream_server.search.results.fields.tallying.flattening import FlatValues
 from millstream_server.search.results.fields.tallying.headers import header_members
 from millstream_server.search.results.fields.tallying.members import (

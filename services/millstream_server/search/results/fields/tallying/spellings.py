@@ -6,7 +6,7 @@ from collections.abc import Sequence
 import numpy as np
 
 from millstream_server.logs.columns.lists import containing
-from millstream_server.logs.line.folding import fold
+from millstream_server.logs.formats.folding import fold
 from millstream_server.search.results.fields.tallying.members import as_objects
 from millstream_server.search.results.fields.tallying.pruning import identity
 

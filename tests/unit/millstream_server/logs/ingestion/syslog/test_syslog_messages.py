@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
+from millstream_server.logs.formats.table import FORMATS
 from millstream_server.logs.ingestion.syslog.messages import convert, convert_all
-from millstream_server.logs.line.formats.table import FORMATS
 
 ARRIVAL_MS = int(datetime(2026, 1, 1, 0, 0, 10, tzinfo=UTC).timestamp() * 1000)
 WEST = timezone(timedelta(hours=-5))

@@ -11,9 +11,10 @@ import pytest
 from millstream.v1.search_fields_pb2 import ListFieldsRequest
 from millstream.v1.search_service_pb2 import SearchResponse
 from millstream_metadata.metadata_version import LATEST_VERSION
-from millstream_server.logs.line.fields import LineField, ParsedLine
-from millstream_server.logs.line.formats.table import FORMATS
-from millstream_server.logs.line.parsers.parser_set import NO_PARSERS
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS
+from millstream_server.logs.formats.table import FORMATS
 from millstream_server.search.language.groups import labels_of
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.language.values import digest
@@ -81,7 +82,7 @@ async def check_against_the_parser(values, headers=None, parsers=NO_PARSERS):
             digest(label)
             for line in lines
             for label in labels_of(named, line)
-            if label or named.shown_texts(line)
+            if label or named.read(line).own_texts
         )
         assert {digest(text): count for text, count in counts(field).items()} == expected, field
         for value in field.values[:2]:

@@ -9,7 +9,8 @@ from millstream.v1 import search_patterns_pb2 as pb
 from millstream.v1.search_service_pb2 import ListPatternsResponse
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.partition_search_service_pb2 import SearchSpanRequest
-from millstream_server.logs.line.fields import LineField, ParsedLine
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.patterns.signatures import example_of, signature_of
 from millstream_server.search.results import portions
 from millstream_server.search.results.patterns import collector
@@ -144,7 +145,7 @@ async def test_examples_show_the_message_the_status_and_the_service_of_their_lin
         parsed = ParsedLine("", None, values[example.offset], headers[example.offset])
         assert signature_of(parsed) == (count.level, count.text)
         assert example.text == example_of(parsed)
-        assert example.service == (LineField("service").first_text(parsed) or "")
+        assert example.service == (LineField("service").read(parsed).main_text or "")
 
 
 @pytest.mark.parametrize("backwards", [False, True])

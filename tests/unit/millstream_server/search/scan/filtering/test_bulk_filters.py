@@ -9,8 +9,9 @@ import pytest
 
 from millstream_server.logs.columns.buffers import binary_array
 from millstream_server.logs.columns.table import Cells, FieldTable
-from millstream_server.logs.line.fields import LineField, ParsedLine
-from millstream_server.logs.line.streams import PushedStream
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.streams import PushedStream
 from millstream_server.logs.patterns.signatures import signature_of
 from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.language.parser import parse_query
@@ -126,7 +127,7 @@ def awkward_query(random, records):
     text = random.choice([*line.texts(), "x"])
     word = random.choice([*re.findall(r"\w+|\W\w+\W", text), "502"])
     field = random.choice(FIELDS)
-    value = random.choice([*LineField(field).texts(line), "x"])
+    value = random.choice([*LineField(field).read(line).texts(with_mentions=True), "x"])
     return random.choice(
         [
             random.choice(WORDS),
@@ -214,12 +215,12 @@ def test_no_usual_line_is_left_open(wrapper):
     ["timed", "NOT word=<502>", "service=shop", r'message~"\d{4} \d{4}"', "level=error absent"],
 )
 def test_lines_are_not_parsed_if_their_bytes_decide(query, monkeypatch):
-    monkeypatch.delattr("millstream_server.logs.columns.parsing.parsed_lines.LayerChains")
+    monkeypatch.delattr("millstream_server.logs.fields.bulk.parsed_lines.LayerChains")
     assert not check(parse_query(query), usual_records(None), [None] * 150, query)
 
 
 def test_stored_cells_replace_parsing(monkeypatch):
-    monkeypatch.delattr("millstream_server.logs.columns.parsing.parsed_lines.LayerChains")
+    monkeypatch.delattr("millstream_server.logs.fields.bulk.parsed_lines.LayerChains")
     lines = Records([b"n=1 paid", b"n=2 paid", b"n=2 lost"] * 20).parsed()
     stored = FieldTable(60, {"n": Cells.of(["1", "2", "2"] * 20)})
     term = parse_query("n>1 paid")

@@ -19,7 +19,7 @@ from millstream_server.cli.commands.logs.shipping.options import ShipOptions
 from millstream_server.logs.entries.containers import Headers
 from millstream_server.logs.entries.reader import TextEntry
 from millstream_server.logs.entries.source_parsers import WITHOUT_PARSERS
-from millstream_server.logs.line.parsers.parser_set import ParserSet
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
 
 
 class EntrySink(Protocol):

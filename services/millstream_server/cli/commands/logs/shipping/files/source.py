@@ -35,7 +35,7 @@ from millstream_server.logs.entries.containers import headers_bytes
 from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of
 from millstream_server.logs.entries.reader import QUIET_S, EntryReader, TextEntry
 from millstream_server.logs.entries.source_parsers import ParserSource
-from millstream_server.logs.line.split_lines import new_split_id
+from millstream_server.logs.fields.split_lines import new_split_id
 
 _READ_BYTES = 256 * 1024
 # The time for a portion depends on its lines, and files are not discovered during that time.

@@ -14,7 +14,7 @@ from millstream._admin.parsers.messages import parser_message
 from millstream_server.cli.commands.logs.shipping import parser_feed
 from millstream_server.cli.commands.logs.shipping.options import ShipOptions
 from millstream_server.cluster.topic_parsers import encode_rule
-from millstream_server.logs.parsers.definition import rule_of
+from millstream_server.logs.formats.parsers.definition import rule_of
 from tests.waiting import LIMIT_S, wait_until
 
 _BILLING = Parser(

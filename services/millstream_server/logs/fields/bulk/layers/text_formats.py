@@ -1,0 +1,175 @@
+"""Recognizes the text formats of many texts, as ``text_layer`` does for one.
+
+The starts of the texts rule out most formats. The others are tried in the order of the table, each
+on all texts that may have it. A line of nginx thus costs one match in Python's engine, whose groups
+become columns when they are needed.
+"""
+
+import re
+from collections.abc import Iterator, Sequence, Set
+from functools import cache, partial
+from itertools import compress, repeat
+from operator import attrgetter, getitem, itemgetter
+
+import numpy as np
+import stringzilla
+
+from millstream_server.logs.columns.buffers import taken
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import Objects, identical_to, mask_of, objects_of
+from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.columns.texts import Texts, matching
+from millstream_server.logs.fields.bulk.layers.groups import LayerGroup, groups_of
+from millstream_server.logs.fields.bulk.layers.relaxed_patterns import (
+    for_whole_texts,
+    relaxed,
+    required_literal,
+)
+from millstream_server.logs.fields.bulk.layers.text_starts import TextStarts
+from millstream_server.logs.fields.bulk.members.flat import MISSING
+from millstream_server.logs.fields.layers import (
+    ABSENT_VALUES,
+    MESSAGE,
+    PARSED_GROUPS,
+    CompiledFormat,
+    compiled_formats,
+    rank_of_code,
+    text_layer,
+)
+from millstream_server.logs.formats.rows import TextFormat
+from millstream_server.logs.formats.table.shared import QUOTED
+
+# Grouping the starts takes longer than trying all formats on fewer texts in Python's engine.
+_RE2_TEXTS_MIN = 12
+# Arrow compiles a pattern for each call, which only this many times more texts repay.
+_COMPILING_FACTOR = 32
+_SAMPLE_TEXTS = 16
+# Python's engine passes all but one character many times faster than all but two. The next quote
+# closes the text unless a backslash precedes it.
+_TUNED_QUOTED = rf'(?>[^"]*+(?<!\\)|{QUOTED})'
+_TEXT = attrgetter("string")
+_AS_MISSING = dict.fromkeys(ABSENT_VALUES, MISSING)
+
+
+def text_groups(rows: Integers, texts: Texts, is_wanted: Mask) -> Iterator[LayerGroup]:
+    """Yield the layers of the wanted texts that have a text format. ``rows`` has their rows."""
+    starts = TextStarts(texts) if is_wanted.sum() >= _RE2_TEXTS_MIN else None
+    is_remaining = is_wanted.copy()
+    formats = compiled_formats(only_wrappers=False)
+    for number in starts.format_numbers() if starts else range(len(formats)):
+        compiled = formats[number]
+        indexes: Integers = np.flatnonzero(
+            is_remaining & starts.may_have(number) if starts else is_remaining
+        )
+        if not len(indexes):
+            continue
+        indexes = _without_hopeless(compiled.pattern, texts, indexes)
+        results = list(map(_tuned(compiled.pattern).match, texts.take(indexes).items))
+        indexes = indexes[mask_of(results)]
+        if len(indexes):
+            is_remaining[indexes] = False
+            yield from _groups(compiled, rows[indexes], list(filter(None, results)))
+
+
+@cache
+def _tuned(pattern: re.Pattern[str]) -> re.Pattern[str]:
+    """Return a faster pattern with the same matches. The table itself keeps its spelling, because
+    sealed files record it, and a change would make their lines suspects."""
+    if QUOTED not in pattern.pattern:
+        return pattern
+    return re.compile(pattern.pattern.replace(QUOTED, _TUNED_QUOTED), pattern.flags)
+
+
+def _without_hopeless(pattern: re.Pattern[str], texts: Texts, indexes: Integers) -> Integers:
+    """If a pattern rejects most of a sample, let RE2 reject the other texts, which is faster."""
+    if len(indexes) < _COMPILING_FACTOR * _RE2_TEXTS_MIN:
+        return indexes
+    sample = texts.take(indexes[:: 1 + len(indexes) // _SAMPLE_TEXTS]).items
+    if 2 * mask_of(map(pattern.match, sample)).sum() > len(sample):
+        return indexes
+    # RE2 must read a long first word to its end, such as an object that a Java program prints.
+    if stringzilla.find(texts.codes.data, required_literal(pattern)) < 0:
+        return indexes[:0]
+    return indexes[matching(taken(texts.array, indexes), for_whole_texts(relaxed(pattern)))]
+
+
+def _groups(
+    compiled: CompiledFormat, rows: Integers, matches: list[re.Match[str]]
+) -> Iterator[LayerGroup]:
+    members = _MatchedGroups(compiled, matches)
+    inner = members.named(MESSAGE)
+    if inner is None:
+        inner = _rests(matches)
+    else:
+        has_no_message = identical_to(inner, MISSING)
+        inner[has_no_message] = _rests(list(compress(matches, has_no_message.tolist())))
+    group = LayerGroup(
+        compiled.format,
+        rows,
+        members,
+        np.arange(len(rows)),
+        inner,
+        _ranks(compiled.format, matches),
+    )
+    needs_parser = np.zeros(len(rows), bool)
+    for name in filter(compiled.pattern.groupindex.__contains__, PARSED_GROUPS):
+        needs_parser |= mask_of(map(itemgetter(name), matches))
+    if not needs_parser.any():
+        yield group
+        return
+    if not needs_parser.all():
+        yield group.only(~needs_parser)
+    parse = partial(text_layer, only_wrappers=False)
+    texts = map(_TEXT, compress(matches, needs_parser.tolist()))
+    yield from groups_of(rows[needs_parser], list(map(parse, texts)))
+
+
+def _rests(matches: Sequence[re.Match[str]]) -> Objects:
+    """Return the text after each match."""
+    ends = map(slice, map(re.Match.end, matches), repeat(None))
+    return objects_of(map(getitem, map(_TEXT, matches), ends), len(matches))
+
+
+def _ranks(row: TextFormat, matches: Sequence[re.Match[str]]) -> Objects | None:
+    if row.codes is None:
+        return None
+    codes = list(map(itemgetter(matches[0].re.groupindex[row.codes.group]), matches))
+    ranks = {code: rank_of_code(row.name, code) for code in set(codes)}
+    known = {code: rank for code, rank in ranks.items() if rank is not None}
+    return objects_of(map(known.get, codes, repeat(MISSING)), len(codes))
+
+
+class _MatchedGroups:
+    """The fields in the matches of one format."""
+
+    def __init__(self, compiled: CompiledFormat, matches: Sequence[re.Match[str]]) -> None:
+        self._compiled = compiled
+        self._matches = matches
+        self._keys = {name for _, name in compiled.groups} - {MESSAGE}
+        if compiled.format.decoded:
+            self._keys.add(compiled.format.decoded.name)
+
+    @property
+    def keys(self) -> Set[str]:
+        return self._keys
+
+    def values(self, key: str) -> Sequence[object]:
+        decoded = self._compiled.format.decoded
+        if decoded and key == decoded.name:
+            codes = map(itemgetter(decoded.group), self._matches)
+            return list(map(decoded.values.get, codes, repeat(MISSING)))
+        values = self.named(key)
+        assert values is not None
+        return values.tolist()  # type: ignore[no-any-return]
+
+    def named(self, name: str) -> Objects | None:
+        """Return the last group with a name that has a value, if the pattern has such groups."""
+        values = None
+        for group in (group for group, own_name in self._compiled.groups if own_name == name):
+            number = self._compiled.pattern.groupindex[group]
+            texts = list(map(itemgetter(number), self._matches))
+            if values is not None and not any(texts):
+                continue
+            own = objects_of(map(_AS_MISSING.get, texts, texts), len(texts))
+            values = own if values is None else np.where(identical_to(own, MISSING), values, own)
+        return values

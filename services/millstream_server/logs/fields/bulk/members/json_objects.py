@@ -1,0 +1,67 @@
+"""Reads the same members from many objects, without running Python code for each object."""
+
+from collections.abc import Sequence
+from functools import cached_property
+from itertools import repeat
+from typing import Any
+
+import numpy as np
+
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import mask_of, objects_of
+from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.fields.bulk.members.flat import MISSING
+from millstream_server.logs.fields.json_object import RepeatedValues
+from millstream_server.logs.fields.members import Fields
+
+_NO_FIELDS: Fields = {}
+
+
+class JsonObjects:
+    """One object from each of some lines."""
+
+    def __init__(self, objects: Sequence[Fields]) -> None:
+        self.objects = objects
+        self._members: dict[str, list[Any]] = {}
+        self._types: dict[str, set[type]] = {}
+        self._inner: dict[str, JsonObjects] = {}
+
+    @cached_property
+    def keys(self) -> set[str]:
+        """The keys that the objects may have."""
+        return set().union(*self.objects)
+
+    def values(self, key: str) -> list[Any]:
+        """Return one member of each object, or ``MISSING``."""
+        if key not in self._members:
+            self._members[key] = list(map(dict.get, self.objects, repeat(key), repeat(MISSING)))
+        return self._members[key]
+
+    def inner(self, key: str) -> "JsonObjects | None":
+        """Return the objects under a key, with an empty one for any other member. Returns None if
+        there is no such object."""
+        if key not in self._inner and dict in self._types_of(key):
+            inner = objects_of(self.values(key), len(self.objects))
+            inner[~self._having_type(key, {dict})] = _NO_FIELDS
+            self._inner[key] = JsonObjects(inner.tolist())
+        return self._inner.get(key)
+
+    def lists(self, key: str) -> tuple[Integers, list[Any]]:
+        """Return the indexes of the objects with an array or a repeated key, and those lists."""
+        indexes = np.flatnonzero(self._having_type(key, {list, RepeatedValues}))
+        values = self.values(key)
+        return indexes, [values[index] for index in indexes.tolist()]
+
+    def containers(self, key: str) -> Mask:
+        """Return the objects in which a member is an object or an array."""
+        return self._having_type(key, {dict, list, RepeatedValues})
+
+    def _having_type(self, key: str, types: set[type]) -> Mask:
+        if types.isdisjoint(self._types_of(key)):
+            return np.zeros(len(self.objects), bool)
+        return mask_of(map(types.__contains__, map(type, self.values(key))))
+
+    def _types_of(self, key: str) -> set[type]:
+        if key not in self._types:
+            self._types[key] = set(map(type, self.values(key)))
+        return self._types[key]

@@ -1,0 +1,199 @@
+"""Finds the results of ``parse_pairs`` for one name in many texts.
+
+A token gives one pair, or several *pieces*. For example, ``(a=1,b=2)`` has the pieces ``a=1`` and
+``b=2)``, which give the pairs a=1 and b=2, and the whole token gives the untrimmed ``1,b=2)``.
+The parser reads the texts in which the name is escaped, within a quoted value, or perhaps in JSON.
+"""
+
+from collections.abc import Iterator, Sequence, Set
+from functools import cached_property
+from itertools import repeat
+
+import numpy as np
+
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import (
+    Objects,
+    containing,
+    lengths_of,
+    objects_of,
+)
+from millstream_server.logs.columns.table import Integers, occurrence_numbers
+from millstream_server.logs.columns.texts import CharacterClass, Texts, matching
+from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
+from millstream_server.logs.fields.bulk.members.lookup import MemberColumn, columns_named
+from millstream_server.logs.fields.bulk.members.pair_tokens import PairNames, PairTokens
+from millstream_server.logs.fields.pairs import (
+    OPENING_BRACKETS,
+    PAIR_SEPARATOR,
+    PUNCTUATION,
+    PUNCTUATION_MAX,
+    parse_pairs,
+    trimmed,
+)
+from millstream_server.logs.fields.places import PAIR_SOURCES, Position, Source
+
+_SEPARATOR = CharacterClass(PAIR_SEPARATOR)
+_URL_SIGN = CharacterClass("[?&]")
+_JSON_START = '{"'
+_PAIR_SIGNS = ("=", _JSON_START)
+# An escape may spell a name, or an equals sign.
+_UNICODE_ESCAPE = "\\u"
+
+
+class TextPairs:
+    """The named values in some texts."""
+
+    def __init__(self, rows: Integers, texts: Sequence[str]) -> None:
+        """``rows`` has the row of each text."""
+        candidates = np.flatnonzero(containing(texts, _PAIR_SIGNS))
+        #: The row of each text that may have pairs. The indexes of texts refer to this array.
+        self.rows = rows[candidates]
+        self._texts = Texts(texts).take(candidates)
+        self.pair_names = PairNames(self._texts)
+
+    @property
+    def names(self) -> Set[str]:
+        """The names that the texts spell before an equals sign."""
+        return self.pair_names.names
+
+    def columns_named(self, name: str) -> Iterator[tuple[Source, MemberColumn]]:
+        """Yield all values with a name. Their owners are indexes in ``rows``."""
+        if not len(self.rows):
+            return
+        unsure, parsed = self.unsure
+        yield from _parsed_columns(name, unsure, parsed)
+        if name not in self.names:
+            return
+        signs = self.pair_names.signs_of(name)
+        is_decided = np.ones(len(self.rows), bool)
+        is_decided[unsure] = False
+        others = np.unique(self.pair_names.rows[signs[self.pieces.is_unsure[signs]]])
+        others = others[is_decided[others]]
+        yield from _parsed_columns(name, others, self.parsed(others))
+        is_decided[others] = False
+        for source, own, values in self._values_at(signs[is_decided[self.pair_names.rows[signs]]]):
+            owners = self.pair_names.rows[own]
+            is_first = occurrence_numbers(owners) == 0
+            for position, chosen in ((Position.FIRST, is_first), (Position.REPEATED, ~is_first)):
+                if chosen.any():
+                    yield source, MemberColumn((name,), position, owners[chosen], values[chosen])
+
+    def _values_at(self, signs: Integers) -> Iterator[tuple[Source, Integers, Objects]]:
+        """Yield the values after some signs, with their signs."""
+        tokens = self.tokens
+        pieces = self.pieces
+        signs = signs[pieces.is_piece[signs]]
+        values = self.piece_values(signs)
+        in_url = pieces.in_url[signs]
+        yield Source.PAIR, signs[~in_url], values[~in_url]
+        yield Source.PARAMETER, signs[in_url], values[in_url]
+        # A token is also read as it was written, if that differs from its first value.
+        starts = tokens.starts[signs]
+        is_shortened = starts + lengths_of(values.tolist()) < tokens.ends[signs]
+        has_quotes = tokens.is_single_quoted[signs] & (starts < tokens.ends[signs])
+        whole = signs[tokens.is_token[signs] & (is_shortened | has_quotes)]
+        quotes = tokens.is_single_quoted[whole]
+        written = self._texts.slices(tokens.starts[whole] - quotes, tokens.ends[whole] + quotes)
+        yield Source.UNTRIMMED, whole, objects_of(written, len(whole))
+
+    def piece_values(self, signs: Integers) -> Objects:
+        """Return the value after each of some signs that begin a piece."""
+        is_quoted = self.tokens.is_quoted[self.tokens.owners[signs]]
+        starts = self.pair_names.signs[signs] + 1 + is_quoted
+        values = objects_of(self._texts.slices(starts, self.pieces.ends[signs]), len(signs))
+        values[~is_quoted] = _trimmed_values(values[~is_quoted].tolist())
+        return values
+
+    @cached_property
+    def tokens(self) -> PairTokens:
+        """The values after the equals signs."""
+        return PairTokens(self.pair_names)
+
+    @cached_property
+    def pieces(self) -> "TokenPieces":
+        """The pieces of the tokens."""
+        return TokenPieces(self.pair_names, self.tokens)
+
+    @cached_property
+    def unsure(self) -> tuple[Integers, list[JsonObjects]]:
+        """The indexes of the texts that the parser must read for every name, and its results."""
+        is_unsure = self._texts.containing((_JSON_START, _UNICODE_ESCAPE))
+        if self._texts.containing("\\").any():
+            # Resolving an escape can change the name of a pair within a quoted value.
+            tokens = self.tokens
+            is_escaped = tokens.is_token & tokens.is_double_quoted & tokens.containing("\\")
+            is_unsure[self.pair_names.rows[is_escaped & tokens.containing("=")]] = True
+            is_unsure |= tokens.is_unsure_row
+        indexes = np.flatnonzero(is_unsure)
+        return indexes, self.parsed(indexes)
+
+    def parsed(self, indexes: Integers) -> list[JsonObjects]:
+        """Return each member of ``PairReadings`` for some texts."""
+        results = map(parse_pairs, self._texts.take(indexes).items)
+        return list(map(JsonObjects, zip(*results, strict=True)))
+
+
+class TokenPieces:
+    """Divides tokens such as ``a=1,b=2``. Each array has an element for each equals sign."""
+
+    def __init__(self, names: PairNames, tokens: PairTokens) -> None:
+        codes = names.texts.codes
+        owners = tokens.owners
+        before_names = codes[names.name_starts - 1]
+        is_inner = ~tokens.is_token & tokens.is_token[owners] & (names.signs < tokens.ends[owners])
+        follows_separator = is_inner & names.has_name & _SEPARATOR.of(before_names)
+        is_bare = tokens.is_token & ~tokens.is_quoted
+        # The first inner sign must begin a piece, and a URL stays whole.
+        is_divided = is_bare & np.append(follows_separator[1:], False) & ~tokens.containing("?")
+        is_later_piece = follows_separator & is_divided[owners]
+        self.is_piece: Mask = tokens.is_token | is_later_piece
+        #: The end of each piece's value.
+        self.ends = tokens.ends[owners]
+        pieces = np.flatnonzero(self.is_piece)
+        is_continued = is_later_piece[pieces[1:]]
+        self.ends[pieces[:-1][is_continued]] = names.name_starts[pieces[1:][is_continued]] - 1
+        self.in_url: Mask = _URL_SIGN.of(before_names)[owners]
+        #: The signs whose value only the parser can determine.
+        self.is_unsure: Mask = is_inner & tokens.is_quoted[owners]
+        self.is_unsure |= tokens.is_token & tokens.is_double_quoted & tokens.containing("\\")
+        self.is_unsure |= tokens.is_unsure_row[names.rows]
+
+
+def may_name(texts: Sequence[str], names: Sequence[str]) -> Mask:
+    """Return the texts whose pairs or readings may have one of the names. Such a text has an
+    escape, the name before an equals sign, or a JSON key that begins with its first part."""
+    whole_names = "|".join(map(_literal_regex, names))
+    first_parts = "|".join(_literal_regex(name.partition(".")[0]) for name in names)
+    pattern = rf'\\|(?:^|[^\w.-])(?:{whole_names})=|"(?:{first_parts})[".]'
+    found = containing(texts, _PAIR_SIGNS)
+    if found.any():
+        found[found] = matching(Texts(texts).take(np.flatnonzero(found)).array, pattern)
+    return found
+
+
+def _literal_regex(text: str) -> str:
+    """Return the RE2 pattern that finds a text in ``Texts.array``."""
+    return "".join(rf"\x{code:02x}" for code in Texts([text]).codes[:-1].tolist())
+
+
+def _parsed_columns(
+    name: str, indexes: Integers, parsed: Sequence[JsonObjects]
+) -> Iterator[tuple[Source, MemberColumn]]:
+    for source, objects in zip(PAIR_SOURCES, parsed, strict=False):
+        for column in columns_named(name, objects):
+            yield source, column._replace(owners=indexes[column.owners])
+
+
+def _trimmed_values(values: list[str]) -> Objects:
+    """Return ``trimmed`` for each value. Most values simply lose their final punctuation."""
+    stripped = list(map(str.rstrip, values, repeat(PUNCTUATION)))
+    results = objects_of(stripped, len(values))
+    kept = lengths_of(stripped)
+    removed = lengths_of(values) - kept
+    changed = np.flatnonzero(removed)
+    is_unusual = (kept[changed] == 0) | (removed[changed] > PUNCTUATION_MAX)
+    is_unusual |= containing(results[changed].tolist(), OPENING_BRACKETS.values())
+    unusual = changed[is_unusual].tolist()
+    results[unusual] = objects_of(map(trimmed, map(values.__getitem__, unusual)), len(unusual))
+    return results

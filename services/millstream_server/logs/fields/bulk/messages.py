@@ -1,0 +1,75 @@
+"""The texts within the layers of many lines, and the stack traces in them."""
+
+from functools import cached_property
+from typing import NamedTuple
+
+import numpy as np
+
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import (
+    Objects,
+    containing,
+    identical_to,
+    mask_of,
+    objects_of,
+)
+from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.columns.texts import visible_texts
+from millstream_server.logs.fields.bulk.layers.chains import LayerChains
+from millstream_server.logs.fields.bulk.layers.groups import is_json
+from millstream_server.logs.fields.layers import JSON
+from millstream_server.logs.formats.stack_traces import stack_trace_in
+
+
+class RowTexts(NamedTuple):
+    """At most one text for each of some rows."""
+
+    rows: Integers
+    texts: Objects
+
+    def only(self, is_kept: Mask) -> "RowTexts":
+        """Return some of the texts."""
+        return RowTexts(self.rows[is_kept], self.texts[is_kept])
+
+
+class LineMessages:
+    """``ParsedLine.messages`` of each line, and the stack traces in them."""
+
+    def __init__(self, layers: LayerChains, free_texts: Objects) -> None:
+        self._free_texts = free_texts
+        is_text = ~layers.is_unsure
+        self._has_own_fields = np.zeros(len(free_texts), bool)
+        for group in filter(is_json, layers.depths[0] if layers.depths else ()):
+            is_text[group.rows] = False
+            self._has_own_fields[group.rows] = group.format is JSON
+        #: The texts within no layer, within one layer, and so on.
+        self.depths = [RowTexts(np.flatnonzero(is_text), layers.texts[is_text])]
+        for groups in layers.depths:
+            rows = np.concatenate([group.rows for group in groups])
+            inner = RowTexts(rows, np.concatenate([group.inner for group in groups]))
+            inner = inner.only(~identical_to(inner.texts, None))
+            self.depths.append(RowTexts(inner.rows, visible_texts(inner.texts)[0]))
+
+    @cached_property
+    def innermost(self) -> RowTexts:
+        """The first of ``messages``, for the lines that have any."""
+        texts: Objects = np.full(len(self._free_texts), None, object)
+        for place in self.depths:
+            texts[place.rows] = place.texts
+        return RowTexts(np.arange(len(texts)), texts).only(~identical_to(texts, None))
+
+    @cached_property
+    def traces(self) -> RowTexts:
+        """The stack trace in the innermost message."""
+        rows, texts = self.innermost.only(containing(self.innermost.texts.tolist(), "\n"))
+        traces = RowTexts(rows, objects_of(map(stack_trace_in, texts), len(rows)))
+        return traces.only(mask_of(traces.texts))
+
+    @cached_property
+    def before_traces(self) -> RowTexts:
+        """The first part of ``message_and_trace``."""
+        rows, traces = self.traces
+        wholes = self.innermost.texts[self.innermost.rows.searchsorted(rows)]
+        parts = objects_of(map(str.rstrip, map(str.removesuffix, wholes, traces)), len(rows))
+        is_divided = containing(self._free_texts[rows].tolist(), "\n")
+        return RowTexts(rows, parts).only(is_divided & mask_of(parts) & ~self._has_own_fields[rows])

@@ -1,0 +1,154 @@
+"""Lists the occurrences of a field in many lines, as ``fields.occurrences`` does for one."""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import repeat
+
+import numpy as np
+
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.lists import Objects, identical_to, mask_of, objects_of
+from millstream_server.logs.columns.table import Integers, group_rows
+from millstream_server.logs.fields.bulk.layers.groups import LayerGroup
+from millstream_server.logs.fields.bulk.members.entries import numbered
+from millstream_server.logs.fields.bulk.members.pairs import TextPairs
+from millstream_server.logs.fields.bulk.table import LineShapes, PlacedValues
+from millstream_server.logs.fields.layer_levels import (
+    CODED_LEVELS,
+    DEFAULT_LEVEL_KEYS,
+    LEVEL_NAME,
+    layer_level,
+)
+from millstream_server.logs.fields.names import FieldName
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.places import (
+    LayerTraits,
+    LineShape,
+    Occurrence,
+    Place,
+    Position,
+    Source,
+    traits_of,
+)
+
+
+def shapes_of(depths: Sequence[Sequence[LayerGroup]], starts_with_pair: Mask) -> LineShapes:
+    """Return the shapes of lines, given their layers at each depth."""
+    traits: dict[LayerTraits, int] = {}
+    numbers = np.full((len(depths), len(starts_with_pair)), -1)
+    for depth, groups in enumerate(depths):
+        for group in groups:
+            numbers[depth, group.rows] = traits.setdefault(traits_of(group.format), len(traits))
+    codes, examples = group_rows(len(starts_with_pair), [*numbers, starts_with_pair.view(np.int8)])
+    listed = list(traits)
+    distinct = []
+    for row in examples.tolist():
+        layers = tuple(listed[number] for number in numbers[:, row].tolist() if number >= 0)
+        distinct.append(LineShape(layers, bool(starts_with_pair[row])))
+    return LineShapes(codes, distinct)
+
+
+def in_layers(field: FieldName, depths: Sequence[Sequence[LayerGroup]]) -> Iterator[PlacedValues]:
+    """Yield the occurrences in the layers at each depth."""
+    for depth, groups in enumerate(depths):
+        for group in groups:
+            for alias, name in enumerate(field.names):
+                for path, position, owners, values in group.columns_named(name):
+                    place = Place(Source.LAYER, depth, alias, path, position)
+                    yield from classified(field, place, group.rows[owners], values)
+
+
+def in_pairs(field: FieldName, pairs: TextPairs) -> Iterator[PlacedValues]:
+    """Yield the occurrences among the pairs of the lines."""
+    for alias, name in enumerate(field.names):
+        for source, (path, position, owners, values) in pairs.columns_named(name):
+            place = Place(source, 0, alias, path, position)
+            yield from classified(field, place, pairs.rows[owners], values)
+
+
+def in_headers(field: FieldName, headers: HeaderSets) -> Iterator[PlacedValues]:
+    """Yield the occurrences in the headers. Each distinct set of headers is decoded once."""
+    set_count = len(headers.distinct)
+    seen = np.zeros((len(field.names), set_count), bool)
+    for name, sets, values in headers.distinct.named(field.header_names):
+        alias = field.header_names[name]
+        texts = np.full(set_count, None, object)
+        texts[sets] = [None if each is None else each.decode("utf-8", "replace") for each in values]
+        has_text = ~identical_to(texts, None)
+        for position, is_own in ((Position.FIRST, ~seen[alias]), (Position.REPEATED, seen[alias])):
+            rows = np.flatnonzero((has_text & is_own)[headers.codes])
+            place = Place(Source.HEADER, 0, alias, (), position)
+            yield from classified(field, place, rows, texts[headers.codes[rows]])
+        seen[alias] |= has_text
+
+
+def layer_levels(
+    depth: int, group: LayerGroup, line_at: Callable[[int], ParsedLine]
+) -> Iterator[PlacedValues]:
+    """Yield the levels that some layers state. Of the layers with equal ``level_keys``, only one
+    is read."""
+    keys = list(level_keys(group))
+    if not keys:
+        return
+    kinds, examples = group_rows(len(group.rows), keys)
+    levels = (layer_level(line_at(row).layers[depth]) for row in group.rows[examples].tolist())
+    codes, distinct = numbered(levels, len(examples))
+    codes = codes[kinds]
+    for code, (rank, text) in enumerate(distinct):
+        if rank is not None:
+            rows = group.rows[codes == code]
+            place = Place(Source.LAYER_LEVEL, depth, rank=rank)
+            yield PlacedValues(place, rows, objects_of(repeat(text), len(rows)))
+
+
+def level_keys(group: LayerGroup) -> Iterator[Integers]:
+    """Yield columns in which layers are equal only if they state the same level."""
+    for name in dict.fromkeys((*LEVEL_NAME.names, *CODED_LEVELS)):
+        for _, position, owners, values in group.columns_named(name):
+            keys = np.full(len(group.rows), -1)
+            keys[owners] = _codes_of(values) if position is Position.FIRST else owners
+            yield keys
+    if group.ranks is not None:
+        yield _codes_of(group.ranks)
+    for key in filter(group.members.keys.__contains__, DEFAULT_LEVEL_KEYS):
+        yield (group.having(key) & mask_of(group.values(key))).astype(np.intp)
+
+
+def of_single_lines(found: Iterable[tuple[int, Iterable[Occurrence]]]) -> Iterator[PlacedValues]:
+    """Yield the occurrences that were found in some rows one by one."""
+    by_place = defaultdict(list)
+    for row, occurrences in found:
+        for place, value in occurrences:
+            by_place[place].append((row, value))
+    for place, items in by_place.items():
+        rows, values = zip(*items, strict=True)
+        yield PlacedValues(place, np.array(rows), objects_of(values, len(values)))
+
+
+def classified(
+    field: FieldName, place: Place, rows: Integers, values: Objects
+) -> Iterator[PlacedValues]:
+    """Divide some values by their kinds and ranks, which complete their place."""
+    if field.classifies_texts:
+        codes = _codes_of(values)
+    elif set(map(type, values.tolist())).isdisjoint((dict, type(None))):
+        yield PlacedValues(place, rows, values)
+        return
+    else:
+        codes, _ = numbered(map(type, values), len(values))
+    codes, examples = group_rows(len(rows), [codes])
+    classes = map(field.classify, repeat(place.alias), values[examples].tolist())
+    class_codes, distinct = numbered(classes, len(examples))
+    codes = class_codes[codes]
+    for code, (kind, rank) in enumerate(distinct):
+        is_own = codes == code
+        yield PlacedValues(place._replace(kind=kind, rank=rank), rows[is_own], values[is_own])
+
+
+def _codes_of(values: Objects) -> Integers:
+    """Return equal numbers for equal values, and for all objects."""
+    keys = values.tolist()
+    if not set(map(type, keys)).isdisjoint((dict, bool)):  # True would equal 1.
+        keys = [None if type(value) is dict else (type(value), value) for value in keys]
+    return numbered(keys, len(keys))[0]

@@ -1,0 +1,236 @@
+"""The table of one field's occurrences in many lines, from which all readers take their values.
+
+For ``status`` in the lines ``{"status":503,"msg":"not status=200"}`` and ``ok status=200``::
+
+    row   place   value   role
+    0     layer   503     own
+    0     pair    200     mention
+    1     pair    200     own
+
+Lines with the same shape and the same places have the same roles. The table calls ``precedence``
+once for each such *pattern*, and has no rule of its own.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Sequence
+from functools import cached_property
+from itertools import compress, count, repeat
+from typing import NamedTuple
+
+import numpy as np
+
+from millstream_server.logs.columns.cells import IRREGULAR, TEXT_LENGTH_MAX, Cell, Mask, fits_cell
+from millstream_server.logs.columns.lists import (
+    Objects,
+    containing,
+    integers_of,
+    lengths_of,
+    mask_of,
+)
+from millstream_server.logs.columns.table import Cells, Integers, group_rows, occurrence_numbers
+from millstream_server.logs.columns.text_column import accepted_texts
+from millstream_server.logs.columns.text_tests import TextTest
+from millstream_server.logs.fields.bulk.members.entries import numbered
+from millstream_server.logs.fields.cells import cell_of, counted_cell
+from millstream_server.logs.fields.members import as_text
+from millstream_server.logs.fields.places import Kind, LineShape, Place, Position, Role
+from millstream_server.logs.fields.precedence import Roles, roles_of
+from millstream_server.logs.fields.values import LineValues, is_present, is_seen
+
+# The places of a line are a set of bits, of which each integer holds this many.
+_BITS = 60
+# Lines with more occurrences are rarely equal, so they are not compared. The value is arbitrary.
+_COMPARED_VALUES_MAX = 8
+
+
+class PlacedValues(NamedTuple):
+    """The values that some lines have at one place."""
+
+    place: Place
+    #: A row may repeat.
+    rows: Integers
+    values: Objects
+
+    def only(self, is_kept: Mask) -> "PlacedValues":
+        """Return some of the values."""
+        return PlacedValues(self.place, self.rows[is_kept], self.values[is_kept])
+
+
+class LineShapes(NamedTuple):
+    """The shape of each of some lines."""
+
+    #: For each line, an index in ``distinct``.
+    codes: Integers
+    distinct: Sequence[LineShape]
+
+
+class FieldOccurrences:
+    """Each public array has an element for each occurrence."""
+
+    def __init__(
+        self, name: str, shapes: LineShapes, placed: Iterable[PlacedValues], is_unread: Mask
+    ) -> None:
+        #: The lines about which the table says nothing, because they are huge or too deep.
+        self.is_unread = is_unread
+        parts = [part for part in placed if len(part.rows)]
+        part_places, self.places = numbered((part.place for part in parts), len(parts))
+        self._place_codes = part_places.repeat([len(part.rows) for part in parts])
+        self.rows: Integers = np.concatenate([np.zeros(0, np.intp), *(part.rows for part in parts)])
+        #: The values as JSON has them.
+        self.values: Objects = np.concatenate([np.zeros(0, object), *(p.values for p in parts)])
+        bits = np.zeros((1 + len(self.places) // _BITS, len(is_unread)), np.int64)
+        for part, code in zip(parts, part_places.tolist(), strict=True):
+            bits[code // _BITS, part.rows] |= 1 << code % _BITS
+        self._patterns, examples = group_rows(len(is_unread), [shapes.codes, *bits])
+        # Occurrences at the same place in lines of the same pattern form a *case*.
+        patterns = self._patterns[self.rows]
+        self._case_codes, firsts = group_rows(len(self.rows), [patterns, self._place_codes])
+        case_patterns = patterns[firsts].tolist()
+        case_places = [self.places[code] for code in self._place_codes[firsts].tolist()]
+        places_by_pattern = defaultdict(list)
+        for pattern, place in zip(case_patterns, case_places, strict=True):
+            places_by_pattern[pattern].append(place)
+        self._roles: dict[int, Roles] = {
+            pattern: roles_of(
+                name, shapes.distinct[shapes.codes[examples[pattern]]], frozenset(own)
+            )
+            for pattern, own in places_by_pattern.items()
+        }
+        self._cases = [
+            (place, self._roles[pattern].get(place))
+            for pattern, place in zip(case_patterns, case_places, strict=True)
+        ]
+
+    def where(self, accepts: Callable[[Place, Role | None], bool]) -> Mask:
+        """Return the occurrences with an accepted place and role. An ignored one has no role."""
+        return np.array([accepts(*case) for case in self._cases], bool)[self._case_codes]
+
+    def rows_with(self, chosen: "Mask | Integers") -> Mask:
+        """Return the lines that have any of some occurrences."""
+        rows = np.zeros(len(self.is_unread), bool)
+        rows[self.rows[chosen]] = True
+        return rows
+
+    def exists(self, *, with_mentions: bool) -> Mask:
+        """Return ``LineValues.exists`` for each line."""
+        return self.rows_with(
+            self.where(
+                lambda place, role: (
+                    is_present(place) and is_seen(place, role, with_mentions=with_mentions)
+                )
+            )
+        )
+
+    def accepted_by(self, test: TextTest, *, with_mentions: bool) -> Mask:
+        """Return the lines in which a test accepts any of ``LineValues.texts``."""
+        chosen = np.flatnonzero(
+            self.where(
+                lambda place, role: (
+                    place.kind is not Kind.OBJECT
+                    and is_seen(place, role, with_mentions=with_mentions)
+                )
+            )
+        )
+        codes, texts = self.texts_at(chosen)
+        is_accepted = accepted_texts(test, texts).copy()
+        has_break = mask_of(map(str.endswith, texts, repeat("\n")))
+        stripped = [text.rstrip("\r\n") for text in compress(texts, has_break.tolist())]
+        is_accepted[has_break] |= accepted_texts(test, stripped)
+        return self.rows_with(chosen[is_accepted[codes]])
+
+    def texts_at(self, chosen: Integers) -> tuple[Integers, list[str]]:
+        """Return the distinct texts of some occurrences, and the index of each one's text."""
+        values = self.values[chosen].tolist()
+        types = set(map(type, values))
+        if types & {bool, dict, type(None)}:
+            values = ["" if type(value) is dict else as_text(value) for value in values]
+        return numbered(values if types == {str} else map(str, values), len(values))
+
+    @cached_property
+    def cells(self) -> Cells:
+        """``cell_of`` for each line."""
+        return self.reduced(cell_of)
+
+    @cached_property
+    def counted_cells(self) -> Cells:
+        """``counted_cell`` for each line."""
+        chosen = np.flatnonzero(self.where(lambda _, role: role is Role.OWN))
+        codes, texts = self.texts_at(chosen)
+        return self._reduced(counted_cell, chosen, codes, texts, np.ones(len(texts), bool))
+
+    def reduced(self, read: Callable[[LineValues], Cell]) -> Cells:
+        """Return the result of a function for each line. For a line with only one text, which is
+        its own value and fits a cell, the result must be that text."""
+        chosen = np.flatnonzero(self.where(lambda _, role: role is not None))
+        codes, texts = self.texts_at(chosen)
+        return self._reduced(read, chosen, codes, texts, _fitting(texts))
+
+    def values_of(self, rows: Integers) -> list[LineValues]:
+        """Return the values of some distinct lines."""
+        found: dict[int, list[tuple[Place, object]]] = {row: [] for row in rows.tolist()}
+        is_wanted = np.zeros(len(self.is_unread), bool)
+        is_wanted[rows] = True
+        chosen = np.flatnonzero(is_wanted[self.rows])
+        columns = (self.rows, self._place_codes, self.values)
+        for row, code, value in zip(*(each[chosen].tolist() for each in columns), strict=True):
+            found[row].append((self.places[code], value))
+        patterns = self._patterns[rows].tolist()
+        return [
+            LineValues(occurrences, self._roles.get(pattern, {}))
+            for occurrences, pattern in zip(found.values(), patterns, strict=True)
+        ]
+
+    def _reduced(
+        self,
+        read: Callable[[LineValues], Cell],
+        chosen: Integers,
+        codes: Integers,
+        texts: list[str],
+        fits: Mask,
+    ) -> Cells:
+        """A *plain* line has its only text as its cell. The others are read, once for each distinct
+        combination of the chosen occurrences."""
+        rows = self.rows[chosen]
+        row_codes = np.full(len(self.is_unread), len(texts))
+        row_codes[rows] = codes
+        is_plain = self.where(_is_plain)[chosen] & fits[codes] & (row_codes[rows] == codes)
+        is_plain &= self.rows_with(self.where(lambda _, role: role is Role.OWN))[rows]
+        distinct: list[Cell] = [*texts, None, IRREGULAR]
+        if not is_plain.all():
+            is_other = self.rows_with(chosen[~is_plain])[rows]
+            others, groups, examples = self._alike(chosen[is_other], codes[is_other])
+            numbers: dict[Cell, int] = defaultdict(count(len(distinct)).__next__)
+            numbers.update(zip(distinct, count()))
+            cells = map(read, self.values_of(others[examples]))
+            row_codes[others] = integers_of(map(numbers.__getitem__, cells), len(examples))[groups]
+            distinct = list(numbers)
+        row_codes[self.is_unread] = len(texts) + 1
+        is_used = np.bincount(row_codes, minlength=len(distinct)) > 0
+        return Cells((is_used.cumsum() - 1)[row_codes], list(compress(distinct, is_used.tolist())))
+
+    def _alike(self, chosen: Integers, codes: Integers) -> tuple[Integers, Integers, Integers]:
+        """Return the lines of some occurrences, and ``group_rows`` by their cases and texts."""
+        order = self.rows[chosen].argsort(kind="stable")
+        rows = self.rows[chosen[order]]
+        slots = occurrence_numbers(rows)
+        owners = (slots == 0).cumsum() - 1
+        keys, _ = group_rows(len(rows), [self._case_codes[chosen[order]], codes[order]])
+        is_surplus = slots >= _COMPARED_VALUES_MAX
+        keys[is_surplus] = owners[is_surplus]
+        slots[is_surplus] = _COMPARED_VALUES_MAX
+        matrix = np.full((slots.max() + 1, owners[-1] + 1), -1)
+        matrix[slots, owners] = keys
+        return rows[slots == 0], *group_rows(matrix.shape[1], list(matrix))
+
+
+def _is_plain(place: Place, role: Role | None) -> bool:
+    is_single = place.position is not Position.ELEMENT
+    return is_single and place.kind is Kind.SCALAR and place.rank is None
+
+
+def _fitting(texts: Sequence[str]) -> Mask:
+    """Return ``fits_cell`` for each text."""
+    fits: Mask = lengths_of(texts) <= TEXT_LENGTH_MAX
+    doubtful = np.flatnonzero(containing(texts, "\n") | ~mask_of(map(str.isascii, texts)))
+    fits[doubtful] = [fits_cell(texts[index]) for index in doubtful.tolist()]
+    return fits

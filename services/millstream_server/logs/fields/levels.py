@@ -1,0 +1,20 @@
+"""The level of a line, and the name under which it is shown."""
+
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.members import as_text
+from millstream_server.logs.fields.values import LineValues
+from millstream_server.logs.formats.level_names import rank_of, standard_name
+
+LEVEL = LineField("level")
+
+
+def usual_name(name: str) -> str:
+    """Return the standard name of a level. Other names are returned unchanged."""
+    rank = rank_of(name)
+    return name if rank is None else standard_name(rank)
+
+
+def shown_level(values: LineValues) -> str | None:
+    """Return the name under which a level is shown. A custom level keeps its name."""
+    written = "" if values.rank is None else as_text(values.own[0][1])
+    return usual_name(written) if written[:1].isalpha() else values.main_text

@@ -1,0 +1,33 @@
+"""Reads a field of one line.
+
+A query names a field without knowing the format of a line. ``LineField("status")`` finds 502 in
+each of these lines::
+
+    {"message": "no stock", "status": 502}                       a member
+    {"message": "no stock", "attributes": {"status": 502}}       a member of an object in NESTED
+    ::1 - - [31/Jan/2026:12:00:00 +0000] "GET / HTTP/1.1" 502 0  a group of a text format
+    call failed (status=502)                                     a pair in the text
+
+It also looks in the record's *envelope*, which is its key and its headers. A core field has
+aliases: ``LineField("level")`` finds ``severity`` in a line without ``level``.
+"""
+
+from millstream_server.logs.fields.names import TOPIC, FieldName
+from millstream_server.logs.fields.occurrences import occurrences_of
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.precedence import roles_of
+from millstream_server.logs.fields.values import NO_VALUES, LineValues
+
+
+class LineField(FieldName):
+    """A field that a query or a count names."""
+
+    def read(self, line: ParsedLine) -> LineValues:
+        """Return the line's own values and its mentions."""
+        if self.name == TOPIC:
+            return LineValues.computed(line.topic)
+        found = occurrences_of(self, line)
+        if not found:
+            return NO_VALUES
+        places = frozenset([place for place, _ in found])
+        return LineValues(found, roles_of(self.name, line.shape, places))

@@ -1,0 +1,290 @@
+"""Decides which occurrences of a field are a line's own values. No other module has such a rule.
+
+Take the field ``status`` of this line::
+
+    {"status": 503, "message": "GET /probe?status=ok failed, expected status=200"}
+
+It has three places: a layer, a parameter of a URL, and a pair. The layer comes first, so 503 is the
+line's *own* value. The other two are *mentions*.
+
+The rules see places and never values, so their result for one line holds for all similar lines.
+Sealed segments store the results. After a change, follow the steps in ``version``.
+"""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import lru_cache
+
+from millstream_server.logs.fields.layers import MESSAGE
+from millstream_server.logs.fields.members import ROOT_KEYS, as_text
+from millstream_server.logs.fields.numbers import in_plain_notation
+from millstream_server.logs.fields.places import (
+    PAIR_SOURCES,
+    Kind,
+    LayerTraits,
+    LineShape,
+    Occurrence,
+    Place,
+    Position,
+    Role,
+    Source,
+)
+from millstream_server.logs.fields.priorities import OVERRULING_RANKS
+from millstream_server.logs.formats.headers import SOURCE_HEADERS
+from millstream_server.logs.formats.level_names import is_level_field
+from millstream_server.logs.formats.table import ALIASES
+
+#: The role of each place that a query can find. The first own place has the line's main value.
+Roles = Mapping[Place, Role]
+
+_ORDER = (
+    Source.LAYER,
+    Source.KEY,
+    Source.HEADER,
+    Source.STACK_TRACE,
+    Source.PAIR,
+    Source.EMBEDDED,
+    Source.PARAMETER,
+)
+_LEVEL = "level"
+_HOST = "host"
+# A line has only one time, service and so on, even if a wrapper or a collector adds another.
+_SINGLE_VALUED = {*ALIASES, *SOURCE_HEADERS}
+# A visitor chooses the parameters of a URL, and must not choose a level or these fields.
+_NEVER_FROM_URLS = ("service", _HOST)
+
+
+@lru_cache(maxsize=8192)  # The size is arbitrary. A program needs about one entry for each field.
+def roles_of(name: str, shape: LineShape, places: frozenset[Place]) -> Roles:
+    """Return the roles of all places at which a line has a field."""
+    ordered = sorted(places, key=lambda place: _order(name, shape, place))
+    named = _without_hidden_aliases(ordered)
+    found = [place for place in named if not _is_ignored(name, shape, place, named)]
+    if name == MESSAGE and any(place.source is Source.TEXT for place in found):
+        return _message_roles(shape, found)
+    level = _level_place(name, shape, found)
+    own = [level] if level else _own_places(name, shape, found)
+    roles = dict.fromkeys(own, Role.OWN)
+    for place in found:
+        if place not in roles and place.source is not Source.LAYER_LEVEL:
+            roles[place] = Role.VARIANT if _is_variant(place, level) else Role.MENTION
+    return roles
+
+
+def without_copies(own: Iterable[Occurrence]) -> list[Occurrence]:
+    """Omit the own values that only repeat an earlier one, so that a sum has them once. The equal
+    elements of an array remain. A collector may copy 0.250 into a header as 0.25."""
+    kept = []
+    texts: set[str] = set()
+    for place, value in own:
+        text = as_text(value)
+        is_copy = text in texts or (
+            place.source is Source.HEADER and text in map(in_plain_notation, texts)
+        )
+        if place.position is Position.ELEMENT or not is_copy:
+            kept.append((place, value))
+            texts.add(text)
+    return kept
+
+
+def layer_order(layers: Sequence[LayerTraits]) -> list[int]:
+    """Return the depths of a program's layers from the outside, and then those of its wrappers from
+    the inside."""
+    programs = [depth for depth, layer in enumerate(layers) if not layer.is_wrapper]
+    wrappers = [depth for depth, layer in enumerate(layers) if layer.is_wrapper]
+    return programs + wrappers[::-1]
+
+
+def shown_layer_count(
+    layers: Sequence[LayerTraits], ranks: Mapping[int, int | None], with_text: Collection[int]
+) -> int:
+    """Return the number of layers around a line's message, given the level of each layer, and the
+    depths of the layers that have an inner text.
+
+    Once a program has stated its level, its message is the text that it wrote, unless that is a
+    whole line of JSON or logfmt that agrees about the level. A user's parser always applies.
+    """
+    stated = None
+    for depth, layer in enumerate(layers):
+        if stated is not None and not any(inner.is_parser for inner in layers[depth:]):
+            is_whole_line = (layer.is_logfmt or _is_json(layer)) and depth in with_text
+            if not is_whole_line or ranks.get(depth) not in (stated, None):
+                return depth
+        if stated is None and not layer.is_wrapper:
+            stated = ranks.get(depth)
+    return len(layers)
+
+
+def _order(name: str, shape: LineShape, place: Place) -> tuple[object, ...]:
+    """Return a key by which the most reliable places sort first."""
+    source = Source.LAYER if place.source is Source.LAYER_LEVEL else place.source
+    layer_number = 0
+    if source is Source.LAYER:
+        layer_number = layer_order(shape.layers).index(place.depth)
+        has_sender = any(layer.names_sender for layer in shape.layers)
+        if name == _HOST and has_sender and shape.layers[place.depth].is_logfmt:
+            source = Source.PAIR  # The host of a syslog message is its sender.
+    is_nested = len(place.path) > 1 and place.path[0] in ROOT_KEYS
+    return (
+        _ORDER.index(source) if source in _ORDER else len(_ORDER),
+        place.source,
+        layer_number,
+        place.alias,
+        ROOT_KEYS.index(place.path[0]) if is_nested else -1,
+        len(place.path),
+        place.path,
+        place.position,
+        -(place.rank or 0),
+    )
+
+
+def _without_hidden_aliases(places: Sequence[Place]) -> list[Place]:
+    """An alias applies only if its layer or text has no value under an earlier name. A header with
+    an alias as its name applies only if no layer has a value, or if no layer has a known level."""
+    values = [place for place in places if place.kind is Kind.SCALAR]
+    has_level = any(place.source is Source.LAYER_LEVEL for place in places)
+
+    def hides(value: Place, place: Place) -> bool:
+        if place.source is Source.HEADER:
+            may_yield = place.alias > 0 and (place.rank is None or has_level)
+            return may_yield and value.source in (Source.LAYER, Source.STACK_TRACE)
+        return _is_same_part(value, place) and value.alias < place.alias
+
+    return [place for place in places if not any(hides(value, place) for value in values)]
+
+
+def _is_ignored(name: str, shape: LineShape, place: Place, places: Sequence[Place]) -> bool:
+    """True if a place is not even a mention."""
+    if place.kind is Kind.UNRELATED:
+        return True
+    values = [other for other in places if other.kind is Kind.SCALAR]
+    if place.source is Source.STACK_TRACE:
+        return any(other.source is Source.LAYER for other in values)
+    if place.source is Source.LAYER:
+        # `{"service": "shop", "message": "db | down"}` does not name the service db.
+        return (
+            name in shape.layers[place.depth].format_names
+            and _is_json(shape.layers[0])
+            and any(other.source is Source.LAYER and other.depth == 0 for other in values)
+        )
+    # A request for `/?status=500` must not be found as an error.
+    return (
+        place.source in PAIR_SOURCES
+        and name not in (MESSAGE, "key", "exception")
+        and any(layer.quotes_request for layer in shape.layers)
+        and any(other.source in (Source.LAYER, Source.HEADER) for other in values)
+    )
+
+
+def _own_places(name: str, shape: LineShape, places: Sequence[Place]) -> list[Place]:
+    """Return the first place with a value, and the places that add further values to it."""
+    candidates = [place for place in places if _may_be_own(name, place)]
+    if not candidates:
+        return []
+    first = min(candidates, key=_weakness)
+    others = [
+        place for place in candidates if place != first and _adds_values(name, shape, first, place)
+    ]
+    return [first, *others]
+
+
+def _may_be_own(name: str, place: Place) -> bool:
+    if place.source is Source.PARAMETER:
+        # A repeated parameter usually belongs to the referer.
+        is_allowed = name not in _NEVER_FROM_URLS and not is_level_field(name)
+        if not is_allowed or place.position is not Position.FIRST:
+            return False
+    return place.source in _ORDER and place.kind is not Kind.ZERO_ID
+
+
+def _weakness(place: Place) -> tuple[bool, ...]:
+    """Any value replaces null. An alias or a header replaces an object, but a pair does not."""
+    return place.kind is Kind.NULL, place.source in PAIR_SOURCES, place.kind is Kind.OBJECT
+
+
+def _adds_values(name: str, shape: LineShape, first: Place, place: Place) -> bool:
+    """True if a place is an own one beside the first."""
+    is_same_part = _is_same_part(first, place)
+    if is_same_part and first.position is place.position is Position.ELEMENT:
+        return True
+    if name in _SINGLE_VALUED or place.kind is not Kind.SCALAR:
+        return False
+    if place.source is Source.LAYER and not is_same_part:
+        # Any other layer is a line that the program only quotes in its message.
+        layer = shape.layers[place.depth]
+        return layer.is_wrapper or layer.is_parser
+    return is_same_part or place.source in (Source.KEY, Source.HEADER)
+
+
+def _is_variant(place: Place, level: Place | None) -> bool:
+    if place.kind is Kind.ZERO_ID:
+        return place.source not in PAIR_SOURCES
+    if level is None or level.source is not Source.LAYER_LEVEL:
+        return False
+    return place.source is Source.LAYER and place.depth == level.depth
+
+
+def _level_place(name: str, shape: LineShape, places: Sequence[Place]) -> Place | None:
+    """Return the place of a line's only level, if the field has a known level. A wrapper's level
+    comes after a pair, because journald and Docker give the same one to all output."""
+    if name != _LEVEL:
+        own = _own_places(name, shape, places)
+        return next((place for place in own if place.rank is not None), None)
+    stated = [place for place in places if place.source is Source.LAYER_LEVEL]
+    named = [place for place in places if place.rank is not None and _may_be_own(name, place)]
+    programs = [place for place in stated if not shape.layers[place.depth].is_wrapper]
+    wrappers = [place for place in stated if shape.layers[place.depth].is_wrapper]
+    headers = [place for place in named if place.source is Source.HEADER]
+    pairs = [
+        place
+        for place in named
+        if place.source in PAIR_SOURCES
+        and not any(_overrules_level_pair(shape, other, place) for other in places)
+    ]
+    return next(iter([*programs, *pairs, *wrappers, *headers]), None)
+
+
+def _overrules_level_pair(shape: LineShape, place: Place, pair: Place) -> bool:
+    """A program's custom level overrules any pair. A sentence such as "cannot switch to
+    level=debug" also yields to a header, and does not lower a wrapper's severe level."""
+    if place.source is Source.LAYER:
+        return place.kind is Kind.SCALAR and not shape.layers[place.depth].is_wrapper
+    if shape.starts_with_pair or place.rank is None or pair.rank is None:
+        return False
+    if place.source is Source.LAYER_LEVEL:
+        return place.rank in OVERRULING_RANKS and place.rank > pair.rank
+    return place.source is Source.HEADER
+
+
+def _message_roles(shape: LineShape, places: Sequence[Place]) -> Roles:
+    """The message is the text within the shown layers. The texts around and within it are variants,
+    so that a condition finds it as it was written and as it is shown."""
+    texts = {place.depth: place for place in places if place.source is Source.TEXT}
+    ranks = {place.depth: place.rank for place in places if place.source is Source.LAYER_LEVEL}
+    layer_count = shown_layer_count(shape.layers, ranks, [depth - 1 for depth in texts])
+    own = texts[min(layer_count, max(texts))]
+    if own.depth == max(texts):
+        own = next((place for place in places if place.source is Source.HEADING), own)
+    # A JSON line has the same message with a wrapper as without one.
+    objects = {depth - 1 for depth in texts if depth and shape.layers[depth - 1].is_object}
+    roles = {own: Role.OWN}
+    for place in places:
+        if place.source is Source.TEXT:
+            is_omitted = place.depth in objects
+        elif place.source is Source.LAYER:
+            is_inner_text = len(place.path) == 1 and place.kind is Kind.SCALAR
+            is_program = not shape.layers[place.depth].is_wrapper
+            is_omitted = is_inner_text and is_program and place.depth + 1 in objects
+        else:
+            is_omitted = place.source is Source.LAYER_LEVEL
+        if not is_omitted:
+            is_variant = place.source in (Source.TEXT, Source.HEADING, Source.LAYER)
+            roles.setdefault(place, Role.VARIANT if is_variant else Role.MENTION)
+    return roles
+
+
+def _is_same_part(first: Place, second: Place) -> bool:
+    return first.source is second.source and first.depth == second.depth
+
+
+def _is_json(layer: LayerTraits) -> bool:
+    return layer.is_object and not layer.is_wrapper

@@ -1,0 +1,93 @@
+"""The values of one field in one line."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from millstream_server.logs.fields.members import as_text
+from millstream_server.logs.fields.places import Kind, Occurrence, Place, Role, Source
+from millstream_server.logs.fields.precedence import Roles, without_copies
+from millstream_server.logs.formats.level_names import standard_name
+
+_COMPUTED = Place(Source.COMPUTED)
+
+
+class LineValues:
+    """Occurrences with their roles."""
+
+    __slots__ = ("_occurrences", "_roles", "own")
+
+    def __init__(self, occurrences: Sequence[Occurrence], roles: Roles) -> None:
+        self._occurrences = occurrences
+        self._roles = roles
+        own = [
+            (place, value)
+            for place, value in occurrences
+            if roles.get(place) is Role.OWN and place.kind is not Kind.OBJECT
+        ]
+        if len(own) > 1:
+            order = {place: index for index, place in enumerate(roles)}
+            own = without_copies(sorted(own, key=lambda each: order[each[0]]))
+            if own[0][0].rank is not None:  # A line has one level.
+                del own[1:]
+        #: The own values other than objects, as they are written, with the main value first.
+        self.own: list[Occurrence] = own
+
+    @classmethod
+    def computed(cls, text: str | None, rank: int | None = None) -> "LineValues":
+        """Return the only value of a field that is not read from the record."""
+        place = _COMPUTED._replace(rank=rank)
+        return cls([] if text is None else [(place, text)], {place: Role.OWN})
+
+    @property
+    def rank(self) -> int | None:
+        """The rank of the level, if the field has a known one."""
+        return self.own[0][0].rank if self.own else None
+
+    @property
+    def own_texts(self) -> list[str]:
+        """The own values. Only an array repeats a value. A known level has its standard name."""
+        return [own_text(place, value) for place, value in self.own]
+
+    @property
+    def main_text(self) -> str | None:
+        """The first of ``own_texts``, unless the value is null."""
+        return own_text(*self.own[0]) if self.own and self.own[0][1] is not None else None
+
+    def found(self, *, with_mentions: bool) -> list[Occurrence]:
+        """Return the occurrences that a condition sees."""
+        return [
+            (place, value)
+            for place, value in self._occurrences
+            if is_seen(place, self._roles.get(place), with_mentions=with_mentions)
+        ]
+
+    def texts(self, *, with_mentions: bool) -> list[str]:
+        """Return every text that a condition compares."""
+        found = self.found(with_mentions=with_mentions)
+        texts = [as_text(value) for place, value in found if place.kind is not Kind.OBJECT]
+        # Readers do not see a line break at the end of a value.
+        return texts + [text.rstrip("\r\n") for text in texts if text.endswith("\n")]
+
+    def exists(self, *, with_mentions: bool) -> bool:
+        """True if the field has a value other than null."""
+        return any(is_present(place) for place, _ in self.found(with_mentions=with_mentions))
+
+
+NO_VALUES = LineValues((), {})
+
+
+def own_text(place: Place, value: Any) -> str:
+    """Return the text under which an own value is counted."""
+    return as_text(value) if place.rank is None else standard_name(place.rank)
+
+
+def is_seen(place: Place, role: Role | None, *, with_mentions: bool) -> bool:
+    """True if conditions on texts, and ``field=*``, see the values at a place."""
+    if role is None or place.source is Source.LAYER_LEVEL:
+        return False
+    return with_mentions or role is not Role.MENTION
+
+
+def is_present(place: Place) -> bool:
+    """True if ``field=*`` accepts the values at a place."""
+    return place.kind in (Kind.SCALAR, Kind.OBJECT)

@@ -1,0 +1,1 @@
+"""The table of log formats, and the parsers that users define."""

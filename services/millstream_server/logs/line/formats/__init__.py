@@ -1,1 +1,0 @@
-"""The log formats. Only this package knows their syntax."""
