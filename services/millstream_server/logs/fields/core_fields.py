@@ -7,8 +7,10 @@ fields are ``{"item": "tea"}``, because a member that supplies a core field is n
 """
 
 import re
+from collections import defaultdict
 from collections.abc import Callable
 from datetime import UTC, datetime
+from functools import lru_cache
 from typing import Any
 
 import msgspec
@@ -20,11 +22,19 @@ from millstream_server.logs.fields.layer_levels import layer_rank
 from millstream_server.logs.fields.layers import LOGFMT, MESSAGE, Layer
 from millstream_server.logs.fields.levels import LEVEL, shown_level
 from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.members import NESTED, Fields, as_text
+from millstream_server.logs.fields.members import Fields, as_text
 from millstream_server.logs.fields.pairs import parse_pairs
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import PAIR_SOURCES, Kind, Position, Source
+from millstream_server.logs.fields.places import (
+    PAIR_SOURCES,
+    Kind,
+    Occurrence,
+    Place,
+    Position,
+    Source,
+)
 from millstream_server.logs.fields.precedence import layer_order, shown_layer_count
+from millstream_server.logs.fields.values import LineValues
 from millstream_server.logs.formats.level_names import standard_name
 from millstream_server.logs.formats.rows import TextFormat
 from millstream_server.logs.formats.stack_traces import stack_trace_in
@@ -55,7 +65,11 @@ def _text(value: _Value) -> str:
 
 
 def _time(value: _Value) -> str | None:
-    text = _text(value)
+    return _in_rfc_3339(_text(value))
+
+
+@lru_cache(maxsize=4)  # The same few times of a line are converted repeatedly.
+def _in_rfc_3339(text: str) -> str | None:
     try:
         if "T" in text and datetime.fromisoformat(text).tzinfo:
             return text
@@ -106,15 +120,24 @@ def interpret(
     core: dict[str, Any] = {}
     if shown and (message := shown[-1].inner) is not None:
         core[MESSAGE] = _text(visible_text(message))
-    levels = LEVEL.read(line)
-    for field, convert in _CORE_FIELDS.items():
-        if field.name not in core:
-            value = shown_level(levels) if field is LEVEL else _shown_value(field, line)
-            if value is not None and (converted := convert(value)) is not None:
-                core[field.name] = converted
-    layers = [shown[depth] for depth in layer_order(line.shape.layers[: len(shown)])]
-    layers = layers or [Layer(LOGFMT, line.pairs().pairs)]
-    remaining = [_other_fields(layer, core, timestamp_ms) for layer in layers]
+    read = {field: field.read(line) for field in _CORE_FIELDS if field.name not in core}
+    levels = read[LEVEL]
+    # The members that may repeat a core field, by the depth of their layers.
+    members: dict[int, dict[LineField, Occurrence]] = defaultdict(dict)
+    for field, values in read.items():
+        if not values.occurrences:
+            continue
+        value = shown_level(values) if field is LEVEL else _shown_value(field, values)
+        if value is not None and (converted := _CORE_FIELDS[field](value)) is not None:
+            core[field.name] = converted
+        for place, value in values.occurrences:
+            if place.source is (Source.LAYER if shown else Source.PAIR) and _is_single(place):
+                members[place.depth].setdefault(field, (place, value))
+    layers = shown or [Layer(LOGFMT, line.pairs().pairs)]
+    remaining = [
+        _other_fields(layers[depth], members[depth], core, timestamp_ms)
+        for depth in (layer_order(line.shape.layers[: len(shown)]) if len(shown) > 1 else (0,))
+    ]
     chain = raised_in(core.get(MESSAGE, line.free_text), core.get("exception", ""))
     for role, raised in zip(("exception", "cause"), chain, strict=False):
         texts = {"type": raised.type, "message": raised.message, "frame": raised.frame}
@@ -158,9 +181,8 @@ def shown_layers(line: ParsedLine) -> list[Layer]:
     return layers[: shown_layer_count(line.shape.layers, ranks, with_text)]
 
 
-def _shown_value(field: LineField, line: ParsedLine) -> Any:
+def _shown_value(field: LineField, values: LineValues) -> Any:
     """Return the own value of a core field, unless it is an array or a part of the line's text."""
-    values = field.read(line)
     found = values.own[:1]
     if field is _TIME and found and _time(found[0][1]) is None:
         # A wrapper or a collector may have the time zone that the program has omitted.
@@ -175,7 +197,16 @@ def _shown_value(field: LineField, line: ParsedLine) -> Any:
     return None
 
 
-def _other_fields(layer: Layer, core: dict[str, Any], timestamp_ms: int | None) -> Fields:
+def _is_single(place: Place) -> bool:
+    return place.position is Position.FIRST and place.kind in (Kind.SCALAR, Kind.ZERO_ID)
+
+
+def _other_fields(
+    layer: Layer,
+    members: dict[LineField, Occurrence],
+    core: dict[str, Any],
+    timestamp_ms: int | None,
+) -> Fields:
     """Return the fields of a layer that do not repeat a core field."""
     other = layer.fields.copy()
     for key in (layer.inner_key, *layer.lifted_keys, *layer.format.routine):
@@ -183,18 +214,10 @@ def _other_fields(layer: Layer, core: dict[str, Any], timestamp_ms: int | None) 
             del other[key]
     # A message that is an object or an array stays whole, and so do the aliases beside it.
     has_body = type(other.get(MESSAGE)) in (dict, list)
-    is_flat = not has_body and other.keys().isdisjoint(NESTED)
-    for field in _CORE_FIELDS:
-        if (field.name == MESSAGE and layer.inner is not None) or (
-            is_flat and other.keys().isdisjoint(field.keys)
-        ):
-            continue
-        for place, value in field.occurrences_in(layer.fields):
-            if place.position is Position.FIRST and place.kind in (Kind.SCALAR, Kind.ZERO_ID):
-                is_shown = place.kind is Kind.ZERO_ID or _is_shown(field, value, core, timestamp_ms)
-                if is_shown and not (has_body and MESSAGE in (field.name, place.path[0])):
-                    _remove(other, place.path)
-                break
+    for field, (place, value) in members.items():
+        is_shown = place.kind is Kind.ZERO_ID or _is_shown(field, value, core, timestamp_ms)
+        if is_shown and not (has_body and MESSAGE in (field.name, place.path[0])):
+            _remove(other, place.path)
     return other
 
 

@@ -26,9 +26,10 @@ def roots_of(fields: Fields) -> list[tuple[Any, Path]]:
     """Return the objects and arrays of a layer in which a name is looked up, with their paths."""
     roots: list[tuple[Any, Path]] = [(fields, ())]
     for key in ROOT_KEYS:
-        value = fields.get(key)
-        if type(value) is dict or (isinstance(value, list) and key in NESTED):
-            roots.append((value, (key,)))
+        if key in fields:
+            value = fields[key]
+            if type(value) is dict or (isinstance(value, list) and key in NESTED):
+                roots.append((value, (key,)))
     return roots
 
 
@@ -40,6 +41,14 @@ def first_keys(name: str) -> list[str]:
 def members_named(name: str | None, root: Any, root_path: Path) -> list[Member]:
     """Return the values with a name within a value. A dot separates two keys or is part of a key.
     An array stands for each of its elements. The name None stands for the value itself."""
+    if (
+        type(root) is dict
+        and name
+        and name in root
+        and "." not in name
+        and not isinstance(root[name], list)
+    ):
+        return [((*root_path, name), Position.FIRST, root[name])]  # The usual case needs no stack.
     found = []
     pending = [(root, root_path, Position.FIRST, name)]
     while pending:

@@ -1,6 +1,6 @@
 """The name of a field, with its aliases and the texts by which a record can spell it."""
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from typing import Any
 
 from millstream_server.logs.fields.layers import MESSAGE
@@ -48,9 +48,12 @@ class FieldName:
         self.classifies_texts = self.is_level or name in ZERO_IDS or STACK_KEY in self.names[1:]
         self._last_parts = [name.rpartition(".")[2] for name in self.names]
         self._naming_texts = (*dict.fromkeys(self._last_parts), "\\")
-        self._first_keys = [frozenset(first_keys(name)) for name in self.names]
+        self._aliases_by_key: dict[str, list[int]] = {}
+        for alias, each in enumerate(self.names):
+            for key in first_keys(each):
+                self._aliases_by_key.setdefault(key, []).append(alias)
         #: An object without any of these keys lacks the field.
-        self.keys: frozenset[str] = frozenset().union(*self._first_keys)
+        self.keys = set(self._aliases_by_key)
         #: The names of the field's headers, each with its index in ``names``.
         self.header_names = {
             each.removeprefix(_HEADERS): alias
@@ -113,17 +116,17 @@ class FieldName:
         self, fields: Fields, source: Source = Source.LAYER, depth: int = 0
     ) -> list[Occurrence]:
         """Return the members of a layer that have one of the names, in the order of the names."""
-        roots = [
-            (root, path)
-            for root, path in roots_of(fields)
-            if type(root) is not dict or not root.keys().isdisjoint(self.keys)
-        ]
-        found = []
-        for alias, keys in enumerate(self._first_keys) if roots else ():
-            for root, root_path in roots:
-                if type(root) is dict and root.keys().isdisjoint(keys):
-                    continue
+        found: list[Occurrence] = []
+        for root, root_path in roots_of(fields):
+            keys = self.keys if type(root) is not dict else root.keys() & self.keys
+            for alias in self._aliases_at(keys) if keys else ():
                 for path, position, value in members_named(self.names[alias], root, root_path):
                     kind, rank = self.classify(alias, value)
                     found.append((Place(source, depth, alias, path, position, kind, rank), value))
+        if len(found) > 1:
+            found.sort(key=lambda occurrence: occurrence[0].alias)
         return found
+
+    def _aliases_at(self, keys: Set[str]) -> set[int]:
+        """Return the indexes of the names whose paths may begin with one of some keys."""
+        return {alias for key in keys for alias in self._aliases_by_key[key]}

@@ -14,10 +14,11 @@ _COMPUTED = Place(Source.COMPUTED)
 class LineValues:
     """Occurrences with their roles."""
 
-    __slots__ = ("_occurrences", "_roles", "own")
+    __slots__ = ("_roles", "occurrences", "own")
 
     def __init__(self, occurrences: Sequence[Occurrence], roles: Roles) -> None:
-        self._occurrences = occurrences
+        #: These include the occurrences that have no role.
+        self.occurrences = occurrences
         self._roles = roles
         own = [
             (place, value)
@@ -57,7 +58,7 @@ class LineValues:
         """Return the occurrences that a condition sees."""
         return [
             (place, value)
-            for place, value in self._occurrences
+            for place, value in self.occurrences
             if is_seen(place, self._roles.get(place), with_mentions=with_mentions)
         ]
 
