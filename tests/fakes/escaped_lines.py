@@ -7,7 +7,7 @@ from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.numbers import number_in
 from millstream_server.logs.formats.level_names import LEVELS
 from millstream_server.logs.formats.table import ALIASES
-from millstream_server.search.language.values import quoted_name, quoted_value
+from millstream_server.search.terms.values import quoted_name, quoted_value
 
 _COLOURS = ("\x1b[0m", "\x1b[1;31m\x1b[K", "\x1b(B\x1b[m", "#033[32m")
 _LETTERS = {"s": "\u017fß\u1e9e\ufb06", "k": "\u212a", "i": "\u0130\u0131\ufb01", "o": "Öς🔥"}

@@ -16,7 +16,7 @@ from millstream_server.logs.masking.rule import MaskRule, check_rule
 from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.gather.request import check_query
-from millstream_server.search.language.secret_terms import query_of_mask
+from millstream_server.search.terms.secrets import query_of_mask
 
 
 def checked_policy(requested: pb.Policy, image: Image) -> pb.Policy:

@@ -14,6 +14,7 @@ from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.alerts.decisions.wording import group_of
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.search.language.parser import parse_query, required_terms
+from millstream_server.search.terms.mentions import Mentions
 
 _EXAMPLES = ", such as "
 
@@ -89,7 +90,7 @@ class MatchingGroups(ErasedGroups):
 
     def __init__(self, query: str, reads_erased: Callable[[tuple[str, ...]], bool]) -> None:
         super().__init__(reads_erased)
-        term = parse_query(query)
+        term = parse_query(query, Mentions.EVERYWHERE)
         assert term is not None
         self._term = term
         self._parts = [part for _, part in required_terms(query)]

@@ -9,7 +9,7 @@ from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert
 from millstream_server.alerts.decisions.wording import group_of, query_of
 from millstream_server.logs.patterns.signatures import Signature
-from millstream_server.search.language.templates import condition_for_id
+from millstream_server.search.terms.templates import condition_for_id
 
 DOUBTFUL = "no line has given the rule a value yet, and it may have a mistake"
 AWAITS_FIELD = "the rule is evaluated, but no line has had all of its fields yet"

@@ -11,7 +11,7 @@ from millstream_server.runtime.text.time_formats import (
     format_rough_duration,
     format_timestamp,
 )
-from millstream_server.search.language.groups import condition_for
+from millstream_server.search.terms.groups import condition_for
 
 EXAMPLES_MAX = 5
 

@@ -22,6 +22,7 @@ from millstream_server.search.language.parser import (
     hints_about,
     parse_query,
 )
+from millstream_server.search.terms.mentions import Mentions
 from millstream_server.storage.model.offset_ranges import OffsetRange
 
 
@@ -29,7 +30,7 @@ def check_request(wanted: pb.PlanErasureRequest) -> list[str]:
     """Return the warnings about a valid query. The parser's errors and hints are not passed on,
     because they quote the query, and may end up in logs."""
     try:
-        term = parse_query(wanted.query)
+        term = parse_query(wanted.query, Mentions.EVERYWHERE)
     except QueryError as error:
         raise ServiceError(
             Reason.INVALID_REQUEST,

@@ -25,9 +25,9 @@ from millstream_server.search.derived_fields.fields import (
 )
 from millstream_server.search.language.needs import Need, need_to_match, needs_of
 from millstream_server.search.language.parser import extractions_in, parse_query
-from millstream_server.search.language.values import quoted_name
 from millstream_server.search.older_versions.leaders_0_3 import is_old_scan, old_scan_warning
 from millstream_server.search.statistics.partial import plan_for
+from millstream_server.search.terms.values import quoted_name
 
 _NEEDS_MAX = 16
 _NAME_LENGTH_MAX = 500

@@ -17,8 +17,9 @@ from millstream_server.search.language.parser import (
     parse_query,
     required_terms,
 )
-from millstream_server.search.language.terms import Equals, Not
-from millstream_server.search.language.values import quoted_name
+from millstream_server.search.terms.equals import Equals
+from millstream_server.search.terms.operators import Not
+from millstream_server.search.terms.values import quoted_name
 
 _QUERY_LENGTH_MAX = 300
 _CAUSES_MAX = 6

@@ -24,7 +24,7 @@ from millstream_server.logs.formats.level_names import LEVELS
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.gather.scope import Scope
 from millstream_server.search.language.parser import QueryError, required_terms
-from millstream_server.search.language.terms import ComparesLevel
+from millstream_server.search.terms.levels import ComparesLevel
 
 # Brokers delete whole segments, so a record can stay for this many times the retention.
 _RETENTION_FACTOR = 2

@@ -4,6 +4,7 @@ A search for ``jdoe`` ignores ``file=/srv/jdoe/app.log``, or ``error`` would fin
 error.log. An erasure must leave no copy of its text, so it also looks inside such headers, and on
 request in keys and names. Text after ``NOT`` keeps the meaning that it has in a search. A wider
 reach therefore only adds matches: ``hunter2 NOT test`` must not spare a line of /test/app.log.
+Conditions on fields also see mentions after ``NOT``, where a search ignores them.
 
 The pieces of a split line are judged together. A term holds if it matches the joined line or one of
 the pieces, and the operators combine these results. ``NOT ann`` thus spares all pieces of Ann's
@@ -18,12 +19,14 @@ from typing import Any, NamedTuple
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.fields.split_lines import SPLIT_HEADER
 from millstream_server.logs.formats.headers import STREAM_HEADER
 from millstream_server.logs.formats.rows import ParserFormat
 from millstream_server.search.language.parser import QueryError, has_blank_value, parse_query
-from millstream_server.search.language.requirements import Requirements
-from millstream_server.search.language.terms import AllOf, AnyOf, FieldCondition, Not, Term
+from millstream_server.search.terms.mentions import Mentions
+from millstream_server.search.terms.operators import AllOf, AnyOf, Not
+from millstream_server.search.terms.term import FieldCondition, Term
 
 _OWN_HEADERS = (STREAM_HEADER, SPLIT_HEADER)
 # These lines have nothing in common, so a term that matches both is true of nearly any line.
@@ -53,10 +56,10 @@ class ErasureQuery:
 
     def __init__(self, query: str, *, anywhere: bool) -> None:
         """Raises QueryError."""
-        term = parse_query(query)
+        term = parse_query(query, Mentions.EVERYWHERE)
         if term is None:
             raise QueryError("the query is empty", 0)
-        #: The query as a search reads it.
+        #: The query with the reach of a search.
         self.term = term
         self._leaves = list(_leaves_of(term))
         #: The reach of the erasure.
@@ -116,7 +119,7 @@ class ErasureQuery:
 def has_vacuous_term(query: str) -> bool:
     """True if a term is blank or matches any line, as when a script inserts an empty variable. Such
     a term widens an erasure, or cancels it after NOT. Raises QueryError."""
-    term = parse_query(query)
+    term = parse_query(query, Mentions.EVERYWHERE)
     if term is None or has_blank_value(query):
         return True
     lines = [ParsedLine(topic, None, value, ()) for topic, value in _UNRELATED_LINES]

@@ -16,8 +16,8 @@ from millstream_server.search.derived_fields.fields import (
     field_named,
     shown_name_of,
 )
-from millstream_server.search.language.terms import Term
-from millstream_server.search.language.values import quoted_name
+from millstream_server.search.terms.term import Term
+from millstream_server.search.terms.values import quoted_name
 
 # `field=*` misses null, which a comparison of texts finds.
 _PROBES = {"field": '{0}=* OR {0}>=""', "number": "{0}>=0 OR {0}<0", "level": "{0}>=trace"}

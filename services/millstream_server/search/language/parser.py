@@ -2,6 +2,7 @@
 
 ::
 
+    search  = [ "mentions=<both>" | "mentions=<either>" ] query
     query   = all { "OR" all }
     all     = ( unary | extract ) { [ "AND" ] ( unary | extract ) }
     extract = ( "extract=<" | "extract_regex=<" ) quoted ">"
@@ -16,8 +17,7 @@
 In a value without quotes, ``*`` is a wildcard, except in a regular expression or a comparison.
 A list and a piece of JSON can also be text from a line, so they find that text as well.
 An extraction selects no lines, and defines its fields for the whole query.
-Every earlier version rejects ``=<``, so no node gives a whole word, a secret or an extraction
-another meaning.
+Every earlier version rejects ``=<``, so no node gives the terms with this sign another meaning.
 """
 
 import operator
@@ -39,34 +39,29 @@ from millstream_server.search.derived_fields.fields import (
     shown_name_of,
 )
 from millstream_server.search.language import foreign_syntax
-from millstream_server.search.language.groups import InGroup
-from millstream_server.search.language.pasted_json import (
-    HasMember,
-    PastedJson,
-    pasted_json_at,
+from millstream_server.search.language.pasted_json import PastedJson, pasted_json_at
+from millstream_server.search.terms.comparisons import Compares, Comparison
+from millstream_server.search.terms.equals import Equals, EqualsAbbreviated, EqualsTime
+from millstream_server.search.terms.exists import Exists
+from millstream_server.search.terms.field_term import FieldTerm
+from millstream_server.search.terms.in_group import InGroup
+from millstream_server.search.terms.levels import ComparesLevel
+from millstream_server.search.terms.members import HasMember
+from millstream_server.search.terms.mentions import Mentions
+from millstream_server.search.terms.operators import AllOf, AnyOf, Not
+from millstream_server.search.terms.regexes import MatchesPattern
+from millstream_server.search.terms.screen_text import (
+    EqualsScreenText,
+    ScreenText,
+    has_screen_escapes,
 )
-from millstream_server.search.language.screen_text import or_screen_text
-from millstream_server.search.language.secret_terms import REGEX_KEYWORD, HasSecret
-from millstream_server.search.language.terms import (
-    AllOf,
-    AnyOf,
-    Compares,
-    ComparesLevel,
-    Comparison,
-    Equals,
-    EqualsAbbreviated,
-    EqualsTime,
-    Exists,
-    InStatusClass,
-    MatchesPattern,
-    MatchesWildcards,
-    Not,
-    Term,
-    WholeWords,
-    Words,
-)
-from millstream_server.search.language.time_values import instant_in
-from millstream_server.search.language.values import is_abbreviated
+from millstream_server.search.terms.secrets import REGEX_KEYWORD, HasSecret
+from millstream_server.search.terms.status_classes import InStatusClass
+from millstream_server.search.terms.term import Term
+from millstream_server.search.terms.time_values import instant_in
+from millstream_server.search.terms.values import is_abbreviated
+from millstream_server.search.terms.wildcards import MatchesWildcards
+from millstream_server.search.terms.words import WholeWords, Words
 
 _QUERY_LENGTH_MAX = 8192
 _TERMS_MAX = 200
@@ -89,6 +84,7 @@ _LIST = re.compile(
 _WORD_START = re.compile(r"word=<")
 _SECRET_START = re.compile(r"(secret(?:_field|_regex)?)=<")
 _EXTRACTION_START = re.compile(r"(extract(?:_regex)?)=<")
+_READING = re.compile(r"\Amentions=<(both|either)>(?:\s|\Z)")
 _BARE_WORD = re.compile(r"[^\s>*]*+")
 _WORD_END = re.compile(r">(?![^\s)])")
 _STATUS_CLASS = re.compile(r"[1-5](?:xx|XX)")
@@ -110,9 +106,18 @@ class QueryError(ValueError):
         self.position = position
 
 
-def parse_query(text: str) -> Term | None:
+def parse_query(text: str, mentions: Mentions = Mentions.SEARCH) -> Term | None:
     """Return the query, or None if it has no conditions. Raises QueryError."""
-    return _Parser(text, extractions_in(text)).parse()
+    parser = _Parser(text, extractions_in(text), mentions)
+    term = parser.parse()
+    if term is None or parser.mentions not in (Mentions.BOTH, Mentions.EITHER):
+        return term
+    without = parse_query(_READING.sub("", text), Mentions.NOWHERE)
+    assert without is not None
+    needs_both = parser.mentions is Mentions.BOTH
+    if not parser.has_negated_fields:  # Mentions can then only add lines.
+        return without if needs_both else term
+    return AllOf([without, term]) if needs_both else AnyOf([term, without])
 
 
 def extractions_in(text: str) -> tuple[Extraction, ...]:
@@ -184,16 +189,20 @@ def _operand(term: Term | None, keyword: str, position: int) -> Term:
 
 
 class _Parser:
-    def __init__(self, text: str, defined: tuple[Extraction, ...] = ()) -> None:
+    def __init__(
+        self, text: str, defined: tuple[Extraction, ...] = (), mentions: Mentions = Mentions.SEARCH
+    ) -> None:
         """A condition may precede its extraction, so ``defined`` comes from an earlier pass."""
         self._text = text
         self._defined = defined
+        self.mentions = mentions
         self.extractions: list[Extraction] = []
         self._at = 0
         self._terms = 0
         self._patterns = 0
         self._unicode_classes = 0
         self._negations = 0
+        self.has_negated_fields = False
         self.has_exact_terms = False
         self.has_secret_terms = False
         self.has_blank_value = False
@@ -202,10 +211,12 @@ class _Parser:
         self.alternatives: list[list[tuple[str, Term]]] = []
 
     def parse(self) -> Term | None:
-        if len(self._text) > _QUERY_LENGTH_MAX:
+        if self.mentions is Mentions.SEARCH and (found := self._take(_READING)):
+            self.mentions = Mentions[found[1].upper()]
+        if len(self._text) - self._at > _QUERY_LENGTH_MAX:
             problem = f"a query has at most {_QUERY_LENGTH_MAX} characters"
             raise QueryError(problem, _QUERY_LENGTH_MAX)
-        if not self._text.strip():
+        if not self._text[self._at :].strip():
             return None
         advice = foreign_syntax.hint_about_pasted_line(self._text)
         self._hint(advice)
@@ -308,6 +319,12 @@ class _Parser:
         # Apart from ``_template``, a condition on this name concerns a line's own field.
         return LineField(name) if name == PATTERN else field_for(name, self._defined)
 
+    def _placed(self, term: FieldTerm) -> Term:
+        """Return a condition that sees mentions if it should do so at the current position."""
+        is_negated = self._negations % 2 == 1
+        self.has_negated_fields |= is_negated
+        return term.seeing(mentions=self.mentions.are_seen_by(term, is_negated=is_negated))
+
     def _count_terms(self, count: int, start: int) -> None:
         self._terms += count
         if self._terms > _TERMS_MAX:
@@ -319,6 +336,11 @@ class _Parser:
         if found:
             raise QueryError(
                 f"a field name is missing before {found[1]}; to search for this text, quote it",
+                start,
+            )
+        if self._text.startswith("mentions=<", start):
+            raise QueryError(
+                "mentions=<both> and mentions=<either> are valid only at the start of a search",
                 start,
             )
         if self._take(_WORD_START):
@@ -360,7 +382,8 @@ class _Parser:
             )
         elif (pasted := self._json_at(pieces[0], 0)) and pasted.end == len(pieces[0]):
             return AnyOf([self._members(pasted), Words(pieces)])
-        return or_screen_text(Words(pieces), pieces)
+        words = Words(pieces)
+        return AnyOf([words, ScreenText(pieces)]) if has_screen_escapes(pieces) else words
 
     def _bracketed(self, *, is_pattern: bool = False) -> str:
         """Read a text and the ``>`` after it. The result is empty if either is missing."""
@@ -408,7 +431,8 @@ class _Parser:
     def _members(self, pasted: PastedJson) -> Term:
         self._terms += len(pasted.values) - 1
         self._note_blank([value for _, value in pasted.values])
-        return AllOf([HasMember(name, value) for name, value in pasted.values])
+        members = [HasMember(LineField(name), value) for name, value in pasted.values]
+        return AllOf([self._placed(member) for member in members])
 
     def _list(self, found: re.Match[str]) -> Term:
         field = self._field(found[1])
@@ -435,13 +459,13 @@ class _Parser:
             raise QueryError(f"a value is missing after {sign}", self._at)
         if sign == "===":
             self.has_exact_terms = True
-            return InGroup(field, "*".join(self._pieces()))
+            return self._placed(InGroup(field, "*".join(self._pieces())))
         if sign in _COMPARISONS:
-            return self._comparison(field, _COMPARISONS[sign])
+            return self._placed(self._comparison(field, _COMPARISONS[sign]))
         is_negated = sign.startswith("!")
         self._negations += is_negated
         if sign.endswith("~"):
-            term = self._pattern(field)
+            term = self._placed(self._pattern(field))
         else:
             term = self._equality(field, self._at_quote(), self._pieces())
         self._negations -= is_negated
@@ -449,19 +473,28 @@ class _Parser:
 
     def _template(self, field: LineField, sign: str) -> Term:
         # Only a broker that receives this term needs to compile the expressions for masking.
-        from millstream_server.search.language.templates import HasTemplate
+        from millstream_server.search.terms.templates import HasTemplate
 
         self.has_exact_terms = True
         start = self._at
+        is_negated = sign == "!="
+        self._negations += is_negated
         term = self._condition(field, sign.removeprefix("!"))
+        self._negations -= is_negated
         self._at = start
         text = "*".join(self._pieces())
         if sign == "===" and is_abbreviated(text):
             return InGroup(field_for(PATTERN, ()), text)
         term = HasTemplate(text, term, is_exact=sign == "===")
-        return Not(term) if sign == "!=" else term
+        return Not(term) if is_negated else term
 
     def _equality(self, field: LineField, is_quoted: bool, pieces: list[str]) -> Term:
+        term = self._literal_equality(field, is_quoted, pieces)
+        if isinstance(term, Equals | MatchesWildcards) and has_screen_escapes(pieces):
+            return AnyOf([self._placed(term), self._placed(EqualsScreenText(field, pieces))])
+        return self._placed(term)
+
+    def _literal_equality(self, field: LineField, is_quoted: bool, pieces: list[str]) -> FieldTerm:
         if pieces == ["", ""]:
             return Exists(field)
         self._note_blank(pieces)
@@ -475,7 +508,7 @@ class _Parser:
         if field.name == "path":
             self._hint(foreign_syntax.hint_about_path("*".join(pieces)))
         if len(pieces) > 1:
-            return or_screen_text(MatchesWildcards(field, pieces), pieces, field)
+            return MatchesWildcards(field, pieces)
         [value] = pieces
         if not is_quoted and _STATUS_CLASS.fullmatch(value):
             return InStatusClass(field, value[0])
@@ -484,9 +517,9 @@ class _Parser:
             return EqualsTime(field, value, times_ns)
         if is_abbreviated(value):
             return EqualsAbbreviated(field, value)
-        return or_screen_text(Equals(field, value), pieces, field)
+        return Equals(field, value)
 
-    def _comparison(self, field: LineField, compare: Comparison) -> Term:
+    def _comparison(self, field: LineField, compare: Comparison) -> FieldTerm:
         start = self._at
         is_quoted = self._at_quote()
         value = self._quoted() if is_quoted else self._unquoted()
@@ -501,7 +534,7 @@ class _Parser:
             )
         return ComparesLevel(field, compare, rank)
 
-    def _pattern(self, field: LineField) -> Term:
+    def _pattern(self, field: LineField) -> FieldTerm:
         start = self._at
         pattern = self._quoted(is_pattern=True) if self._at_quote() else self._unquoted()
         self._count_pattern(pattern, start)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from millstream_server.search.language.values import digest
+from millstream_server.search.terms.values import digest
 
 
 def series_of(labels: Iterable[str]) -> str:

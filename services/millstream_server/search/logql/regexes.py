@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from functools import lru_cache
 from typing import Any
 
-from millstream_server.search.language.patterns import Regex, compile_regex
+from millstream_server.search.terms.patterns import Regex, compile_regex
 
 #: The most regular expressions in one query. All of them fit into the caches.
 REGEXES_MAX = 256

@@ -6,11 +6,11 @@ An erasure scans each partition on its leader, so `erasure/broker` merges these 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.split_lines import split_ids_in
 from millstream_server.search.language.erasure_query import ErasureQuery
-from millstream_server.search.language.terms import Term
 from millstream_server.search.results.hits import HitCollector
 from millstream_server.search.scan.collectors import LineCollector
 from millstream_server.search.scan.record_block import fields_named_by
 from millstream_server.search.scan.selected_rows import SelectedRows
+from millstream_server.search.terms.term import Term
 
 # The broker's event loop handles each run.
 _RUNS_MAX = 4096

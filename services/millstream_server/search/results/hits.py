@@ -14,9 +14,9 @@ from millstream_server.logs.fields.core_fields import interpret
 from millstream_server.logs.formats.text import without_surrogates
 from millstream_server.search.derived_fields.extractions import extracted_names
 from millstream_server.search.language.parser import extractions_in
-from millstream_server.search.language.terms import Term
 from millstream_server.search.results.hit_fields import values_of
 from millstream_server.search.scan.collectors import SortedCollector
+from millstream_server.search.terms.term import Term
 from millstream_server.storage.batches.plain_records import plain_record
 
 if TYPE_CHECKING:  # The broker imports this module, and must not load numpy.

@@ -13,10 +13,10 @@ from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.fine_time import NANOS_PER_MS
 from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.search.language.terms import Term
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.results.hits import HitCollector
 from millstream_server.search.scan.messages import searched_times
+from millstream_server.search.terms.term import Term
 
 if TYPE_CHECKING:  # The broker imports this module, and must not load numpy.
     from millstream_server.logs.columns.table import Integers

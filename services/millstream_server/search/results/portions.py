@@ -19,9 +19,9 @@ from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.bulk.raw_lines import RawLines
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
-from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.collectors import LineCollector
 from millstream_server.search.scan.selected_rows import HANDFUL, SelectedRows
+from millstream_server.search.terms.term import Term
 from millstream_server.storage.batches.kafka_records import Fields
 
 #: A portion of copied lines has at most this many.

@@ -16,7 +16,7 @@ from millstream_server.logs.columns.cells import MatchVerdict
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.search.language.terms import Term
+from millstream_server.search.terms.term import Term
 
 _CACHE_BYTES = 64 << 20
 # The objects of a parsed line take about this many times its size, and a fixed amount.

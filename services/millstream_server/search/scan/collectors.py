@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.source import StreamSink
+from millstream_server.search.terms.term import Term
 from millstream_server.storage.batches.kafka_records import Fields
 
 if TYPE_CHECKING:

@@ -5,9 +5,9 @@ from typing import NamedTuple
 
 from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.language.parser import parse_query
-from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.prefilter.literals import Prefilter
+from millstream_server.search.terms.term import Term
 
 
 class CompiledFilter(NamedTuple):
@@ -35,5 +35,5 @@ def compiled(source: ScanFilter) -> CompiledFilter:
     elif source.language == "erasure":
         term = ErasureQuery(source.text, anywhere=source.anywhere)
     else:
-        term = parse_query(source.text)
+        term = parse_query(source.text, source.mentions)
     return CompiledFilter(term, Prefilter(term.required() if term else (), source.parsers))

@@ -16,12 +16,12 @@ from millstream_server.logs.columns.table import Cells, Integers, group_rows
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines, counted_field
 from millstream_server.logs.fields.bulk.raw_lines import RawLines
 from millstream_server.logs.fields.line_field import LineField
-from millstream_server.search.language.terms import Exists
 from millstream_server.search.scan.filtering.line_block import is_most
 from millstream_server.search.scan.literal_rows import has_literal_in_value
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.scan.selected_rows import SelectedRows
+from millstream_server.search.terms.exists import Exists
 
 _HEADERS = "headers"
 

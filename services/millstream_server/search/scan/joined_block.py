@@ -17,10 +17,10 @@ from millstream_server.logs.columns.buffers import Strings, strings_of, taken
 from millstream_server.logs.columns.cells import MatchVerdict
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
-from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.block_cache import BlockMemory
 from millstream_server.search.scan.record_block import RecordBlock
 from millstream_server.search.scan.selected_rows import SelectedRows
+from millstream_server.search.terms.term import Term
 from millstream_server.storage.batches.kafka_records import Fields
 
 

@@ -1,7 +1,6 @@
 """Presents selected rows to the stages of a LogQL pipeline. No I/O."""
 
 from millstream_server.logs.columns.text_column import TextColumn
-from millstream_server.search.language.terms import Term
 from millstream_server.search.logql.columns.matching import verdict_of_labels
 from millstream_server.search.logql.columns.processed_columns import LineColumns
 from millstream_server.search.logql.columns.stored_labels import (
@@ -10,6 +9,7 @@ from millstream_server.search.logql.columns.stored_labels import (
 )
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.scan.selected_rows import SelectedRows
+from millstream_server.search.terms.term import Term
 
 
 def line_columns(rows: SelectedRows) -> LineColumns:

@@ -5,6 +5,7 @@ from typing import Literal, NamedTuple
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.search.terms.mentions import Mentions
 
 #: The value of ``SearchSpanResponse.scan_version``.
 SCAN_VERSION = 2
@@ -20,6 +21,8 @@ class ScanFilter(NamedTuple):
     #: As in ``ErasureFilter``.
     anywhere: bool = False
     parsers: ParserSet = NO_PARSERS
+    #: Applies only to the language "query".
+    mentions: Mentions = Mentions.SEARCH
 
 
 def filter_of(request: pb.SearchSpanRequest) -> ScanFilter:

@@ -16,7 +16,6 @@ from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.numbers import number_in
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
-from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.literal_rows import rows_with_literals
 from millstream_server.search.scan.messages import ScanFilter, filter_of
@@ -24,6 +23,7 @@ from millstream_server.search.scan.record_block import fields_named_by
 from millstream_server.search.scan.row_filter import RowFilter
 from millstream_server.search.scan.selected_rows import ScanContext, SelectedRows
 from millstream_server.search.scan.source import RecordSource, Selection
+from millstream_server.search.terms.term import Term
 
 # The work for a line is its size, plus this amount.
 _PARSING_WORK = 1000

@@ -23,10 +23,10 @@ from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.bulk.raw_lines import RawLines
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.search.derived_fields.fields import SIZE_FIELD
-from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.block_cache import BlockMemory, ExtractedCells, ParsedRows
 from millstream_server.search.scan.filtering.derived_cells import table_of
 from millstream_server.search.scan.messages import ScanFilter
+from millstream_server.search.terms.term import Term
 from millstream_server.storage.batches.kafka_records import Fields
 
 # One selection of rows is usually the filter's, and another the collector's.

@@ -14,13 +14,13 @@ import numpy as np
 
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_server.logs.columns.table import Integers
-from millstream_server.search.language.values import ABBREVIATION_LENGTH
 from millstream_server.search.scan.collectors import PerLineCollector
 from millstream_server.search.scan.counted_cells import counted_table
 from millstream_server.search.scan.counting.columns import GroupedRows, at_borders
 from millstream_server.search.scan.counting.counter import FineBorders, GroupCounts
 from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.search.statistics.partial import plan_for
+from millstream_server.search.terms.values import ABBREVIATION_LENGTH
 
 # The counts of one call must fit into a response, and the broker adds them on its event loop.
 _GROUPS_MAX = 2500

@@ -18,7 +18,6 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.table import Integers
-from millstream_server.search.language.terms import Term
 from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.filtering.decisions import decide_lines
 from millstream_server.search.scan.line_columns import decide_by_stored_json
@@ -26,6 +25,7 @@ from millstream_server.search.scan.literal_rows import rows_with_literals
 from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.scan.record_block import RecordBlock, fields_named_by
 from millstream_server.search.scan.selected_rows import SelectedRows
+from millstream_server.search.terms.term import Term
 
 # The line parser reads such rows in less time than the prefilter needs to start.
 _TINY_ROWS_MAX = 24

@@ -18,7 +18,7 @@ from hashlib import sha1
 
 from msgspec import Struct, msgpack
 
-from millstream_server.search.language.values import digest
+from millstream_server.search.terms.values import digest
 
 EXACT_VALUES_MAX = 2000
 #: Holds in 99% of all cases. The standard error is 1.04 / sqrt(_REGISTERS), or 0.81%.

@@ -10,11 +10,11 @@ from millstream_server.logs.columns.cells import CellReadings
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.numbers import number_in
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.search.language.groups import labels_of
-from millstream_server.search.language.values import normalized
 from millstream_server.search.statistics.distinct import DistinctValues, hash_of
 from millstream_server.search.statistics.names import Statistic
 from millstream_server.search.statistics.percentiles import Distribution
+from millstream_server.search.terms.groups import labels_of
+from millstream_server.search.terms.values import normalized
 
 #: Has enough digits for any sum of doubles, so it never rounds one.
 EXACT = Context(prec=800)

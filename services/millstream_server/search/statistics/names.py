@@ -5,7 +5,7 @@ from fractions import Fraction
 from typing import NamedTuple
 
 from millstream_server.search.derived_fields.fields import INTERNAL_PREFIX
-from millstream_server.search.language.values import quoted_name
+from millstream_server.search.terms.values import quoted_name
 
 _CALL = re.compile(r'([\w.]+)\s*\(\s*+(?:"((?:[^"\\]|\\.)+)"\s*|([^"(),]+))\)')
 _PERCENTILE = re.compile(r"p([0-9]+(?:\.[0-9]+)?)")

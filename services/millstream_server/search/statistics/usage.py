@@ -3,9 +3,9 @@
 from collections.abc import Collection, Iterator, Sequence
 
 from millstream_protocol.v1.partition_search_service_pb2 import ValueUsage
-from millstream_server.search.language.values import quoted_name
 from millstream_server.search.statistics.field_values import FieldValues
 from millstream_server.search.statistics.partial import StatisticsPlan
+from millstream_server.search.terms.values import quoted_name
 
 
 def total_usage(parts: Sequence[ValueUsage | FieldValues]) -> ValueUsage:

@@ -9,7 +9,7 @@ from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.formats.folding import fold
 from millstream_server.logs.formats.table import FORMATS
-from millstream_server.search.language.patterns import Regex
+from millstream_server.search.terms.patterns import Regex
 from tests.fakes.escaped_lines import MUTATIONS
 from tests.log_formats import WRAPPERS
 

@@ -8,8 +8,8 @@ import pytest
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.formats.folding import FOLDS_TO_ASCII, fold
 from millstream_server.search.language.parser import QueryError, parse_query
-from millstream_server.search.language.values import normalized, quoted_value
 from millstream_server.search.scan.prefilter.literals import Prefilter
+from millstream_server.search.terms.values import normalized, quoted_value
 
 LINE = {
     "time": "2026-01-31T12:00:00.000Z",

@@ -14,9 +14,9 @@ from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.search.language.erasure_query import ErasureQuery, has_vacuous_term
 from millstream_server.search.language.parser import QueryError, parse_query
-from millstream_server.search.language.secret_terms import query_of_mask
 from millstream_server.search.older_versions.derived_fields import check_derived_fields
 from millstream_server.search.scan.filtering.decisions import decide_lines
+from millstream_server.search.terms.secrets import query_of_mask
 from tests.masked_records import PlainRecord, columns_of, masked_records
 from tests.planted_secrets import SECRETS, random_wrappers, wrapped
 

@@ -10,10 +10,10 @@ from millstream_server.logs.fields.core_fields import interpret
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
-from millstream_server.search.language.groups import labels_of
 from millstream_server.search.language.parser import parse_query
-from millstream_server.search.language.values import digest
 from millstream_server.search.scan.prefilter.literals import Prefilter
+from millstream_server.search.terms.groups import labels_of
+from millstream_server.search.terms.values import digest
 from tests.fakes.escaped_lines import MUTATIONS
 from tests.fakes.odd_lines import Records
 from tests.fakes.parsed_lines import (

@@ -21,7 +21,7 @@ from millstream_server.cli.commands.mcp.marking import fitting_prefix
 from millstream_server.cli.commands.mcp.report import Report, error_report, same_range
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_timestamp
-from millstream_server.search.language.values import quoted_value
+from millstream_server.search.terms.values import quoted_value
 
 # The console's Whole request has the same two limits.
 _REQUEST_LINES_MAX = 1_000

@@ -6,11 +6,11 @@ from itertools import takewhile
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.table import FieldTable
 from millstream_server.logs.fields.streams import JSON_OBJECT_FIELD, TOPIC, json_field, label_field
-from millstream_server.search.language.terms import Term
 from millstream_server.search.logql.columns.processed_columns import labels_read, runs_on_columns
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.logql.pipeline.stages import reads_text
 from millstream_server.search.logql.syntax import tree
+from millstream_server.search.terms.term import Term
 
 
 def stored_json_labels(pipeline: Pipeline, reads: Iterable[str] = ()) -> list[str]:

@@ -9,9 +9,8 @@ from millstream_server.logs.fields.layers import BYTES_KEY
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.members import Fields
 from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.search.language.parser import QueryError
-from millstream_server.search.language.requirements import Requirements
-from millstream_server.search.language.terms import FieldCondition
 from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.pipeline.formats import templates_of
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for, filter_for
@@ -33,6 +32,7 @@ from millstream_server.search.logql.pipeline.stages import (
 from millstream_server.search.logql.syntax import tree
 from millstream_server.search.logql.syntax.parser import parse_log_query
 from millstream_server.search.logql.templates.functions.table import TIMESTAMP
+from millstream_server.search.terms.term import FieldCondition
 
 _ALWAYS_PRESENT = (streams.TOPIC, streams.SERVICE_NAME, streams.DETECTED_LEVEL)
 

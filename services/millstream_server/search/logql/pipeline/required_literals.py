@@ -9,6 +9,7 @@ import operator
 from collections.abc import Iterator
 
 from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.fields.streams import (
     DETECTED_LEVEL,
     SERVICE_NAME,
@@ -16,14 +17,13 @@ from millstream_server.logs.fields.streams import (
     UNKNOWN_SERVICE,
 )
 from millstream_server.logs.formats.level_names import rank_of
-from millstream_server.search.language.requirements import Requirements
-from millstream_server.search.language.terms import ComparesLevel
 from millstream_server.search.logql.pipeline.addresses import common_prefix
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for
 from millstream_server.search.logql.pipeline.processed import ERROR, ERROR_DETAILS
 from millstream_server.search.logql.regexes import regex_for
 from millstream_server.search.logql.syntax import tree
 from millstream_server.search.logql.syntax.line_patterns import parse_pattern
+from millstream_server.search.terms.levels import ComparesLevel
 
 # Each of these values of `detected_level` stands for a single rank.
 _PLAIN_LEVELS = ("trace", "debug", "warn", "error")

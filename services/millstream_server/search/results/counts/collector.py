@@ -4,8 +4,6 @@ from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.search.derived_fields.fields import field_named
-from millstream_server.search.language.terms import Term
-from millstream_server.search.language.values import ABBREVIATION_LENGTH
 from millstream_server.search.results.counts.scanned_groups import write_groups
 from millstream_server.search.scan.counting.counter import (
     GroupCounter,
@@ -17,6 +15,8 @@ from millstream_server.search.scan.counting.internal_names import with_internal_
 from millstream_server.search.scan.row_counts import GroupCollector
 from millstream_server.search.statistics.partial import plan_for
 from millstream_server.search.statistics.usage import total_usage
+from millstream_server.search.terms.term import Term
+from millstream_server.search.terms.values import ABBREVIATION_LENGTH
 from millstream_server.storage.batches.kafka_records import Fields
 
 # The groups of one line must fit into a response, however long their values are.

@@ -23,7 +23,6 @@ from millstream_protocol.v1.partition_search_service_pb2 import (
     ValueUsage,
 )
 from millstream_server.logs.fields.line_field import LineField
-from millstream_server.search.language.groups import condition_for
 from millstream_server.search.results.counts.ranking import NO_SCORE, SeriesRanking, SeriesScorer
 from millstream_server.search.results.counts.scanned_groups import ScannedGroups, portions_of
 from millstream_server.search.results.counts.steps import (
@@ -36,6 +35,7 @@ from millstream_server.search.results.counts.table import GroupTable
 from millstream_server.search.scan.counting.bulk import add_counts
 from millstream_server.search.statistics.partial import plan_for
 from millstream_server.search.statistics.usage import total_usage, usage_warnings
+from millstream_server.search.terms.groups import condition_for
 
 _GROUPS_MAX = 50_000
 _GROUPS_PER_RESPONSE = 1000

@@ -15,10 +15,7 @@ from millstream_server.logs.formats.folding import fold
 from millstream_server.logs.formats.table import ALIASES
 from millstream_server.search.derived_fields.extractions import extracted_names
 from millstream_server.search.derived_fields.fields import DerivedField, field_for
-from millstream_server.search.language.groups import label_for
 from millstream_server.search.language.parser import extractions_in
-from millstream_server.search.language.terms import Term
-from millstream_server.search.language.values import ABBREVIATION_LENGTH
 from millstream_server.search.results.fields.tallying.derived import derived_values
 from millstream_server.search.results.fields.tallying.lookup import FoundField, fields_in
 from millstream_server.search.results.fields.tallying.members import is_constant
@@ -33,6 +30,9 @@ from millstream_server.search.results.fields.tallying.pruning import (
 from millstream_server.search.results.fields.tallying.records import DecodedRecords
 from millstream_server.search.results.fields.tallying.spellings import identities
 from millstream_server.search.results.portions import Portion, PortionCollector
+from millstream_server.search.terms.groups import label_for
+from millstream_server.search.terms.term import Term
+from millstream_server.search.terms.values import ABBREVIATION_LENGTH
 
 # The values of a portion take about twenty times its size in memory.
 _PORTION_LINES = 16_384

@@ -12,8 +12,6 @@ from collections.abc import Iterator
 from millstream.v1 import search_fields_pb2 as fields_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.line_field import LineField
-from millstream_server.search.language.groups import condition_for
-from millstream_server.search.language.values import quoted_name
 from millstream_server.search.results.fields.tallying.names import PREFIXES
 from millstream_server.search.results.fields.tallying.pruning import (
     SPELLINGS_MAX,
@@ -21,6 +19,8 @@ from millstream_server.search.results.fields.tallying.pruning import (
     surplus_fields,
     values_per_field,
 )
+from millstream_server.search.terms.groups import condition_for
+from millstream_server.search.terms.values import quoted_name
 
 _TOP_DEFAULT = 5
 # Values are pruned to these numbers once there are twice as many.

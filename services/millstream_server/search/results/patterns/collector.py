@@ -26,9 +26,9 @@ from millstream_server.logs.patterns.signatures import (
     signature_of,
 )
 from millstream_server.logs.patterns.trends import interval_for
-from millstream_server.search.language.terms import Term
 from millstream_server.search.results.patterns.line_patterns import line_pattern
 from millstream_server.search.results.portions import COPIED_LINES_MAX, Portion, PortionCollector
+from millstream_server.search.terms.term import Term
 
 _PORTION_LINES = 32_768
 _PORTION_BYTES = 8 << 20

@@ -15,7 +15,7 @@ from millstream_server.search.language.parser import (
     parse_query,
     required_terms,
 )
-from millstream_server.search.language.templates import level_condition, template_condition
+from millstream_server.search.terms.templates import level_condition, template_condition
 
 _TERMS_MAX = 40
 _LENGTH_MAX = 3000

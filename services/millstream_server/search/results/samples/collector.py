@@ -11,7 +11,6 @@ from millstream_server.logs.fields.fine_time import NANOS_PER_MS
 from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.streams import DETECTED_LEVEL, TOPIC, loki_nanos
-from millstream_server.search.language.terms import Term
 from millstream_server.search.logql.columns.stored_labels import stored_json_labels
 from millstream_server.search.logql.pipeline.label_filters import filter_for
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
@@ -39,6 +38,7 @@ from millstream_server.search.scan.collectors import LineCollector, PerLineColle
 from millstream_server.search.scan.counting.counter import FineBorders, GroupCounts
 from millstream_server.search.scan.row_counts import GroupCollector
 from millstream_server.search.scan.selected_rows import HANDFUL, SelectedRows
+from millstream_server.search.terms.term import Term
 from millstream_server.storage.batches.kafka_records import Fields
 
 # The broker decodes a response in one step of its event loop.

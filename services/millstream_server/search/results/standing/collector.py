@@ -9,13 +9,13 @@ from millstream_server.logs.fields.layers import compiled_formats
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.sealing.format.cached import NotCachedError
 from millstream_server.search.derived_fields.fields import derived_field
-from millstream_server.search.language.terms import Term
 from millstream_server.search.results.standing.arrivals import counted_times, untimely_runs
 from millstream_server.search.results.standing.query_count import QueryCount, SharedWork
 from millstream_server.search.scan.collectors import LineCollector
 from millstream_server.search.scan.selected_rows import SelectedRows, extractable
 from millstream_server.search.scan.source import UnreadableError
 from millstream_server.search.standing.arrivals.ranges import ArrivalRange
+from millstream_server.search.terms.term import Term
 
 # After this much CPU time for one block, or with a result of this size, the remaining queries are
 # left to another scan.

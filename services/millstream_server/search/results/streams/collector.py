@@ -20,11 +20,11 @@ from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.fields.streams import TOPIC, stream_labels
 from millstream_server.sealing.columns.schema import STANDARD_FIELDS
 from millstream_server.sealing.columns.streams.counts import StreamCount, count_streams
-from millstream_server.search.language.terms import Term
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.scan.collectors import LineCollector
 from millstream_server.search.scan.selected_rows import SelectedRows
+from millstream_server.search.terms.term import Term
 from millstream_server.storage.batches.kafka_records import Fields
 
 # A scan cannot stop within a portion, so these limits keep each one short.

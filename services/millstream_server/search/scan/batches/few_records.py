@@ -22,10 +22,10 @@ from millstream_server.logs.columns.cells import MatchVerdict
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import FieldTable, Integers
 from millstream_server.sealing.rows.decoding import DecodedBatch, PackedStrings
-from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.batches.block import UnsealedBlock
 from millstream_server.search.scan.batches.payload_layout import decode_columns, places_in
 from millstream_server.search.scan.block_cache import BlockMemory
+from millstream_server.search.terms.term import Term
 from millstream_server.storage.batches import kafka_records
 from millstream_server.storage.batches.kafka_records import Fields
 

@@ -11,8 +11,8 @@ from itertools import compress, count, repeat
 from operator import add, not_
 from typing import TypeVar
 
-from millstream_server.search.language.groups import label_for
-from millstream_server.search.language.values import ABBREVIATION_LENGTH, digest
+from millstream_server.search.terms.groups import label_for
+from millstream_server.search.terms.values import ABBREVIATION_LENGTH, digest
 
 _Key = TypeVar("_Key", bound=Hashable)
 _hash = partial(blake2b, digest_size=len(digest("")) // 2)

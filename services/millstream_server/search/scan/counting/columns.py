@@ -12,7 +12,6 @@ from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.fields.streams import LABEL_OR_METADATA_PREFIX, PUSHED_FIELD
 from millstream_server.sealing.columns.summaries import CountSummaries
-from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.counting.bulk import add_counts, labels_for
 from millstream_server.search.scan.counting.counter import (
     FineBorders,
@@ -22,6 +21,7 @@ from millstream_server.search.scan.counting.counter import (
 )
 from millstream_server.search.statistics.columns import partials_of
 from millstream_server.search.statistics.partial import PartialStatistics, plan_for
+from millstream_server.search.terms.term import Term
 
 
 def count_summaries(

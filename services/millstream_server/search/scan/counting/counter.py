@@ -14,10 +14,10 @@ from typing import NamedTuple
 
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.search.language.groups import labels_of
 from millstream_server.search.language.series import series_of
 from millstream_server.search.scan.counting.bulk import add_counts, digests_of, series_names
 from millstream_server.search.statistics.partial import PartialStatistics, StatisticsPlan
+from millstream_server.search.terms.groups import labels_of
 
 _ADDITION_BYTES = 70
 

@@ -1,111 +1,83 @@
 """Decides the conditions on fields.
 
 Take ``service=shop``. A line with that header matches, and a line without it cannot match unless
-its bytes spell ``shop``. Only the remaining lines are parsed, and their cells decide. The message
-and other long values have no cells, so ``field_texts`` tests their texts.
+its bytes spell ``shop``. Only the remaining lines are parsed, and the field's table decides.
 """
 
-import re
 from functools import partial
 from itertools import islice
 
 import numpy as np
 import pyarrow as pa
 
-from millstream_server.logs.columns.buffers import nulls_of
 from millstream_server.logs.columns.cells import Mask, MatchVerdict
-from millstream_server.logs.columns.table import FieldTable
-from millstream_server.logs.columns.text_column import TextColumn
-from millstream_server.logs.columns.text_tests import TextTest
+from millstream_server.logs.fields.bulk.spelling.nested_names import has_spelled_path, may_have_path
+from millstream_server.logs.fields.bulk.table import PlacedValues
+from millstream_server.logs.fields.bulk.unparsed import (
+    always_seen,
+    in_envelopes,
+    in_whole_texts,
+    partial_table,
+)
 from millstream_server.logs.fields.layers import MESSAGE
 from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.names import KEY
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import ZERO_IDS
+from millstream_server.logs.fields.spelling.requirements import with_parsers
 from millstream_server.search.derived_fields.fields import DerivedField
-from millstream_server.search.language.groups import InGroup
-from millstream_server.search.language.pasted_json import HasMember
-from millstream_server.search.language.requirements import with_parsers
-from millstream_server.search.language.terms import ComparesLevel, Exists, MatchesPattern, ValueTerm
 from millstream_server.search.scan.filtering.derived_cells import table_of
 from millstream_server.search.scan.filtering.line_block import LineBlock
-from millstream_server.search.scan.filtering.nested_names import has_spelled_path, may_have_path
+from millstream_server.search.terms.exists import Exists
+from millstream_server.search.terms.field_term import FieldTerm, OwnValueTerm, ValueTerm
+from millstream_server.search.terms.members import HasMember
+from millstream_server.search.terms.regexes import MatchesPattern
 
-Condition = ValueTerm | Exists | ComparesLevel | InGroup
-
-_KEY = "key"
 # Each set of required literals costs a pass over the lines.
 _LITERAL_SETS_MAX = 3
 
 
-def condition_by_bytes(term: Condition, block: LineBlock) -> MatchVerdict:
+def condition_by_bytes(term: FieldTerm, block: LineBlock) -> MatchVerdict:
     """Decide the lines whose topic, key, headers or spelling suffice."""
     if isinstance(term.field, DerivedField):
         return block.undecided()
     if not term.field.is_in_record:
         matches = np.full(len(block), term.matches(ParsedLine(block.topic, None, None, ())))
         return MatchVerdict(matches, matches | isinstance(term, HasMember))
-    in_envelope = _in_envelope(term, block)
+    placed = in_envelopes(term.field, block.lines.raw.headers, lambda: block.keys)
+    in_envelope = _by_occurrences(term, placed, len(block))
     known = MatchVerdict(in_envelope.certain, np.ones(len(block), bool))
     certain, possible = block.refined(known, partial(_by_spelling, term))
     return MatchVerdict(certain, possible | in_envelope.possible)
 
 
-def condition_by_parsing(term: Condition, block: LineBlock) -> MatchVerdict:
+def condition_by_parsing(term: FieldTerm, block: LineBlock) -> MatchVerdict:
     """Decide lines that ``condition_by_bytes`` has left open."""
     name = term.field.name
     if isinstance(term.field, DerivedField):
         return term.decide(table_of(block.lines, [name]))
     if not term.field.is_in_record:
         return block.undecided()
-    column = block.lines.key_column(block.keys) if name == _KEY else block.lines.column(name)
-    if isinstance(term, InGroup | ComparesLevel):
-        return term.decide(FieldTable(len(block), {name: column.counted_cells}))
-    if isinstance(term, Exists):
-        matches = column.exists(with_mentions=True)
-    else:
-        matches = column.accepted_by(term.text_test, with_mentions=True)
-    return MatchVerdict(matches, matches | column.is_unread | isinstance(term, HasMember))
+    column = block.lines.key_column(block.keys) if name == KEY else block.lines.column(name)
+    return term.decide_occurrences(column)
 
 
-def _sufficient_test(term: Condition) -> TextTest | None:
-    """Return a test such that a line matches if the field has an accepted text."""
-    if isinstance(term, Exists):
-        absent = ZERO_IDS.get(term.field.name, "null")
-        return TextTest(re.compile(rf"(?!(?:null|{absent})\Z)").match)
-    return term.text_test if isinstance(term, ValueTerm) else None
+def _by_occurrences(term: FieldTerm, placed: list[PlacedValues], row_count: int) -> MatchVerdict:
+    """Return the lines that match because of some of their occurrences, and those that may."""
+    with_mentions = term.seeing(mentions=True)
+
+    def rows_matching(parts: list[PlacedValues]) -> Mask:
+        if not parts:
+            return np.zeros(row_count, bool)
+        return with_mentions.decide_occurrences(partial_table(term.field, parts, row_count)).certain
+
+    possible = rows_matching(placed)
+    if isinstance(term, OwnValueTerm):
+        return MatchVerdict(np.zeros(row_count, bool), possible)
+    seen = always_seen(term.field, placed, with_mentions=term.with_mentions)
+    return MatchVerdict(possible if len(seen) == len(placed) else rows_matching(seen), possible)
 
 
-def _in_envelope(term: Condition, block: LineBlock) -> MatchVerdict:
-    """Return the lines that match because of their key or headers, and those that may."""
-    field = term.field
-    test = _sufficient_test(term)
-    headers = block.headers
-    is_named = headers.named(field.header_names)
-    certain, possible = _among_values(term, test, headers.values, is_named)
-    # The line's own value hides a header that has only an alias as its name.
-    certain &= headers.named([field.name.removeprefix("headers.")])
-    verdict = MatchVerdict(headers.lines_with(certain), headers.lines_with(possible))
-    if field.name != _KEY:
-        return verdict
-    is_null = nulls_of(block.keys)
-    has_key = np.ones(len(block), bool) if is_null is None else ~is_null
-    in_keys = _among_values(term, test, TextColumn.decoded(block.keys), has_key)
-    return MatchVerdict(verdict.certain | in_keys.certain, verdict.possible | in_keys.possible)
-
-
-def _among_values(
-    term: Condition, test: TextTest | None, values: TextColumn, among: Mask
-) -> MatchVerdict:
-    certain = np.zeros(len(values), bool)
-    if test is not None and among.any():
-        certain[among] = values.only(among).accepted_by(test)
-    if not isinstance(term, ValueTerm):
-        return MatchVerdict(certain, among)
-    # The parser may also read a value without its final line break.
-    return MatchVerdict(certain, certain | (among & values.ending_with(b"\n")))
-
-
-def _by_spelling(term: Condition, block: LineBlock) -> MatchVerdict:
+def _by_spelling(term: FieldTerm, block: LineBlock) -> MatchVerdict:
     """Decide as if the lines had neither keys nor headers."""
     known = block.undecided()
     if isinstance(term, MatchesPattern) and not term.field.decoding_literals:
@@ -141,14 +113,6 @@ def _may_match_pattern(term: MatchesPattern, block: LineBlock) -> Mask:
     return is_spelled | block.spelled.may_hide(term.regex.may_match_character)
 
 
-def _by_whole_text(term: Condition, block: LineBlock) -> MatchVerdict:
-    """The whole of a line that is not JSON is one of its messages."""
-    certain, possible = block.undecided()
-    spelled = block.spelled
-    is_text = ~spelled.may_be_object
-    if isinstance(term, Exists):
-        certain = is_text
-    elif isinstance(term, ValueTerm):
-        is_text &= ~spelled.has_invisible_edge
-        certain[is_text] = spelled.visible.only(is_text).accepted_by(term.text_test)
-    return MatchVerdict(certain, possible)
+def _by_whole_text(term: FieldTerm, block: LineBlock) -> MatchVerdict:
+    found = _by_occurrences(term, in_whole_texts(block.spelled), len(block))
+    return block.undecided()._replace(certain=found.certain)

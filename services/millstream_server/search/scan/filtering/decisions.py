@@ -15,9 +15,7 @@ from millstream._search.deep_json import DEPTH_MAX
 from millstream_server.logs.columns.cells import Mask, MatchVerdict
 from millstream_server.logs.columns.table import FieldTable, Integers
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.search.language.terms import AllOf, AnyOf, Not, Term, Words
 from millstream_server.search.scan.filtering.conditions import (
-    Condition,
     condition_by_bytes,
     condition_by_parsing,
 )
@@ -28,6 +26,10 @@ from millstream_server.search.scan.filtering.line_block import (
     with_rows,
 )
 from millstream_server.search.scan.filtering.words import words_by_bytes, words_by_parsing
+from millstream_server.search.terms.field_term import FieldTerm
+from millstream_server.search.terms.operators import AllOf, AnyOf, Not
+from millstream_server.search.terms.term import Term
+from millstream_server.search.terms.words import Words
 
 
 def decide_lines(
@@ -145,7 +147,7 @@ def _cost(term: Term) -> int:
         return max(map(_cost, term.terms))
     if isinstance(term, Words):
         return 1
-    if not isinstance(term, Condition):
+    if not isinstance(term, FieldTerm):
         return 4
     if not term.field.is_in_record:
         return 0
@@ -155,7 +157,7 @@ def _cost(term: Term) -> int:
 def _by_bytes(term: Term, block: LineBlock) -> MatchVerdict:
     if isinstance(term, Words):
         return words_by_bytes(term, block)
-    if isinstance(term, Condition):
+    if isinstance(term, FieldTerm):
         return condition_by_bytes(term, block)
     # Loading LogQL and the log patterns would delay the first search of every worker.
     from millstream_server.search.scan.filtering.other_terms import other_by_bytes
@@ -167,7 +169,7 @@ def _by_parsing(term: Term, block: LineBlock) -> MatchVerdict:
     """The verdict holds only for the lines that ``_by_bytes`` leaves open."""
     if isinstance(term, Words):
         return words_by_parsing(term, block)
-    if isinstance(term, Condition):
+    if isinstance(term, FieldTerm):
         return condition_by_parsing(term, block)
     from millstream_server.search.scan.filtering.other_terms import other_by_parsing
 

@@ -14,8 +14,8 @@ from millstream_server.logs.columns.table import Cells, FieldTable, Integers, gr
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.fields.bulk.origins import label_name, with_labels
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
 from millstream_server.logs.fields.streams import DERIVED_FROM
-from millstream_server.search.scan.filtering.spelled_texts import SpelledTexts
 
 #: Returns the lines at some ascending rows.
 LineCopier = Callable[[Integers], ParsedLines]

@@ -4,18 +4,19 @@ from millstream_server.logs.columns.cells import MatchVerdict
 from millstream_server.logs.columns.lists import mask_of
 from millstream_server.logs.patterns.bulk.line_signatures import signatures_of
 from millstream_server.search.language.erasure_query import ErasureQuery
-from millstream_server.search.language.secret_terms import HasSecret
-from millstream_server.search.language.templates import HasTemplate
-from millstream_server.search.language.terms import Term
 from millstream_server.search.logql.columns.matching import (
     verdict_of_labels,
     verdict_of_line_filters,
 )
 from millstream_server.search.logql.columns.processed_columns import LineColumns
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
-from millstream_server.search.scan.filtering.conditions import Condition, condition_by_bytes
+from millstream_server.search.scan.filtering.conditions import condition_by_bytes
 from millstream_server.search.scan.filtering.line_block import LineBlock
 from millstream_server.search.scan.filtering.secret_hints import secrets_by_bytes
+from millstream_server.search.terms.field_term import FieldTerm
+from millstream_server.search.terms.secrets import HasSecret
+from millstream_server.search.terms.templates import HasTemplate
+from millstream_server.search.terms.term import Term
 
 
 def other_by_bytes(term: Term, block: LineBlock) -> MatchVerdict:
@@ -46,6 +47,6 @@ def _by_signatures(term: HasTemplate, block: LineBlock) -> MatchVerdict:
     signatures = signatures_of(block.lines)
     is_accepted = mask_of(map(term.accepts, signatures.distinct))[signatures.codes]
     on_field = block.undecided()
-    if isinstance(term.on_field, Condition):
+    if isinstance(term.on_field, FieldTerm):
         on_field = condition_by_bytes(term.on_field, block)
     return MatchVerdict(on_field.certain | is_accepted, on_field.possible | is_accepted)

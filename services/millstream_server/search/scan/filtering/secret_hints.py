@@ -12,9 +12,10 @@ from millstream_server.logs.masking.columns import (
     value_candidates,
     with_masked_headers,
 )
-from millstream_server.search.language.secret_terms import HasSecret
-from millstream_server.search.language.terms import AllOf, AnyOf, Term
 from millstream_server.search.scan.filtering.line_block import LineBlock
+from millstream_server.search.terms.operators import AllOf, AnyOf
+from millstream_server.search.terms.secrets import HasSecret
+from millstream_server.search.terms.term import Term
 
 
 def secrets_by_bytes(term: Term, block: LineBlock) -> MatchVerdict:

@@ -5,7 +5,7 @@ scan first looks for ``timeout`` and ``kim``, and parses only the records that h
 The modules use these terms:
 
 - A *required literal* is a text that every matching record contains. A query supplies sets of
-  alternative literals (``language/requirements.py``), and ``literals.py`` searches for them.
+  alternative literals (``logs/fields/spelling``), and ``literals.py`` searches for them.
 - A *format literal* is a text that every line of a log format contains. It finds the lines that
   have a field or a level without spelling it.
 - An *escape* makes the stored bytes differ from the text that a query sees, and may therefore hide

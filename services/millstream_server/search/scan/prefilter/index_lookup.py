@@ -7,14 +7,14 @@ for any digit, as ``.go:``.
 import re
 
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
-from millstream_server.sealing.index.lookup import TextLookup
-from millstream_server.search.language.requirements import (
+from millstream_server.logs.fields.spelling.requirements import (
     FormatLiteral,
     LevelNumbers,
     Requirements,
     StoredLiteral,
     with_parsers,
 )
+from millstream_server.sealing.index.lookup import TextLookup
 
 
 def lookup_for(required: Requirements, parsers: ParserSet = NO_PARSERS) -> TextLookup:

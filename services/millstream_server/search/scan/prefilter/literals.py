@@ -18,14 +18,14 @@ from itertools import islice
 from typing import NamedTuple
 
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
-from millstream_server.logs.formats.folding import characters_folding_to, fold
-from millstream_server.search.language.requirements import (
+from millstream_server.logs.fields.spelling.requirements import (
     FormatLiteral,
     LevelNumbers,
     Requirements,
     StoredLiteral,
     with_parsers,
 )
+from millstream_server.logs.formats.folding import characters_folding_to, fold
 from millstream_server.search.scan.prefilter.absent_literals import AbsentLiterals
 from millstream_server.search.scan.prefilter.escapes import (
     EscapeFinder,

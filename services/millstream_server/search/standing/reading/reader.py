@@ -9,7 +9,6 @@ from millstream_protocol.v1 import standing_scan_pb2 as pb
 from millstream_server.logs.patterns.novelty import pattern_id
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.search.gather.diagnosis import FieldDiagnosis
-from millstream_server.search.language.values import digest
 from millstream_server.search.standing.reading.coverage import Coverage
 from millstream_server.search.standing.reading.partitions import NEVER_MS, StandingPartition
 from millstream_server.search.standing.windows.buckets import TimeBuckets
@@ -19,6 +18,7 @@ from millstream_server.search.standing.windows.tallies import GroupTally, packed
 from millstream_server.search.standing.windows.tally_columns import labels_by_tally, newest_by_tally
 from millstream_server.search.statistics.partial import StatisticsPlan
 from millstream_server.search.statistics.usage import total_usage, usage_warnings
+from millstream_server.search.terms.values import digest
 
 _WARNINGS_MAX = 8
 # The broker adds this many tallies in about two milliseconds.

@@ -11,9 +11,9 @@ from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.columns.text_column import MAY_HAVE_CASE, TextColumn
 from millstream_server.logs.columns.text_tests import CellTest
 from millstream_server.logs.formats.folding import fold
-from millstream_server.search.language.groups import InGroup
 from millstream_server.search.language.parser import parse_query
-from millstream_server.search.language.values import abbreviated
+from millstream_server.search.terms.in_group import InGroup
+from millstream_server.search.terms.values import abbreviated
 
 PARTS = (
     "",

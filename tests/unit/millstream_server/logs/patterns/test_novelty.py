@@ -8,7 +8,7 @@ from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.patterns.novelty import pattern_id, recognize
 from millstream_server.logs.patterns.signatures import signature_of
 from millstream_server.search.language.parser import parse_query
-from millstream_server.search.language.templates import condition_for_id
+from millstream_server.search.terms.templates import condition_for_id
 
 
 def line_of(message):

@@ -9,12 +9,12 @@ import pytest
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.search.derived_fields.fields import field_for
-from millstream_server.search.language.groups import labels_of
 from millstream_server.search.language.parser import extractions_in, parse_query
-from millstream_server.search.language.values import quoted_value
 from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.scan import scan
+from millstream_server.search.terms.groups import labels_of
+from millstream_server.search.terms.values import quoted_value
 from tests.fakes.escaped_lines import MUTATIONS
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.odd_lines import SAMPLE_TEXTS, odd_lines

@@ -11,20 +11,20 @@ from millstream.record import parse_header
 from millstream_server.logs.columns.buffers import binary_array
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.fields.bulk import parsed_lines
+from millstream_server.logs.fields.bulk.spelling.nested_names import has_spelled_path, may_have_path
+from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.spelling.requirements import FormatLiteral
 from millstream_server.sealing.rows.decoding import decode_batch
 from millstream_server.sealing.rows.from_batches import rows_from
 from millstream_server.search.language.parser import parse_query
-from millstream_server.search.language.requirements import FormatLiteral
 from millstream_server.search.scan import screened_steps, selected_rows
 from millstream_server.search.scan.batches import payload_layout
 from millstream_server.search.scan.batches import source as batch_source
 from millstream_server.search.scan.batches.block import BatchBlock, BatchColumns
 from millstream_server.search.scan.batches.few_records import FewRecordsBlock, records_at
 from millstream_server.search.scan.block_cache import BlockMemory
-from millstream_server.search.scan.filtering.nested_names import has_spelled_path, may_have_path
-from millstream_server.search.scan.filtering.spelled_texts import SpelledTexts
 from millstream_server.search.scan.prefilter import format_patterns
 from millstream_server.search.warm_up import warm_up_steps
 from millstream_server.storage.batches.payloads import uncompressed

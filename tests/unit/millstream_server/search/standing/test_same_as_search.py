@@ -4,11 +4,11 @@ from random import Random
 
 import pytest
 
-from millstream_server.search.language.values import digest
 from millstream_server.search.results.standing import arrivals, collector, old_lines, query_count
 from millstream_server.search.scan.batches import source as batch_source
 from millstream_server.search.standing.service import past_series
 from millstream_server.search.standing.windows import grid
+from millstream_server.search.terms.values import digest
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.sealed_search import SealedLog
 from tests.fakes.standing_cluster import LATE_MS, STEP_MS

@@ -26,7 +26,7 @@ from millstream_server.cli.commands.logs.rendering.terminal_text import (
     width_of,
 )
 from millstream_server.runtime.text.control_characters import visible
-from millstream_server.search.language.values import digest
+from millstream_server.search.terms.values import digest
 
 _GAP = "  "
 _BAR_WIDTH_MIN = 10

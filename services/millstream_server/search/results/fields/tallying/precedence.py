@@ -30,7 +30,6 @@ from millstream_server.logs.fields.places import ZERO_IDS
 from millstream_server.logs.formats.headers import SOURCE_HEADERS
 from millstream_server.logs.formats.level_names import LEVELS, rank_of
 from millstream_server.logs.formats.stack_traces import STACK_KEY
-from millstream_server.search.language.values import digest
 from millstream_server.search.results.fields.tallying.headers import PREFIXED_HEADERS
 from millstream_server.search.results.fields.tallying.members import (
     HEADERS,
@@ -42,6 +41,7 @@ from millstream_server.search.results.fields.tallying.members import (
 )
 from millstream_server.search.results.fields.tallying.records import KEY, DecodedRecords
 from millstream_server.search.results.fields.tallying.spellings import identities
+from millstream_server.search.terms.values import digest
 
 # The values that the parser has chosen. Their types are inferred from their texts.
 _DECIDED = Part("decided")

@@ -4,7 +4,7 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
-from millstream_server.search.language.values import digest, normalized
+from millstream_server.search.terms.values import digest, normalized
 
 FIELDS_MAX = 1000
 #: A value keeps this many of its spellings, from which its label is chosen.

@@ -7,9 +7,9 @@ import pytest
 from millstream.v1.search_service_pb2 import SearchCount
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.partition_search_service_pb2 import ScannedCounts
-from millstream_server.search.language.values import digest
 from millstream_server.search.results.counts.scanned_groups import portions_of, write_groups
 from millstream_server.search.scan.counting.bulk import digests_of
+from millstream_server.search.terms.values import digest
 from tests.fakes.memory_search import MemoryCluster
 from tests.log_formats import SAMPLES, WRAPPERS
 from tests.suites import cases

@@ -15,13 +15,13 @@ from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS
 from millstream_server.logs.formats.table import FORMATS
-from millstream_server.search.language.groups import labels_of
 from millstream_server.search.language.parser import parse_query
-from millstream_server.search.language.values import digest
 from millstream_server.search.list_fields import list_fields
 from millstream_server.search.results.fields import collector as field_counts
 from millstream_server.search.results.fields import merge as totals
 from millstream_server.search.results.fields.tallying import lookup, pruning, records
+from millstream_server.search.terms.groups import labels_of
+from millstream_server.search.terms.values import digest
 from tests.fakes.escaped_lines import MUTATIONS
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster

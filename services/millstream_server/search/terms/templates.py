@@ -5,12 +5,12 @@ from collections.abc import Iterator
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.patterns.novelty import without_names
 from millstream_server.logs.patterns.signatures import Signature, signature_of
 from millstream_server.logs.patterns.words import Phrase
-from millstream_server.search.language.requirements import Requirements
-from millstream_server.search.language.terms import FieldCondition, Term
-from millstream_server.search.language.values import quoted_value
+from millstream_server.search.terms.term import FieldCondition, Term
+from millstream_server.search.terms.values import quoted_value
 
 _SPELLED = re.compile(r"[^\W\d_]{3,}")
 _REQUIRED_WORDS_MAX = 3

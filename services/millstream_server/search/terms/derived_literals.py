@@ -6,9 +6,9 @@ of the field. For ``@route="/orders/<*>"``, it must contain ``orders``.
 
 from functools import lru_cache
 
+from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.search.derived_fields.fields import DerivedField, ExtractedField
-from millstream_server.search.language.patterns import Regex
-from millstream_server.search.language.requirements import Requirements
+from millstream_server.search.terms.patterns import Regex
 
 
 def required_for(field: DerivedField, in_value: Requirements) -> Requirements:

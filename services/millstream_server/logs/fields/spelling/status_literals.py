@@ -7,8 +7,8 @@ unusual one. For ``status>=500``, only the lines with a text such as ``" 502`` a
 
 from collections.abc import Callable
 
+from millstream_server.logs.fields.spelling.requirements import FormatLiteral
 from millstream_server.logs.formats.table import TEXT_FORMATS
-from millstream_server.search.language.requirements import FormatLiteral
 
 STATUS = "status"
 _USUAL = "200"
@@ -16,7 +16,7 @@ _USUAL = "200"
 _WITHOUT_RESPONSE = ("0", "-1")
 
 
-def status_literals(accepts: Callable[[str], bool]) -> list[FormatLiteral] | None:
+def status_literals(accepts: Callable[[str], object]) -> list[FormatLiteral] | None:
     """Return the literals of the text formats whose status is accepted, or None if looking for the
     status would not exclude most lines."""
     if any(map(accepts, (_USUAL, *_WITHOUT_RESPONSE))):

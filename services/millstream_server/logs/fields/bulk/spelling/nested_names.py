@@ -14,9 +14,9 @@ written ``\"``, and the string may end in ``\n``. A line with any other escape s
 
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.text_tests import escaped
+from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.formats.table import JSON_FORMATS
-from millstream_server.search.scan.filtering.spelled_texts import SpelledTexts
 
 # A format puts objects under these names, which the line does not spell.
 _LIFTED_KEYS = {name.rpartition(".")[2] for row in JSON_FORMATS for name in row.lifted}

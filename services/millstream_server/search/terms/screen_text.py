@@ -9,30 +9,41 @@ from functools import cached_property
 from typing import Any
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
+from millstream_server.logs.columns.text_tests import TextTest
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.formats.folding import fold, unfolded
 from millstream_server.logs.formats.text import without_surrogates
-from millstream_server.search.derived_fields.fields import DerivedField
-from millstream_server.search.language.derived_literals import required_for
-from millstream_server.search.language.requirements import Requirements
-from millstream_server.search.language.terms import AnyOf, FieldCondition, Term
+from millstream_server.search.terms.field_term import ValueTerm
+from millstream_server.search.terms.term import FieldCondition
 
 _ESCAPE = re.compile(r"(\\[tnr]|\\x[0-7][0-9a-f]|(?:\\x[89a-f][0-9a-f])+|\\u[0-9a-f]{4}| ↵ )")
 _NAMED = {r"\t": "\t", r"\n": "\n", r"\r": "\r", " ↵ ": "\r?\n"}
 
 
-def or_screen_text(term: Term, pieces: Sequence[str], field: LineField | None = None) -> Term:
-    """Extend a term for words, or for a field's value, if its pieces contain escapes."""
-    has_escapes = any(map(_ESCAPE.search, pieces))
-    return AnyOf([term, _ScreenText(pieces, field)]) if has_escapes else term
+def has_screen_escapes(pieces: Sequence[str]) -> bool:
+    """True if the pieces between the wildcards of a text contain escapes."""
+    return any(map(_ESCAPE.search, pieces))
 
 
-class _ScreenText:
-    def __init__(self, pieces: Sequence[str], field: LineField | None) -> None:
+class EqualsScreenText(ValueTerm):
+    """``field=value``, with escapes in the value."""
+
+    def __init__(self, field: LineField, pieces: Sequence[str]) -> None:
+        self._text = ScreenText(pieces)
+        super().__init__(field, TextTest(self._text.equals))
+
+    def _in_value(self) -> Requirements:
+        return self._text.required()
+
+
+class ScreenText:
+    """Text with escapes, anywhere in a line."""
+
+    def __init__(self, pieces: Sequence[str]) -> None:
         # In each piece, plain text and escapes alternate.
         self._pieces = [_ESCAPE.split(piece) for piece in pieces]
-        self._field = field
 
     @cached_property
     def _compiled(self) -> Any:
@@ -47,7 +58,11 @@ class _ScreenText:
             )
             for parts in self._pieces
         )
-        return re2.compile(f"(?s)^{pattern}$" if self._field else f"(?s){pattern}")
+        return re2.compile(f"(?s){pattern}")
+
+    def equals(self, text: str) -> bool:
+        """True if a screen may show the whole of a text in this way."""
+        return self._compiled.fullmatch(fold(without_surrogates(text))) is not None
 
     def matches(self, line: ParsedLine) -> bool:
         return next(self.matched_texts(line), None) is not None
@@ -56,17 +71,13 @@ class _ScreenText:
         return table.undecided()
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
-        texts = self._field.read(line).texts(with_mentions=True) if self._field else line.texts()
-        for text in map(without_surrogates, texts):
+        for text in map(without_surrogates, line.texts()):
             folded = fold(text)
             if found := self._compiled.search(folded):
                 yield unfolded(text, folded, found.group())
 
     def required(self) -> Requirements:
-        literals = [[max((fold(part) for parts in self._pieces for part in parts[::2]), key=len)]]
-        if isinstance(self._field, DerivedField):
-            return required_for(self._field, literals)
-        return literals
+        return [[max((fold(part) for parts in self._pieces for part in parts[::2]), key=len)]]
 
     def conditions(self) -> Iterator[FieldCondition]:
         return iter(())

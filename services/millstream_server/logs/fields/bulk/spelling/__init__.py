@@ -1,0 +1,1 @@
+"""Draws conclusions from the bytes of many lines, without parsing them."""

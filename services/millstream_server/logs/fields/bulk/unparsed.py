@@ -1,0 +1,75 @@
+"""The occurrences of a field that are known without parsing, such as those in headers."""
+
+from collections.abc import Callable, Iterable
+
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.logs.columns.buffers import flags_of
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.lists import objects_of
+from millstream_server.logs.columns.text_column import TextColumn
+from millstream_server.logs.fields.bulk.occurrences import in_headers
+from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
+from millstream_server.logs.fields.bulk.table import FieldOccurrences, LineShapes, PlacedValues
+from millstream_server.logs.fields.names import KEY, FieldName
+from millstream_server.logs.fields.places import LineShape, Place, Role, Source
+from millstream_server.logs.fields.values import is_seen
+from millstream_server.logs.formats.headers import SOURCE_HEADERS
+from millstream_server.logs.formats.level_names import is_level_field
+from millstream_server.logs.formats.table import ALIASES
+
+_WITHOUT_LAYERS = LineShape((), starts_with_pair=False)
+
+
+def in_envelopes(
+    field: FieldName, headers: HeaderSets, read_keys: Callable[[], pa.Array]
+) -> list[PlacedValues]:
+    """Return the occurrences in the headers and the keys of some records."""
+    placed = list(in_headers(field, headers))
+    if field.name == KEY:
+        keys = read_keys()
+        placed.append(_placed(Source.KEY, TextColumn.decoded(keys), flags_of(keys.is_valid())))
+    return placed
+
+
+def in_whole_texts(spelled: SpelledTexts) -> list[PlacedValues]:
+    """Return the occurrences of ``message`` that are whole lines of text."""
+    is_text = ~spelled.may_be_object & ~spelled.has_invisible_edge
+    return [_placed(Source.TEXT, spelled.visible, is_text)]
+
+
+def always_seen(
+    field: FieldName, placed: Iterable[PlacedValues], *, with_mentions: bool
+) -> list[PlacedValues]:
+    """Return the occurrences that a condition sees, whatever else their lines have."""
+    return [
+        part
+        for part in placed
+        if is_seen(part.place, least_role(field.name, part.place), with_mentions=with_mentions)
+    ]
+
+
+def partial_table(
+    field: FieldName, placed: Iterable[PlacedValues], row_count: int
+) -> FieldOccurrences:
+    """Return the table that some lines would have without any further occurrences."""
+    shapes = LineShapes(np.zeros(row_count, np.intp), [_WITHOUT_LAYERS])
+    return FieldOccurrences(field.name, shapes, placed, np.zeros(row_count, bool))
+
+
+def least_role(name: str, place: Place) -> Role | None:
+    """Return the weakest role that a key, a header or the whole of a line of text can have in any
+    line. With it, a filter decides many lines without parsing them."""
+    if place.source is Source.TEXT:
+        return Role.VARIANT
+    if place.alias:
+        return None
+    may_yield = name in ALIASES or name in SOURCE_HEADERS or is_level_field(name)
+    return Role.MENTION if may_yield else Role.OWN
+
+
+def _placed(source: Source, texts: TextColumn, is_wanted: Mask) -> PlacedValues:
+    rows = np.flatnonzero(is_wanted)
+    return PlacedValues(Place(source), rows, objects_of(texts.only(is_wanted).texts(), len(rows)))

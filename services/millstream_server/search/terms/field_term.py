@@ -1,0 +1,135 @@
+"""Applies the test of one value to a line, to stored cells, and to the table of many lines.
+
+A kind of term supplies only its ``TextTest``, and the literals of the values that it accepts.
+"""
+
+from abc import abstractmethod
+from collections.abc import Iterator
+from copy import copy
+from functools import cached_property
+from typing import TYPE_CHECKING, Self
+
+from millstream_server.logs.columns.cells import CellTable, MatchVerdict
+from millstream_server.logs.columns.text_tests import CellTest, TextTest
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.members import as_text
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.spelling.field_literals import required_for_field
+from millstream_server.logs.fields.spelling.requirements import Requirements
+from millstream_server.logs.fields.values import own_text
+from millstream_server.search.derived_fields.fields import DerivedField
+from millstream_server.search.terms.derived_literals import required_for
+from millstream_server.search.terms.term import FieldCondition, Term, ValueKind
+
+if TYPE_CHECKING:
+    from millstream_server.logs.fields.bulk.table import FieldOccurrences
+
+
+class FieldTerm(Term):
+    """A condition on a field."""
+
+    #: True if a mention of the field can satisfy the term.
+    with_mentions = True
+    _kind: ValueKind = "text"
+
+    def __init__(self, field: LineField) -> None:
+        self.field = field
+
+    def seeing(self, *, mentions: bool) -> Self:
+        """Return the same condition with or without the mentions."""
+        term = copy(self)
+        term.with_mentions = mentions
+        return term
+
+    @abstractmethod
+    def decide_occurrences(self, table: "FieldOccurrences") -> MatchVerdict:
+        """Return the results of ``matches``, as far as the field's table determines them."""
+
+    def conditions(self) -> Iterator[FieldCondition]:
+        yield FieldCondition(self.field, self._kind)
+
+    def _required(self, in_value: Requirements = (), test: TextTest | None = None) -> Requirements:
+        if isinstance(self.field, DerivedField):
+            return required_for(self.field, in_value)
+        return required_for_field(self.field, in_value, test.accepts if test else None)
+
+
+class ValueTerm(FieldTerm):
+    """Matches if its test accepts any text of a field."""
+
+    def __init__(self, field: LineField, test: TextTest) -> None:
+        super().__init__(field)
+        self._test = test
+
+    def matches(self, line: ParsedLine) -> bool:
+        return any(map(self._test.accepts, self._texts(line)))
+
+    def decide(self, table: CellTable) -> MatchVerdict:
+        """A cell does not say which of its texts are mentions. If these do not count, only the
+        cell's own value proves a match, unless it is a standard name that the line may lack."""
+        in_texts = table.test(self.field.name, CellTest(self._test))
+        if self.with_mentions:
+            return in_texts
+        if self.field.is_level:
+            return in_texts._replace(certain=table.undecided().certain)
+        certain = table.test(self.field.name, CellTest(self._test, is_for_value=True)).certain
+        if self._test.accepts(""):
+            has_value = table.test(self.field.name, lambda cell: cell.value is not None)
+            certain = certain & has_value.certain
+        return in_texts._replace(certain=certain)
+
+    def decide_occurrences(self, table: "FieldOccurrences") -> MatchVerdict:
+        matches = table.accepted_by(self._test, with_mentions=self.with_mentions)
+        return MatchVerdict(matches, matches | table.is_unread)
+
+    def matched_texts(self, line: ParsedLine) -> Iterator[str]:
+        return filter(self._test.accepts, self._texts(line))
+
+    def required(self) -> Requirements:
+        return self._literals
+
+    @cached_property
+    def _literals(self) -> Requirements:
+        return self._required(self._in_value(), self._test)
+
+    def _in_value(self) -> Requirements:
+        """Return the literals that every accepted text contains."""
+        return ()
+
+    def _texts(self, line: ParsedLine) -> list[str]:
+        return self.field.read(line).texts(with_mentions=self.with_mentions)
+
+
+class OwnValueTerm(FieldTerm):
+    """Matches if its test accepts a value under which a line is counted. A missing field counts as
+    the empty text. In a search, such a term never sees mentions."""
+
+    with_mentions = False
+
+    def __init__(self, field: LineField, test: TextTest) -> None:
+        super().__init__(field)
+        self._test = test
+        self._in_any_text = ValueTerm(field, test)
+
+    def matches(self, line: ParsedLine) -> bool:
+        is_own = any(map(self._test.accepts, self.field.read(line).own_texts or [""]))
+        return is_own or (self.with_mentions and self._in_any_text.matches(line))
+
+    def decide(self, table: CellTable) -> MatchVerdict:
+        own = table.test(self.field.name, CellTest(self._test, is_for_value=True))
+        return _either(own, self._in_any_text.decide(table)) if self.with_mentions else own
+
+    def decide_occurrences(self, table: "FieldOccurrences") -> MatchVerdict:
+        own = table.counted_cells.test(CellTest(self._test, is_for_value=True))
+        if not self.with_mentions:
+            return own
+        return _either(own, self._in_any_text.decide_occurrences(table))
+
+    def matched_texts(self, line: ParsedLine) -> Iterator[str]:
+        for place, value in self.field.read(line).own:
+            if value != "" and self._test.accepts(own_text(place, value)):
+                yield str(as_text(value))
+
+
+def _either(first: MatchVerdict, second: MatchVerdict) -> MatchVerdict:
+    return MatchVerdict(first.certain | second.certain, first.possible | second.possible)
