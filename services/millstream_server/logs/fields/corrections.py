@@ -1,0 +1,191 @@
+"""Describes the lines that parser version 1, of releases 0.4.0 and 0.5.0, has read differently.
+
+For example, version 1 gave ``GET /?level=error`` a level. One *correction* of ``level`` therefore
+has a pattern for such a parameter. If no correction applies to a line, and version 1 counted it
+under at most one value, both versions give it the same cell. A correction may apply to more lines
+than it affects. Archived files and stored policies both rely on this module.
+"""
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+import re2  # type: ignore[import-untyped]
+
+from millstream_server.logs.fields.layer_levels import CODED_LEVELS
+from millstream_server.logs.fields.layers import BYTES_KEY
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.members import NESTED
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.fields.places import ZERO_IDS
+from millstream_server.logs.fields.version import PARSER_VERSION
+from millstream_server.logs.formats.level_names import rank_of
+
+#: What may hide a word: an escape of one of its characters, a colour code, the Kelvin sign, whose
+#: lower case is k, and journald's array of bytes.
+HIDDEN_WORD = (
+    r"\\u00(?:1[bB]|2[^67]|3[^cdeCDE]|[4-7])|\x1b|#033|\xe2\x84\xaa|\\u212[aA]"
+    rf'|{BYTES_KEY}\\*"[^"]*\['
+)
+
+# These parts also match within any number of JSON strings.
+_GAP = r"(?:\s|\\+(?:[nrt]|u000.))*"
+_QUOTE = r'\\*"'
+_COLON = rf"{_QUOTE}{_GAP}:{_GAP}"
+_EQUALS = r"(?:=|\\+u003[dD])"
+_IN_URL = r"(?:[?&]|\\u0026)"
+_NAME = r"[\w.\\\x80-\xff-]*"
+_OBJECT_START = rf"^[^\w\[<]*\{{{_GAP}\""
+_SEVERE_PRIORITIES = "|".join(str(priority) for priority in range(192) if priority % 8 <= 4)
+
+
+class Correction(NamedTuple):
+    """One difference between the versions, for one field."""
+
+    #: An RE2 pattern that the bytes of an affected line match, unless they match ``HIDDEN_WORD``.
+    spelling: str
+    #: Accepts the distinct texts, with the mentions, that the field has in an affected line.
+    accepts: Callable[[Sequence[str]], bool] = lambda texts: True
+    #: The pattern is for the joined names of the record's headers instead.
+    is_for_headers: bool = False
+
+
+_OF_ALL_FIELDS = (
+    # A no-break space hid the format.
+    Correction(r"\xc2\xa0|\xe2\x80\xaf|\\u(?:00[aA]0|202[fF])"),
+    # JSON with a trailing comma was text.
+    Correction(rf",{_GAP}[}}\]]|\}}{_GAP},{_GAP}(?:$|{_QUOTE}(?:[,}}\s\\]|$))"),
+    # The escapes of RFC 5424 were read as those of JSON.
+    Correction(r"(?:>|\\u003[eE])1 .*\\"),
+    # The closing quote of a URL began the value of an empty parameter.
+    Correction(rf"{_IN_URL}{_NAME}{_EQUALS}{_QUOTE}"),
+)
+
+
+def has_corrections(version: int) -> bool:
+    """True if this module lists all differences between a parser version and the current one."""
+    return (version, PARSER_VERSION) == (1, 2)
+
+
+@lru_cache(maxsize=256)  # The size is arbitrary.
+def corrections_of(name: str, parsers: ParserSet = NO_PARSERS) -> Sequence[Correction]:
+    """Return the corrections of a field that can have a column."""
+    field = LineField(name)
+    return (*_OF_ALL_FIELDS, *_of_field(field), *_of_parsers(field, parsers))
+
+
+def any_spelling(corrections: Iterable[Correction]) -> str:
+    """Return one RE2 pattern for the bytes to which any of some corrections may apply."""
+    return "(?s)" + "|".join(dict.fromkeys([HIDDEN_WORD, *(each.spelling for each in corrections)]))
+
+
+def corrected_spelling(name: str, parsers: ParserSet = NO_PARSERS) -> str:
+    """Return ``any_spelling`` for those corrections of a field that are not for headers."""
+    return any_spelling(each for each in corrections_of(name, parsers) if not each.is_for_headers)
+
+
+def may_be_corrected(name: str, line: ParsedLine) -> bool:
+    """False if no correction of a field applies to a line."""
+    parsers = line.parsers if isinstance(line.parsers, ParserSet) else NO_PARSERS
+    texts = sorted(set(LineField(name).read(line).texts(with_mentions=True)))
+    header_names = "".join(header for header, _ in line.headers).encode("utf-8", "replace")
+    return any(
+        _compiled(each).search(header_names if each.is_for_headers else line.value)
+        for each in corrections_of(name, parsers)
+        if each.accepts(texts)
+    )
+
+
+def _of_field(field: LineField) -> Iterator[Correction]:
+    pair = _any_of(field.names) + _EQUALS
+    member = _any_of(name.rpartition(".")[2] for name in field.names) + _COLON
+    parts = _any_of([*NESTED, *(part for name in field.names for part in name.split("."))])
+    parameter = rf"{_IN_URL}(?:{_NAME}{_EQUALS}.*)?{_NAME}{pair}"
+    embedded = rf'[^\s:,\["]{_GAP}\{{{_QUOTE}.*{member}|\{{\\+".*{member}|^[^{{].*{member}'
+    # The equal elements of an array were one value.
+    yield Correction(rf"{parts}{_COLON}\[", bool)
+    # A pair replaced an object. Null did so too, and hid a parameter.
+    yield Correction(_both(rf"{member}\{{", pair))
+    yield Correction(_both(rf"{member}null", f"{pair}|{member}"))
+    # Quoted and empty parameters were pairs, and a pair could hide a header or a wrapper's value.
+    yield Correction(f"{parameter}|{_both(pair, f'{pair}|{member}')}", _are_several)
+    if field.is_level or len(field.names) > 1:
+        # A parameter gave a level, a service or a host, and could hide an alias in the same text.
+        yield Correction(parameter, bool)
+        yield Correction(_both(pair, f"{pair}|{member}"), bool)
+    if field.is_level or field.name == "host":
+        # The order of pairs, headers and layers was another one.
+        has_rivals = _have_several_ranks if field.is_level else _are_several
+        yield Correction(f"{pair}|{embedded}", has_rivals)
+        # The format of a JSON line's message added values if the message had an equals sign.
+        yield Correction(
+            rf'{_OBJECT_START}.*(?:{_EQUALS}|[^\s:,\[]{_GAP}\{{|: \{{[^"])', _are_several
+        )
+    if field.name == "level":
+        yield from _of_level(field, f"{pair}|{embedded}")
+    if field.name in ZERO_IDS:
+        yield Correction("", lambda texts: ZERO_IDS[field.name] in texts)
+    if field.name in ("logger", "pid", "thread"):  # Renamed members of quoted JSON were missed.
+        yield Correction(r'(?:record|ctx)\\+"')
+    if field.name in ("level", "method", "path", "status", "time"):  # access lines in JSON
+        status = rf"(?:status|response_code|DownstreamStatus){_COLON}"
+        markers = (
+            "remote_addr|request(?:_uri|_method|_time)?|http_user_agent|referer|uri|"
+            "response_flags|upstream_host|authority|RequestPath"
+        )
+        yield Correction(_both(status, f'"(?:{markers}){_COLON}'))
+    if field.name == "time":  # A time in brackets was invalid.
+        yield Correction(rf"(?:{member}|{pair})(?:{_QUOTE})?\[")
+
+
+def _of_level(field: LineField, in_text: str) -> Iterator[Correction]:
+    # A pair in a sentence lowered the severe level of a wrapper.
+    coded = _any_of(key for key in CODED_LEVELS if key not in (*field.names, "PRIORITY"))
+    priority = rf"(?:<|\\u003[cC])0*(?:{_SEVERE_PRIORITIES})(?:>|\\+u003[eE])"
+    severe = rf"{priority}|PRIORITY{_COLON}(?:{_QUOTE})?[0-4]|{coded}{_COLON}"
+    yield Correction(_both(severe, in_text), bool)
+    # Headers applied in their own order, and one with an alias as its name could be hidden.
+    yield Correction(_any_of(field.names[1:]), _may_lack_header, is_for_headers=True)
+
+
+def _of_parsers(field: LineField, parsers: ParserSet) -> Iterator[Correction]:
+    if parsers and field.name == "level":  # A parser hid the level of the built-in formats.
+        yield Correction("")
+    if any(name in rule.list_fields for rule in parsers.rules for name in field.names):
+        yield Correction(", | : ", bool)
+    for tested in map(LineField, parsers.tested_fields):  # Another parser may now apply.
+        member = _any_of(name.rpartition(".")[2] for name in tested.names) + _COLON
+        yield Correction(member if tested.is_only_found_by_name else "")
+        for each in _of_field(tested):
+            yield Correction(each.spelling, is_for_headers=each.is_for_headers)
+
+
+def _are_several(texts: Sequence[str]) -> bool:
+    return len(texts) > 1
+
+
+def _have_several_ranks(texts: Sequence[str]) -> bool:
+    return len(set(map(rank_of, texts))) > 1
+
+
+def _may_lack_header(texts: Sequence[str]) -> bool:
+    return _have_several_ranks(texts) or None in map(rank_of, texts)
+
+
+def _both(first: str, second: str) -> str:
+    return f"(?:{first}).*(?:{second})|(?:{second}).*(?:{first})"
+
+
+def _any_of(names: Iterable[str]) -> str:
+    """Return a pattern for some names. JSON may escape their unusual characters."""
+    patterns = (re.sub(r"[^\w.@-]+", ".+", name, flags=re.ASCII) for name in names)
+    return f"(?:{'|'.join(dict.fromkeys(patterns))})"
+
+
+@lru_cache(maxsize=256)
+def _compiled(correction: Correction) -> Any:
+    options = re2.Options()
+    options.encoding = re2.Options.Encoding.LATIN1
+    return re2.compile(any_spelling([correction]).encode(), options)
