@@ -1,2 +1,2 @@
-"""Fields that a search computes: those of its extractions, ``@route``, ``@pattern`` and
-``@bytes``. No I/O."""
+"""Fields that a search computes: those of its extractions, ``@route``, ``@duration_ms``,
+``@pattern`` and ``@bytes``. No I/O."""

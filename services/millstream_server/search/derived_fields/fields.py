@@ -7,26 +7,30 @@ a query's name its field, and ``field_named`` turns the name of a column into th
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
-from functools import lru_cache
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property, lru_cache
 
 from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.members import as_text
 from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.places import Place, Source
+from millstream_server.logs.fields.possible_names import is_listed, possible_names
 from millstream_server.logs.fields.values import LineValues
 from millstream_server.logs.formats.level_names import rank_of
+from millstream_server.search.derived_fields.durations import IN_TEXT, duration_names, durations_in
 from millstream_server.search.derived_fields.extractions import (
     EXTRACTIONS_MAX,
     Extraction,
+    extracted_names,
     extraction_for,
 )
 from millstream_server.search.derived_fields.routes import (
-    PATH,
-    PATH_PARAMETERS,
     ROUTE_SOURCES,
     routes_in,
 )
 
 ROUTE = "@route"
+DURATION = "@duration_ms"
 PATTERN = "@pattern"
 BYTES = "@bytes"
 INTERNAL_PREFIX = "\0derived:"
@@ -69,7 +73,23 @@ class ExtractedField(DerivedField):
         return max(re.split("[?\ufffd]", text), key=len)  # These replace invalid characters.
 
 
-class RouteField(DerivedField):
+class RequestField(DerivedField):
+    """A property of a request, from the first of several fields that has it."""
+
+    @abstractmethod
+    def values_in(self, name: str, texts: Iterable[str]) -> list[str | None]:
+        """Return the value that each text of a source gives."""
+
+    def _first_in(self, sources: Mapping[str, LineField], line: ParsedLine) -> str | None:
+        for name, source in sources.items():
+            own = source.read(line).own
+            texts = [as_text(value) for place, value in own if describes_request(place)]
+            if texts and (found := next(filter(None, self.values_in(name, texts)), None)):
+                return found
+        return None
+
+
+class RouteField(RequestField):
     """``@route``"""
 
     def __init__(self, extractions: Sequence[Extraction]) -> None:
@@ -77,17 +97,54 @@ class RouteField(DerivedField):
         super().__init__(ROUTE, relevant)
         self.sources = {name: _own_or_extracted(name, relevant) for name in ROUTE_SOURCES}
 
+    def values_in(self, name: str, texts: Iterable[str]) -> list[str | None]:
+        return routes_in(name, texts)
+
     def first_text(self, line: ParsedLine) -> str | None:
-        for name, source in self.sources.items():
-            texts = source.read(line).own_texts
-            if name == PATH and not isinstance(source, ExtractedField):
-                texts = [text for text in texts if not _is_parameter(text, line)]
-            if texts and (route := next(filter(None, routes_in(name, texts)), None)):
-                return route
-        return None
+        return self._first_in(self.sources, line)
 
     def spelled_part(self, text: str) -> str:
         return max(re.split("[/<*>?\ufffd]", text), key=len)
+
+
+class DurationField(RequestField):
+    """``@duration_ms``. The text counts only in a line with a route, because "retrying in 500 ms"
+    reports no duration."""
+
+    def __init__(self, extractions: Sequence[Extraction]) -> None:
+        self.route = RouteField(extractions)
+        of_route = self.route.extractions
+        relevant = [each for each in extractions if duration_names(each.names) or each in of_route]
+        super().__init__(DURATION, relevant)
+
+    def sources_among(self, names: Iterable[str]) -> dict[str, LineField]:
+        """Return the fields that may have the duration of lines with these names."""
+        tried = duration_names([*names, *extracted_names(self.extractions)])
+        return {
+            name: _own_or_extracted(name, self.extractions)
+            for name in tried
+            if is_listed(name) and not name.startswith(INTERNAL_PREFIX)
+        }
+
+    @cached_property
+    def text_sources(self) -> dict[str, LineField]:
+        """The fields that find a duration in the text of a request."""
+        return {
+            unit: ExtractedField(unit, [extraction_for("extract_regex", expression)])
+            for unit, expression in IN_TEXT.items()
+        }
+
+    def values_in(self, name: str, texts: Iterable[str]) -> list[str | None]:
+        return durations_in(name, texts)
+
+    def first_text(self, line: ParsedLine) -> str | None:
+        if named := self._first_in(self.sources_among(possible_names(line)), line):
+            return named
+        in_text = self._first_in(self.text_sources, line)
+        return in_text if in_text and self.route.first_text(line) else None
+
+    def spelled_part(self, text: str) -> str:
+        return ""
 
 
 class PatternField(DerivedField):
@@ -122,6 +179,8 @@ def field_for(name: str, extractions: tuple[Extraction, ...]) -> LineField:
     """Return the field that a name stands for in a search with these extractions."""
     if name == ROUTE:
         return RouteField(extractions)
+    if name == DURATION:
+        return DurationField(extractions)
     if name == PATTERN:
         return PatternField(PATTERN)
     if name == BYTES:
@@ -154,10 +213,9 @@ def derived_field(name: str) -> DerivedField | None:
     return field if isinstance(field, DerivedField) and field.name == name else None
 
 
-def _is_parameter(path: str, line: ParsedLine) -> bool:
-    return any(
-        start.encode() in line.value and start + path in line.free_text for start in PATH_PARAMETERS
-    )
+def describes_request(place: Place) -> bool:
+    """``GET /files?path=/etc`` has the field ``path``, but that is not the request's path."""
+    return place.source is not Source.PARAMETER
 
 
 def _own_or_extracted(name: str, extractions: Sequence[Extraction]) -> LineField:

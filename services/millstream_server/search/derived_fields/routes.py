@@ -15,8 +15,7 @@ from millstream_server.logs.fields.layers import MESSAGE
 from millstream_server.logs.formats.text import without_surrogates
 
 PATH = "path"
-#: The first of these fields that has a path gives the route. The message precedes the rarer names,
-#: because ``GET /login?url=/home`` also has the field ``url``.
+#: The first of these fields that has a path gives the route.
 ROUTE_SOURCES = (
     PATH,
     MESSAGE,
@@ -27,8 +26,6 @@ ROUTE_SOURCES = (
     *("request.uri", "request.url", "request.path", "httpRequest.requestUrl"),
     *("uri", "url", "request", "http.route", "route", "@route"),
 )
-#: ``GET /files?path=/etc`` has the field ``path``, but the parameter is not the request's path.
-PATH_PARAMETERS = ("?path=", "&path=")
 
 _METHOD = "(?:GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS)"
 _ORIGIN = r"(?:https?|wss?)://[^\s/?#\"]{1,300}+"

@@ -15,6 +15,7 @@ from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.search.derived_fields.fields import (
+    DURATION,
     PATTERN,
     ROUTE,
     ExtractedField,
@@ -198,6 +199,11 @@ class FieldDiagnosis:
             return (
                 f"has {ROUTE}, which needs a field such as path or url, or a message such as "
                 "GET /orders/17. A parser or an extraction can supply the field path."
+            )
+        if need.shown_name == DURATION:
+            return (
+                f"has {DURATION}, which needs a field with a unit, such as duration_ms=12 or "
+                "latency=0.5s, or a message such as GET /orders took 12 ms."
             )
         if need.shown_name in _INTENDED:
             return f"has the field {name}. Did you mean {_INTENDED[need.shown_name]}?"

@@ -10,6 +10,7 @@ from millstream_server.search.derived_fields.extractions import (
     with_extractions,
 )
 from millstream_server.search.derived_fields.fields import (
+    DurationField,
     ExtractedField,
     RouteField,
     derived_field,
@@ -40,6 +41,8 @@ class Need(NamedTuple):
         field = field_named(self.name)
         if isinstance(field, ExtractedField):
             return False
+        if isinstance(field, DurationField):
+            return bool(field.sources_among(parser_fields))
         sources = field.sources if isinstance(field, RouteField) else field.names
         return any(name in parser_fields for name in sources if name != MESSAGE)
 

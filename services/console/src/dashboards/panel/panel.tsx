@@ -44,7 +44,7 @@ function SearchPanel({ name, ...props }: Props & { name: string }) {
     if (result && leavesOutTopics(result)) onTopicsLeftOut();
   }, [result, onTopicsLeftOut]);
   // A panel of routes chooses its query and its statistic itself.
-  const found = result?.parts[0];
+  const found = result?.part;
   const form = { ...formParams(panel), stat: found?.view.statistic ?? panel.statistic };
   const spec = round
     ? specIn(panel, round)

@@ -19,7 +19,7 @@ const HIDDEN_TOPICS = /topics are left out, because .+ does not have the permiss
 const NEEDS_DURATION = (
   <>
     Add <code>$request_time</code> to the end of nginx's <code>log_format</code>, or log a field
-    such as <code>duration_ms</code>.
+    with a unit, such as <code>duration_ms</code>.
   </>
 );
 
@@ -28,68 +28,60 @@ export function SearchResult(props: { panel: DashboardPanel; result?: Result; na
   const { panel, result, name } = props;
   if (!result) return <Skeleton rows={panel.kind === Kind.NUMBER ? 1 : 4} />;
   if (result.failure) return <Notice tone="bad">{escaped(result.failure.message)}</Notice>;
-  const { parts, progress } = result;
-  const isIncomplete = progress.some(({ failures }) => failures.length);
-  const [first] = parts;
-  if (progress[0]?.partitionsTotal === 0) return <NoTopics progress={progress[0]} />;
+  const { part, progress } = result;
+  const isIncomplete = Boolean(progress?.failures.length);
+  if (progress?.partitionsTotal === 0) return <NoTopics progress={progress} />;
   return (
     <>
-      <Notices {...result} />
+      <Notices {...result} kind={panel.kind} />
       {panel.kind === Kind.NUMBER ? (
         <Figure
           spec={result.spec}
           view={viewOfPanel(panel)}
-          group={first && "groups" in first ? first.groups[0] : undefined}
+          group={part && "groups" in part ? part.groups[0] : undefined}
           isIncomplete={isIncomplete}
         />
       ) : (
-        parts.map((part, index) => (
-          <PartView key={part.spec.query} part={part} name={`${name}${index ? `-${index}` : ""}`} />
-        ))
+        part && <PartView key={part.spec.query} part={part} name={name} />
       )}
-      {!first && panel.kind !== Kind.NUMBER && (
+      {!part && panel.kind !== Kind.NUMBER && (
         <p className="panel-empty">
           {isIncomplete ? "The result is unknown." : <WhyEmpty panel={panel} result={result} />}
         </p>
       )}
-      {first && panel.kind === Kind.ROUTES && !first.view.statistic && (
+      {part && panel.kind === Kind.ROUTES && !part.view.statistic && (
         <p className="remark">
           These are the busiest routes, because their lines have no duration. {NEEDS_DURATION}
         </p>
       )}
-      {first && <Cut {...result} />}
-      <RemovalNote policies={progress[0]?.removingPolicies ?? []} />
+      {part && <Cut {...result} />}
+      <RemovalNote policies={progress?.removingPolicies ?? []} />
     </>
   );
 }
 
 /** True if the viewer may not read some of the topics. The dashboard says so once for all panels. */
 export function leavesOutTopics({ progress }: Result): boolean {
-  return progress.some(({ warnings }) => warnings.some((text) => HIDDEN_TOPICS.test(text)));
+  return progress?.warnings.some((text) => HIDDEN_TOPICS.test(text)) ?? false;
 }
 
-/** Reports each problem once, even if a panel has several searches. */
-function Notices({ progress, parts }: Result) {
-  const [first] = progress;
-  if (!first) return null;
-  const warnings = progress.flatMap((one) => [
-    ...one.warnings,
-    ...one.transactionHints,
-    ...(parts.length ? one.negatedHints : one.hints),
-  ]);
-  const failures = progress.flatMap((one) => one.failures);
-  const shown = [...new Set(warnings)].filter((text) => !HIDDEN_TOPICS.test(text));
-  const merged = { ...first, failures, warnings: shown };
-  return <ScanNotices scan={{ activity: "idle", progress: merged }} />;
+/** A panel without routes explains that itself, so it omits the warning about that field. */
+function Notices({ progress, part, kind }: Result & { kind: Kind }) {
+  if (!progress) return null;
+  const isExplained = kind === Kind.ROUTES && !part;
+  const hints = part || isExplained ? progress.negatedHints : progress.hints;
+  const texts = new Set([...progress.warnings, ...progress.transactionHints, ...hints]);
+  const warnings = [...texts].filter(
+    (text) => !HIDDEN_TOPICS.test(text) && !(isExplained && text.includes("has @route")),
+  );
+  return <ScanNotices scan={{ activity: "idle", progress: { ...progress, warnings } }} />;
 }
 
 /** A graph or a table looks complete, unless it says that groups are missing. */
 function Cut({ progress }: Result) {
-  const messages = progress.flatMap(({ cut, warnings }) =>
-    cut?.message && !warnings.includes(cut.message) ? [sentence(cut.message)] : [],
-  );
-  if (!messages.length) return null;
-  return <p className="remark">{escaped([...new Set(messages)].join(" "))}</p>;
+  const message = progress?.cut?.message;
+  if (!message || progress.warnings.includes(message)) return null;
+  return <p className="remark">{escaped(sentence(message))}</p>;
 }
 
 function NoTopics({ progress }: { progress: SearchProgress }) {

@@ -7,19 +7,18 @@ import {
 import type { LogPattern, PatternSummary } from "@millstream/v1/search_patterns_pb";
 import type { SearchCount, SearchProgress } from "@millstream/v1/search_service_pb";
 import { keepPreviousData, skipToken, useQuery } from "@tanstack/react-query";
-import { listFields, listPatterns, search } from "../../api/clients";
+import { listPatterns, search } from "../../api/clients";
 import { type Failure, failureOf } from "../../api/failure";
 import { statisticText } from "../../logs/chart/statistics";
 import { groupResponses } from "../../logs/chart/use_groups";
 import type { Axis } from "../../logs/model/buckets";
-import type { Line } from "../../logs/model/line";
+import { DURATION, type Line } from "../../logs/model/line";
 import { narrowed } from "../../logs/model/query";
 import type { Spec } from "../../logs/model/spec";
 import type { View } from "../../logs/model/view";
 import { recentPeriod } from "../../logs/patterns/use_patterns";
 import { linesOf, retrying } from "../../logs/search/responses";
 import { iso } from "../../text/times";
-import { durationsIn, HAS_ROUTE, REQUESTS } from "../model/durations";
 import { viewOfPanel } from "../model/panel";
 import { Slots } from "../model/slots";
 import { PANEL_KEY, type Round } from "../use_round";
@@ -40,10 +39,9 @@ export type Part = { spec: Spec; view: View } & (
 export interface Result {
   /** The panel's search, with the filter and the fixed time range. */
   spec: Spec;
-  /** The parts that have found something. */
-  parts: Part[];
-  /** The last progress of each search. */
-  progress: SearchProgress[];
+  /** Undefined if nothing was found. */
+  part?: Part;
+  progress?: SearchProgress;
   failure?: Failure;
 }
 
@@ -58,7 +56,7 @@ class Loader {
   readonly #signal: AbortSignal;
 
   constructor(spec: Spec, round: Round, signal: AbortSignal) {
-    this.result = { spec, parts: [], progress: [] };
+    this.result = { spec };
     this.#round = round;
     this.#signal = signal;
   }
@@ -66,14 +64,14 @@ class Loader {
   async lines(spec: Spec, view: View): Promise<void> {
     const request = { ...spec, newestFirst: true, interpret: true, limit: LINES_MAX };
     const lines = (await this.#read((options) => search(request, options))).flatMap(linesOf);
-    if (lines.length) this.result.parts.push({ spec, view, lines });
+    if (lines.length) this.result.part = { spec, view, lines };
   }
 
   async groups(spec: Spec, view: View): Promise<void> {
     const responses = await this.#read((to) => groupResponses(spec, this.#round, view, to));
     const groups = responses.flatMap(({ counts }) => counts);
     const axis = responses[0]?.axis;
-    if (axis && groups.length) this.result.parts.push({ spec, view, groups, axis });
+    if (axis && groups.length) this.result.part = { spec, view, groups, axis };
   }
 
   async patterns(spec: Spec, view: View): Promise<void> {
@@ -83,23 +81,16 @@ class Loader {
     const patterns = responses.flatMap((response) => response.patterns);
     const summary = responses.at(-1)?.summary;
     if (summary && patterns.length)
-      this.result.parts.push({ spec, view, patterns, summary, recentMs });
+      this.result.part = { spec, view, patterns, summary, recentMs };
   }
 
   /** Without any duration, the routes are ranked by their lines. */
   async routes(spec: Spec, view: View): Promise<void> {
-    const request = { ...spec, query: narrowed(spec.query, REQUESTS), top: 0 };
-    const list = (await this.#read((options) => listFields(request, options))).at(-1)?.list;
-    if (this.result.progress[0]?.partitionsTotal === 0) return;
-    // Its warnings concern the guessed extractions, which need not match.
-    this.result.progress = this.result.progress.map((one) => ({ ...one, warnings: [], hints: [] }));
-    const durations = durationsIn(list?.fields ?? []);
-    for (const { field, query } of durations.length
-      ? durations
-      : [{ field: "", query: HAS_ROUTE }]) {
-      const statistic = field && statisticText("p95", field);
-      await this.groups({ ...spec, query: narrowed(spec.query, query) }, { ...view, statistic });
-    }
+    const requests = narrowed(spec.query, "@route=*");
+    const statistic = statisticText("p95", DURATION);
+    await this.groups({ ...spec, query: narrowed(requests, `${DURATION}=*`) }, { ...view, statistic });
+    if (this.result.part || this.result.progress?.partitionsTotal === 0) return;
+    await this.groups({ ...spec, query: requests }, { ...view, statistic: "" });
   }
 
   /** Unlike the logs page, a panel stops retrying, so that the other panels get its slot. */
@@ -114,8 +105,7 @@ class Loader {
     };
     for await (const response of retrying(call, this.#signal, restart)) responses.push(response);
     this.#signal.throwIfAborted();
-    const progress = responses.at(-1)?.progress;
-    if (progress) this.result.progress.push(progress);
+    this.result.progress = responses.at(-1)?.progress;
     return responses;
   }
 }
@@ -131,7 +121,7 @@ async function load(panel: DashboardPanel, round: Round, signal: AbortSignal): P
     else await loader.lines(spec, view);
     return loader.result;
   } catch (error) {
-    return { spec, parts: [], progress: [], failure: failureOf(error) };
+    return { spec, failure: failureOf(error) };
   }
 }
 

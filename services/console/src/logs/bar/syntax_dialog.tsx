@@ -17,6 +17,7 @@ const EXAMPLES = [
   ["user===ann", "are counted under this value"],
   ['@pattern="Order <*> failed"', "have this pattern"],
   ['@route="/orders/<*>"', "have this path, with any ids"],
+  ["@duration_ms>500", "report a longer duration, in any unit"],
   ['extract=<"took <ms> ms"> ms>500', "have a number above 500 in place of <ms>"],
   ["shop timeout", "match both terms"],
   ["shop OR cart", "match at least one term"],

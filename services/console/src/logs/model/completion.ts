@@ -78,7 +78,7 @@ const plain = (text: string) => ({ text, note: "" });
 
 function nameOptions(fields: readonly FieldSummary[], typed: string): Options {
   const names = ranked(fields).map(({ name, types }) => ({ text: name, note: types[0] ?? "" }));
-  const others = [...(names.length ? [] : CORE_FIELDS), "@topic", "@route"].filter(
+  const others = [...(names.length ? [] : CORE_FIELDS), "@topic", "@route", "@duration_ms"].filter(
     (name) => !names.some(({ text }) => text === name),
   );
   return best([...names, ...others.map(plain)], typed).map(({ text, note }) => ({

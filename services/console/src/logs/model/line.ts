@@ -38,7 +38,7 @@ const MINOR = ["severity_number", "time", "user_agent", "referer", "stream"];
 /** The fields that the message of an access log already shows. */
 export const REQUEST_FIELDS = ["method", "path", "query", "protocol"];
 // A query treats these names specially, so `attributes.level` is not the same as `level`.
-const SPECIAL_NAME = /^(level|message|@topic|@pattern|@route|@bytes|)$/;
+const SPECIAL_NAME = /^(level|message|@topic|@pattern|@route|@duration_ms|@bytes|)$/;
 // A row shows the exception itself instead of these fields.
 const EXCEPTION_FIELDS = ["exception", "exception.type", "exception.message"];
 const TRACEBACK_HEADING = /(\+ Exception Group )?Traceback \(most recent call last\):$/;
@@ -110,6 +110,8 @@ function thrown(type?: string, message = "", frame = ""): Thrown | undefined {
   return type ? { type, message, frame } : undefined;
 }
 
+export const DURATION = "@duration_ms";
+
 export function placeId({ topic, partition, offset }: Place): string {
   return `${topic}:${partition}:${offset}`;
 }
@@ -139,6 +141,8 @@ export class Line implements Place {
     record: SubscribedRecord,
     readonly matches: readonly string[] = [],
     readonly core?: LogLine,
+    /** The fields that the search has asked for. */
+    readonly requested: Readonly<Record<string, string>> = {},
   ) {
     this.partition = record.partition;
     this.offset = record.offset;

@@ -1,5 +1,6 @@
 /** Builds queries in the syntax of `millstream search`. */
 
+import ID_NAMES from "../../../../millstream_server/logs/fields/id_names.json";
 import type { Field } from "./line";
 
 /** The name by which a search selects all log topics. */
@@ -58,8 +59,9 @@ export function termFor({ name, value }: Pick<Field, "name" | "value">, wanted =
 /** Returns the query for all lines of a trace or a request. A long id also counts outside of its
  * field, as in the last column of an access log, or in the `traceparent` of an SQL comment. */
 export function traceQuery(id: { name: string; value: string }): string {
-  const term = termFor(id);
-  return id.value.length < UNIQUE_ID_LENGTH ? term : `${term} OR word=<${quoted(id.value)}>`;
+  if (id.value.length >= UNIQUE_ID_LENGTH) return `${termFor(id)} OR word=<${quoted(id.value)}>`;
+  const names = new Set([id.name, ...Object.values(ID_NAMES).flat()]);
+  return [...names].map((name) => termFor({ ...id, name })).join(" OR ");
 }
 
 function hasOuterOr(query: string): boolean {

@@ -1,7 +1,6 @@
 /** Places the lines of one request in time, using the durations that they report. */
 
-import { durationMsOf } from "../model/durations";
-import type { Line } from "../model/line";
+import { DURATION, type Line } from "../model/line";
 
 const SECOND_MS = 1000;
 /** The fields of Envoy's formats, whose time is the start of the request. */
@@ -24,8 +23,8 @@ export function stepsOf(lines: readonly Line[]): Step[] {
 
 function stepOf(line: Line, lines: readonly Line[]): Step {
   const timeMs = line.timestampMs;
-  const ms = durationMsOf(line);
-  if (ms === undefined) return { line, startMs: timeMs, endMs: timeMs, hasDuration: false };
+  const ms = Number(line.requested[DURATION]);
+  if (Number.isNaN(ms)) return { line, startMs: timeMs, endMs: timeMs, hasDuration: false };
   if (line.fields.some(({ name }) => TIMED_AT_START.includes(name)))
     return { line, startMs: timeMs, endMs: timeMs + ms, hasDuration: true };
   // An access log has whole seconds, and its line is written after the others of that second.

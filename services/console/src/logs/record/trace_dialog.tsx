@@ -7,7 +7,8 @@ import { counted, duration } from "../../text/numbers";
 import { dateTime, iso, period } from "../../text/times";
 import { Dialog } from "../../ui/dialog";
 import { Loaded, Notice } from "../../ui/states";
-import type { Line } from "../model/line";
+import { failureOf } from "../../api/failure";
+import { DURATION, type Line } from "../model/line";
 import { linesOf } from "../search/responses";
 import { ShortList } from "./short_list";
 import { extentOf, type Step, stepsOf } from "./steps";
@@ -17,16 +18,18 @@ import { extentOf, type Step, stepsOf } from "./steps";
 const MARGIN_MS = 3_600_000;
 const LINES_MAX = 1_000n;
 const LANES_MAX = 12;
+// The search tries all usual names of an id, and the lines need not have a duration.
+const MISSING_FIELD = /^No [\w ]+ has (the field |@duration_ms)/;
 
 type TimeRange = { since?: string; until?: string };
 
-async function findTrace(query: string, range: TimeRange, signal: AbortSignal) {
-  const request = { topics: ["*"], query, ...range, limit: LINES_MAX, interpret: true };
+async function findTrace(query: string, range: TimeRange, fields: string[], signal: AbortSignal) {
+  const request = { topics: ["*"], query, ...range, fields, limit: LINES_MAX, interpret: true };
   const lines: Line[] = [];
   let [isCut, gaps] = [false, 0];
   let warnings: string[] = [];
   for await (const response of search(request, { signal })) {
-    warnings = response.progress?.warnings ?? [];
+    warnings = response.progress?.warnings.filter((text) => !MISSING_FIELD.test(text)) ?? [];
     lines.push(...linesOf(response));
     [isCut, gaps] = [
       Boolean(response.progress?.limitReached),
@@ -39,7 +42,11 @@ async function findTrace(query: string, range: TimeRange, signal: AbortSignal) {
 function useTrace(term: string, range: TimeRange, enabled: boolean) {
   return useQuery({
     queryKey: ["trace", term, range],
-    queryFn: ({ signal }) => findTrace(term, range, signal),
+    queryFn: ({ signal }) => findTrace(term, range, [DURATION], signal).catch((error) => {
+        // Durations are unavailable until an upgrade from version 0.5.0 is complete.
+        if (failureOf(error).reason !== "UNSUPPORTED") throw error;
+        return findTrace(term, range, [], signal);
+      }),
     enabled,
     refetchInterval: false,
     refetchOnWindowFocus: false,
@@ -59,7 +66,7 @@ export function TraceDialog({
   const [sinceMs, untilMs] = [timeMs - MARGIN_MS, timeMs + MARGIN_MS];
   const nearby = useTrace(term, { since: iso(sinceMs), until: iso(untilMs) }, true);
   const whole = useTrace(term, {}, nearby.isSuccess);
-  const [title = term] = term.split(" OR word=<");
+  const [title = term] = term.split(" OR ");
   return (
     <Dialog title={title} size="full" onClose={onClose}>
       <p className="muted" role="status">

@@ -68,7 +68,7 @@ export async function* responses(
 }
 
 export function linesOf({ hits }: SearchResponse): Line[] {
-  return hits.flatMap(({ topic, record, matches, line }) =>
-    record ? new Line(topic, record, matches, line) : [],
+  return hits.flatMap(({ topic, record, matches, line, fields }) =>
+    record ? new Line(topic, record, matches, line, fields) : [],
   );
 }

@@ -140,7 +140,7 @@ def search(
         millstream search @logs --since 1h 'service=shop level>=error'
         millstream search @logs request_id=7f3a --context 5
         millstream search @logs level=error --count-by service --every 1h
-        millstream search @logs --count-by @route --stats 'p95(duration_ms)'
+        millstream search @logs --count-by @route --stats 'p95(@duration_ms)'
         millstream search @logs --extract 'took <ms> ms' --stats 'p95(ms)'
     """
     from millstream_server.cli.commands.logs.hints import conclude

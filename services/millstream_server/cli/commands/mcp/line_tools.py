@@ -19,6 +19,7 @@ from millstream_server.cli.commands.mcp.call import ToolCall
 from millstream_server.cli.commands.mcp.line_rows import fitting_fields, line_row, parse_reference
 from millstream_server.cli.commands.mcp.marking import fitting_prefix
 from millstream_server.cli.commands.mcp.report import Report, error_report, same_range
+from millstream_server.logs.fields.ids import ID_NAMES
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.search.terms.values import quoted_value
@@ -26,7 +27,7 @@ from millstream_server.search.terms.values import quoted_value
 # The console's Whole request has the same two limits.
 _REQUEST_LINES_MAX = 1_000
 _UNIQUE_ID_LENGTH = 16
-_MISSING_ID_FIELD = re.compile(r"No [\w ]+ has the field (request_id|trace_id)\.")
+_MISSING_ID_FIELD = re.compile(rf"No [\w ]+ has the field ({'|'.join(ID_NAMES)})\.")
 _PART_BYTES_MAX = 8_000
 _HEADER_BYTES_MAX = 1_000
 _HEADERS_BYTES_MAX = 4_000
@@ -123,13 +124,13 @@ async def follow_request(call: ToolCall, arguments: RequestArguments) -> Report:
     report = _report(call, lines, newest_first=True)
     if len(request_id) < _UNIQUE_ID_LENGTH:
         report.notes.append(
-            "This id is short, so only the fields request_id and trace_id were compared. search "
-            "with word=<ID> also finds it in other text."
+            "This id is short, so only fields such as request_id and trace_id were compared. "
+            "search with word=<ID> also finds it in other text."
         )
     if not lines.rows:
         report.notes.append("No line with this id was found.")
         return report
-    # The query tries both fields, and most applications have only one of them.
+    # The query tries several fields, and most applications have only one of them.
     report.warnings = [text for text in report.warnings if not _MISSING_ID_FIELD.match(text)]
     rows, times_ms = lines.rows[:_REQUEST_LINES_MAX][::-1], lines.times_ms[:_REQUEST_LINES_MAX]
     report.notes.append(
@@ -150,8 +151,9 @@ def _request_query(request_id: str) -> str:
     """Return the query for an id, like the console's ``traceQuery``. A long id also counts outside
     of its field, as in an SQL comment. A short one could be a word of unrelated lines."""
     value = quoted_value(request_id)
-    query = f"request_id={value} OR trace_id={value}"
-    return query if len(request_id) < _UNIQUE_ID_LENGTH else f"{query} OR word=<{value}>"
+    if len(request_id) < _UNIQUE_ID_LENGTH:
+        return " OR ".join(f"{name}={value}" for name in ID_NAMES)
+    return f"request_id={value} OR trace_id={value} OR word=<{value}>"
 
 
 async def read_line(call: ToolCall, arguments: LineArguments) -> Report:

@@ -28,7 +28,7 @@ Text anywhere: `timeout`, `"Database timeout"`; whole word: `word=<502>`
 Fields: `service=shop`, `service!=shop`, `path=/products/*`, `message=*stock*`, `exception=*`, \
 `status in (500, 502)`, `duration_ms>1000`, `level>=warning`, regex `message~"Order \\d+ failed"`
 Logic: `(service=shop OR service=payments) NOT level=info`
-Path without ids: `@route="/checkout"`; topic: `@topic=logs.shop`
+Path without ids: `@route="/checkout"`; slow: `@duration_ms>500`; topic: `@topic=logs.shop`
 Field from text: `extract=<"Charged <amount> EUR"> amount>100`"""
 
 
@@ -75,7 +75,7 @@ _TOOLS = (
         "min, max, distinct, median or percentiles.",
         [
             {"query": "level>=error", "by": "service", "every": "10m"},
-            {"query": "@route=*", "by": "@route", "top_by": "p95(duration_ms)"},
+            {"query": "@route=*", "by": "@route", "top_by": "p95(@duration_ms)"},
             {"query": "status>=500", "stats": "avg(duration_ms),distinct(request_id)"},
         ],
     ),

@@ -47,6 +47,7 @@ class Catalog:
         self._needs = needs
         self._columns = {name: FieldColumn(name, [name]) for name in DERIVED_FIELDS}
         self._columns["@bytes"].tally.add([("0", 1)])
+        self._columns["@duration_ms"].tally.add([("0.5", 1)])
 
     def add(self, summaries: Iterable[FieldSummary]) -> None:
         """Add the fields of a listing."""

@@ -21,7 +21,7 @@ CORE_COLUMNS = (
 )
 #: The table has these columns of the SDK's Arrow batches, whatever the lines are.
 FIXED_COLUMNS = (*CORE_COLUMNS, "line", "topic", "partition", "offset", "timestamp")
-DERIVED_FIELDS = ("@route", "@pattern", "@bytes", "@topic")
+DERIVED_FIELDS = ("@route", "@duration_ms", "@pattern", "@bytes", "@topic")
 TEXT_SUFFIX = ":text"
 
 _OWN_PREFIX = "fields."

@@ -88,7 +88,7 @@ class Execution:
         """Say which lines the result is about, and which values did not fit their columns."""
         session, screen = self._session, self._session.screen
         if self._needs.is_description:
-            screen.note("A query can also use @route, @pattern and @bytes.")
+            screen.note("A query can also use @route, @duration_ms, @pattern and @bytes.")
         else:
             self._warn_of_misfits()
         for warning in dict.fromkeys(self._level_warnings):

@@ -1,13 +1,14 @@
 """The cells of derived fields in many lines.
 
 An extraction runs as one call of RE2 on the messages, and one more for each depth of the texts
-around those that did not match. A route is computed once for each distinct path. If a sealed
-segment has a column for ``path``, its lines are not read for that.
+around those that did not match. A route or a duration is computed once for each distinct value. If
+a sealed segment has a column for ``path`` or ``duration_ms``, its lines are not read for that.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from itertools import repeat
 from operator import attrgetter
+from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -21,28 +22,49 @@ from millstream_server.logs.columns.lists import (
     mask_of,
     objects_of,
 )
-from millstream_server.logs.columns.table import Cells, FieldTable
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.columns.text_column import TextColumn
-from millstream_server.logs.columns.text_tests import escaped
 from millstream_server.logs.columns.texts import visible_texts
 from millstream_server.logs.fields.bulk.messages import RowTexts
-from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines, counted_field
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.bulk.possible_names import possible_names_in
 from millstream_server.logs.fields.levels import usual_name
 from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.places import Role
+from millstream_server.search.derived_fields.durations import USUAL_NAME
 from millstream_server.search.derived_fields.extractions import Extraction
 from millstream_server.search.derived_fields.fields import (
     DerivedField,
+    DurationField,
     ExtractedField,
+    RequestField,
     RouteField,
     SizeField,
     derived_field,
+    describes_request,
 )
-from millstream_server.search.derived_fields.routes import PATH, PATH_PARAMETERS, routes_in
+from millstream_server.search.derived_fields.routes import PATH
 
-_PLAIN_ROUTE = RouteField(()).name
-#: The query for the lines whose ``path`` may be a parameter of a URL. The search index needs six
-#: characters without a question mark.
-PATH_PARAMETER_QUERY = '"path=/" OR "path=http" OR "path=ws"'
+
+class _StoredSource(NamedTuple):
+    """The first source of a field, which decides wherever it has a value."""
+
+    field: RequestField
+    name: str
+    #: A query for the lines in which the source may be a URL's parameter, since a stored cell has
+    #: no place. The search index needs six characters without a question mark.
+    parameter_query: str
+
+
+_STORED_SOURCES = {
+    source.field.name: source
+    for source in (
+        _StoredSource(RouteField(()), PATH, '"path=/" OR "path=http" OR "path=ws"'),
+        _StoredSource(DurationField(()), USUAL_NAME, f'"{USUAL_NAME}="'),
+    )
+}
+# Each source costs a pass over all lines. With more, the lines are read one by one.
+_SOURCES_MAX = 64
 
 
 def table_of(lines: ParsedLines, names: Sequence[str]) -> FieldTable:
@@ -55,25 +77,27 @@ def table_of(lines: ParsedLines, names: Sequence[str]) -> FieldTable:
 
 def has_stored_source(names: Collection[str]) -> bool:
     """True if one of these fields can be derived from a stored column."""
-    return _PLAIN_ROUTE in names
+    return not _STORED_SOURCES.keys().isdisjoint(names)
 
 
 def stored_sources(names: Collection[str]) -> set[str]:
     """Return the stored fields that supply these fields."""
-    return {PATH if name == _PLAIN_ROUTE else name for name in names}
+    return {_STORED_SOURCES[name].name if name in _STORED_SOURCES else name for name in names}
 
 
-def with_derived(stored: FieldTable) -> FieldTable:
-    """Add the routes to a table of ``stored_sources``. A line without a path there is irregular,
-    because another field may have its route."""
-    if PATH not in stored.columns:
-        return stored
-    paths = stored.cells(PATH)
-    routes = _routes(PATH, paths.distinct)
-    routes[identical_to(routes, None)] = IRREGULAR
-    codes, distinct = Cells.of(routes.tolist())
-    cells = Cells(codes[paths.codes], distinct)
-    return stored._replace(columns={**stored.columns, _PLAIN_ROUTE: cells})
+def with_derived(
+    stored: FieldTable, names: Collection[str], may_match: Callable[[str], bool]
+) -> FieldTable:
+    """Add these derived fields to a table of their ``stored_sources``. A line without a value there
+    is irregular, because another field may have one. ``may_match`` tries a query on the index."""
+    columns = dict(stored.columns)
+    for field, name, parameter_query in _STORED_SOURCES.values():
+        if field.name in names and name in columns and not may_match(parameter_query):
+            values = _converted(field, name, columns[name].distinct)
+            values[identical_to(values, None)] = IRREGULAR
+            codes, distinct = Cells.of(values.tolist())
+            columns[field.name] = Cells(codes[columns[name].codes], distinct)
+    return stored._replace(columns=columns)
 
 
 class _Derivation:
@@ -88,7 +112,9 @@ class _Derivation:
         if isinstance(field, ExtractedField):
             return self._extracted(field)
         if isinstance(field, RouteField):
-            return self._route(field)
+            return Cells.of(self._first_in(field, field.sources, self._all_rows()).tolist())
+        if isinstance(field, DurationField):
+            return Cells.of(self._durations(field).tolist())
         assert not isinstance(field, SizeField), "a block has the sizes of its lines"
         return self._pattern()
 
@@ -134,27 +160,43 @@ class _Derivation:
             whole = TextColumn.decoded(buffers.taken(self._lines.raw.values, rows)).texts()
             yield RowTexts(rows, visible_texts(objects_of(whole, len(rows)))[0])
 
-    def _route(self, field: RouteField) -> Cells:
-        routes = self._no_values()
-        rows = np.arange(len(routes))
-        for name, source in field.sources.items():
-            codes, distinct = self._source_cells(source)
-            used, indexes = np.unique(codes[rows], return_inverse=True)
-            found = _routes(name, list(map(distinct.__getitem__, used.tolist())))
-            routes[rows] = found[indexes]
-            rows = rows[identical_to(found, None)[indexes]]
+    def _durations(self, field: DurationField) -> Objects:
+        sources = field.sources_among(possible_names_in(self._lines))
+        if len(sources) > _SOURCES_MAX:
+            return np.full(len(self._lines), IRREGULAR, object)
+        values = self._first_in(field, sources, self._all_rows())
+        rows = np.flatnonzero(identical_to(values, None))
+        values[rows] = self._first_in(field, field.text_sources, rows)[rows]
+        rows = rows[are_texts(values[rows])]
+        routes = self._first_in(field.route, field.route.sources, rows)
+        without_route = rows[~are_texts(routes[rows])]
+        values[without_route] = routes[without_route]
+        return values
+
+    def _first_in(
+        self, field: RequestField, sources: Mapping[str, LineField], rows: Integers
+    ) -> Objects:
+        """Return a column in which some rows have the value of the first source that gives one."""
+        values = self._no_values()
+        for name, source in sources.items():
             if not len(rows):
                 break
-        texts = TextColumn.decoded(self._lines.raw.values)
-        for start in PATH_PARAMETERS:
-            if texts.may_contain(start.encode()):
-                routes[texts.matching(escaped(start))] = IRREGULAR
-        return Cells.of(routes.tolist())
+            codes, distinct = self._source_cells(source)
+            used, indexes = np.unique(codes[rows], return_inverse=True)
+            found = _converted(field, name, [distinct[code] for code in used.tolist()])
+            values[rows] = found[indexes]
+            rows = rows[identical_to(found, None)[indexes]]
+        return values
 
     def _source_cells(self, source: LineField) -> Cells:
         if isinstance(source, ExtractedField):
             return self._extracted(source)
-        return self._lines.cells(counted_field(source.name))
+        column = self._lines.column(source.name)
+        codes, distinct = column.counted_cells
+        is_ignored = column.rows_with(
+            column.where(lambda place, role: role is Role.OWN and not describes_request(place))
+        )
+        return Cells(np.where(is_ignored, len(distinct), codes), [*distinct, None])
 
     def _pattern(self) -> Cells:
         # Loading the log patterns would delay the first search of every worker.
@@ -164,17 +206,20 @@ class _Derivation:
         codes, texts = Cells.of(list(map(attrgetter("text"), signatures.distinct)))
         return Cells(codes[signatures.codes], texts)
 
+    def _all_rows(self) -> Integers:
+        return np.arange(len(self._lines))
+
     def _no_values(self) -> Objects:
         return np.full(len(self._lines), None, object)
 
 
-def _routes(source: str, cells: Sequence[Cell]) -> Objects:
-    """Return the route in each cell of a field. An irregular cell stays irregular."""
-    routes = objects_of(map(getattr, cells, repeat("value"), cells), len(cells))
-    routes[identical_to(cells, IRREGULAR)] = IRREGULAR
-    is_text = are_texts(routes)
-    routes[is_text] = objects_of(routes_in(source, routes[is_text]), int(is_text.sum()))
-    return routes
+def _converted(field: RequestField, source: str, cells: Sequence[Cell]) -> Objects:
+    """Return the value that each cell of a source gives. An irregular cell stays irregular."""
+    values = objects_of(map(getattr, cells, repeat("value"), cells), len(cells))
+    values[identical_to(cells, IRREGULAR)] = IRREGULAR
+    is_text = are_texts(values)
+    values[is_text] = objects_of(field.values_in(source, values[is_text]), int(is_text.sum()))
+    return values
 
 
 def _level_cell(cell: Cell) -> Cell:

@@ -57,7 +57,6 @@ from millstream_server.sealing.rows.schema import Rows
 from millstream_server.search.scan.block_cache import header_sets_bytes, table_bytes
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.filtering.derived_cells import (
-    PATH_PARAMETER_QUERY,
     has_stored_source,
     stored_sources,
     with_derived,
@@ -154,8 +153,9 @@ class SearchedSegment:
         the fields that stand for labels."""
         if has_stored_source(names):
             table = self.fields(groups, stored_sources(names), as_numbers)
-            needs_lines = self.may_match(ScanFilter(PATH_PARAMETER_QUERY), list(groups))
-            return table if needs_lines else with_derived(table)
+            return with_derived(
+                table, names, lambda query: bool(self.may_match(ScanFilter(query), list(groups)))
+            )
         if extracted := {name for name in names if name.startswith(JSON_PREFIX)}:
             rows = self._row_labels(groups)
             table = self.fields(groups, {*names, *rows.sources(extracted)} - extracted)

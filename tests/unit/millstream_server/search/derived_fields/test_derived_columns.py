@@ -24,6 +24,7 @@ from tests.log_formats import WRAPPERS
 TEXTS = (
     *("GET /orders/17 took 5 ms", "took  ms", "took é\ud800 ms", "took warn ms\nlater", "/a/7"),
     *("to\x1b[1mok 7 ms", "https://shop/Größe/1?url=/b", "took /x/1 ms", "/long" * 70, ""),
+    *("1.5ms", "GET /a?path=/b&rt=1", 'done {"db": {"elapsed": "2s"}}'),
 )
 EXTRACTIONS = (
     'extract=<"took <x> ms">',
@@ -39,8 +40,8 @@ def random_records(random):
     records = list(zip(values[:30], headers[:30], strict=True))
     for own_headers in headers[30:]:
         text = random.choice(TEXTS)
-        name = random.choice(("msg", "path", "url", "http.target", "other"))
-        value = json.dumps(random.choice((text, text, text, [text, "/b"], None, 7, {"a": 1})))
+        name = random.choice(("msg", "path", "url", "http.target", "other", "took_s", "latency"))
+        value = json.dumps(random.choice((text, text, text, [text, "/b"], None, 7, {"ms": 1})))
         forms = (f"12:00:00 ERROR {text}", f'{{"{name}": {value}}}', f"{name}={value}")
         text = random.choice((text, random.choice(SAMPLE_TEXTS), *forms))
         for _ in range(random.choice((0, 0, 1, 2))):
@@ -66,7 +67,7 @@ def test_a_scan_filters_and_counts_derived_fields_as_the_line_parser_does(seed, 
     records = random_records(random)
     lines = [ParsedLine("t", None, *record) for record in records]
     extraction = EXTRACTIONS[seed % len(EXTRACTIONS)]
-    for name in ("x", "level", "@route", "@pattern", "@bytes"):
+    for name in ("x", "level", "@route", "@duration_ms", "@pattern", "@bytes"):
         field = field_for(name, extractions_in(extraction))
         labels = Counter(label for line in lines for label in labels_of(field, line))
         assert counted(records, extraction, name) == labels, name
@@ -77,7 +78,9 @@ def test_a_scan_filters_and_counts_derived_fields_as_the_line_parser_does(seed, 
             assert counted(records, query, "@topic").get("t", 0) == expected, query
 
 
-@pytest.mark.parametrize(("name", "group_count"), [("ms", 200), ("@route", 1), ("@pattern", 1)])
+@pytest.mark.parametrize(
+    ("name", "group_count"), [("ms", 200), ("@route", 1), ("@duration_ms", 200), ("@pattern", 1)]
+)
 def test_a_derived_field_parses_few_single_lines(name, group_count, monkeypatch):
     records = [(b'{"msg":"GET /orders/%d took %d ms"}' % (row, row), []) for row in range(300)]
     parsed = []

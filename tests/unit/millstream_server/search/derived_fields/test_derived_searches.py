@@ -104,14 +104,22 @@ async def test_sealed_lines_keep_extractions_of_the_same_name_apart(tmp_path):
     assert await counts_by(log, "", "@route") == {"/a/<*>": 200, "/b/<*>": 200}
 
 
+async def test_a_parameter_is_not_the_duration_of_a_sealed_line(tmp_path):
+    log = sealed_log(tmp_path, [{"duration_ms": 1}, {"msg": "GET /?duration_ms=9"}, {"rt": 2}] * 99)
+    assert await counts_by(log, "", "@duration_ms") == {"1": 99, "": 99, "2000": 99}
+
+
 async def test_a_parameter_named_path_is_not_the_route_of_a_sealed_line(tmp_path):
     lines = [{"path": "/a"}, {"msg": "GET /x?path=/y"}, {"msg": "GET /x?a=1&path=/y"}]
     log = sealed_log(tmp_path, lines * 200)
     assert await counts_by(log, "", "@route") == {"/a": 200, "/x": 400}
 
 
-async def test_routes_come_from_a_stored_column_of_paths(tmp_path, monkeypatch):
-    log = sealed_log(tmp_path, [{"path": f"/{'ab'[row % 2]}/{row % 20}"} for row in range(400)])
+async def test_routes_and_durations_come_from_stored_columns(tmp_path, monkeypatch):
+    log = sealed_log(
+        tmp_path,
+        [{"path": f"/{'ab'[row % 2]}/{row % 20}", "duration_ms": 2.5} for row in range(400)],
+    )
     columns = set()
     read_groups = SealedFile.read_groups
 
@@ -121,5 +129,6 @@ async def test_routes_come_from_a_stored_column_of_paths(tmp_path, monkeypatch):
 
     monkeypatch.setattr(SealedFile, "read_groups", noting)
     assert await counts_by(log, '@route="/b/<*>"', "@route") == {"/b/<*>": 200}
+    assert await counts_by(log, "@duration_ms>2", "@duration_ms") == {"2.5": 400}
     assert columns
     assert "value" not in columns

@@ -1,0 +1,33 @@
+"""The IDs that link the lines of one trace or request.
+
+``id_names.json`` has the usual names of their fields, the most reliable first. The console's build
+reads the same file. The name ``trace_id`` also stands for its aliases in the table of formats.
+"""
+
+import json
+from pathlib import Path
+
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
+
+_NAMES: dict[str, list[str]] = json.loads(Path(__file__).with_name("id_names.json").read_bytes())
+ID_NAMES = (*_NAMES["trace_id"], *_NAMES["request_id"])
+# The first name is a core field, which is shown anyway.
+_SHOWN_FIELDS = tuple(map(LineField, [*_NAMES["request_id"], *_NAMES["trace_id"][1:]]))
+# Programs write these outside of requests, and also zeros or hyphens.
+_PLACEHOLDERS = frozenset(
+    ("none", "null", "nil", "n/a", "na", "undefined", "unknown", "unset", "norequestid", "?")
+)
+
+
+def normalized_id(text: str | None) -> str | None:
+    """Return an ID in lower case and without hyphens, or None for a placeholder."""
+    plain = (text or "").lower().replace("-", "")
+    return plain if plain.strip("0") and plain.strip("<>()[]") not in _PLACEHOLDERS else None
+
+
+def request_id_of(line: ParsedLine) -> str | None:
+    """Return the ID of a line's request, or else a trace ID that is not a core field."""
+    return next(
+        filter(normalized_id, (field.read(line).main_text for field in _SHOWN_FIELDS)), None
+    )

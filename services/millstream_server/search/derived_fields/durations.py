@@ -1,0 +1,59 @@
+"""Recognizes the time that a request, or a step of it, has taken.
+
+The fields ``latency=0.25s``, ``elapsedMillis=250`` and nginx's ``request_time=0.250`` all give 250
+milliseconds. So does the message ``GET /cart took 250 ms``. ``duration=250`` gives nothing, because
+programs disagree about its unit.
+"""
+
+import re
+from collections.abc import Iterable
+from decimal import Decimal
+
+#: This field precedes the others, so a sealed segment's column for it can supply the duration.
+USUAL_NAME = "duration_ms"
+#: RE2 expressions for a request without such a field. Each group is named after its unit.
+IN_TEXT = {
+    # nginx's $request_time, after the fields of its default format
+    "seconds": (
+        r'" \d{3} \d+ (?:"[^"]*" |[^" ]+ )*?(?:rt=|request_time=)?(?P<seconds>\d+\.\d{3})(?: |$)'
+    ),
+    # The word must not be a URL with a parameter such as `?timeout=5ms`.
+    "ms": r"(?:^| )(?:[^ ?]*[(=])?(?P<ms>\d+(?:\.\d+)?) ?ms\b",
+}
+
+_NAME = re.compile(
+    r"(?i)duration|latency|elapsed|(?:^|[._])took|(?:request|response|process)[._-]?time|^rt$"
+)
+_WORD_BOUNDARY = re.compile(r"[._-]|(?<=[a-z])(?=[A-Z])")
+_QUANTITY = re.compile(r"([0-9]{1,20}(?:\.[0-9]+)?(?:[eE][-+]?[0-9]{1,2})?) ?([a-zµ]*)")
+# The power of ten that converts each unit to milliseconds.
+_EXPONENTS = {
+    **dict.fromkeys(("ns", "nanos", "nanoseconds"), -6),
+    **dict.fromkeys(("us", "µs", "micros", "microseconds"), -3),
+    **dict.fromkeys(("ms", "msec", "msecs", "millis", "milliseconds"), 0),
+    **dict.fromkeys(("s", "sec", "secs", "seconds"), 3),
+}
+# The units of nginx's and pino's fields, whose names have none.
+_IMPLIED_UNITS = {"request_time": "s", "rt": "s", "responseTime": "ms"}
+
+
+def duration_names(names: Iterable[str]) -> list[str]:
+    """Return the names that may hold a duration, in the order in which they are tried. A longer
+    name, such as ``db_latency_ms``, tends to measure only a part of the work."""
+    found = {name for name in names if _NAME.search(name) and "upstream" not in name.lower()}
+    return sorted(found, key=lambda name: (name != USUAL_NAME, len(name), name))
+
+
+def durations_in(name: str, texts: Iterable[str]) -> list[str | None]:
+    """Return the milliseconds in each value of a field."""
+    unit = _IMPLIED_UNITS.get(name) or _WORD_BOUNDARY.split(name)[-1].lower()
+    return [_milliseconds(text, unit) for text in texts]
+
+
+def _milliseconds(text: str, default_unit: str) -> str | None:
+    found = _QUANTITY.fullmatch(text)
+    if found is None:
+        return None
+    amount, unit = found.groups()
+    exponent = _EXPONENTS.get(unit or default_unit)
+    return None if exponent is None else format(Decimal(amount).scaleb(exponent).normalize(), "f")
