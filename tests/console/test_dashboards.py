@@ -107,9 +107,14 @@ def test_the_overview_needs_no_setup_for_nginx_python_and_otlp(page):
     expect(panel(page, "New error patterns")).to_contain_text("Connection <*> was refused")
     expect(link(panel(page, "Firing alerts"), "refusals")).to_be_visible()
     routes = panel(page, "Slowest routes")
-    for route, duration in (("/reports/<*>", "2.5"), ("/search/<*>", "703"), ("/pay/<*>", "1.25")):
+    for route, duration in (
+        ("/reports/<*>", "2,500"),
+        ("/search/<*>", "703"),
+        ("/pay/<*>", "1,250"),
+    ):
         expect(routes.get_by_role("row").filter(has_text=route)).to_contain_text(duration)
-    expect(routes.get_by_role("row").filter(has_text="/cart")).to_contain_text("0.004")
+    expect(routes.get_by_role("row").filter(has_text="/cart")).to_contain_text("4")
+    expect(routes.get_by_role("table")).to_have_count(1)
     expect(page.locator(".panel .notice")).to_contain_text("Every pattern is new")
     link(routes, "/reports/<*>").click()
     expect(heading(page, "4 hits")).to_be_visible()

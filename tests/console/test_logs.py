@@ -301,13 +301,14 @@ def test_the_whole_request_lasts_as_long_as_its_access_line_says(page, producer)
     second_ms = (int(time.time()) - 4 * 86_400) * 1000
     access = '[31/Jan/2026:12:00:00 +0000] "GET /slow HTTP/1.1" 200 9 "-" "curl"'
     producer.send("refunds", f"{access} request_id=r9 request_time=1.693", timestamp_ms=second_ms)
-    producer.send("refunds", "waited request_id=r9", timestamp_ms=second_ms + 244)
+    producer.send("refunds", "waited requestId=r9", timestamp_ms=second_ms + 244)
     producer.flush()
     visit(page, "logs", topics="refunds", since="7d", q="request_id=r9")
     expand(page, "GET /slow")
     expect(definition(page, "request_time")).to_have_text("1.693")
     dialog = open_dialog(page, "Whole request")
     expect(dialog).to_contain_text("2 lines from 1 service in 1.7 s")
+    expect(dialog.locator(".notice")).to_have_count(0)
     expect(messages(dialog)).to_have_text(starting("waited", "GET /slow"))
 
 

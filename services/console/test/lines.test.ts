@@ -76,6 +76,8 @@ test("a prefix is hidden wherever a query does not need it", () => {
 
 test("only a long id is also searched outside of its field", () => {
   const id = "5b2d4816a7f3c9e0";
-  expect(traceQuery({ name: "request_id", value: "4711" })).toMatch(/^request_id=4711 OR .* OR requestId=4711 OR [^<]*$/);
+  expect(traceQuery({ name: "request_id", value: "4711" })).toMatch(
+    /^request_id=4711 OR .* OR requestId=4711 OR [^<]*$/,
+  );
   expect(traceQuery({ name: "trace_id", value: id })).toBe(`trace_id=${id} OR word=<"${id}">`);
 });

@@ -31,7 +31,8 @@ type Policy struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// As in `SearchRequest`. At least one entry is required. A policy never applies to compacted or internal topics.
 	Topics []string `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
-	// A query that selects the lines. Empty: all lines of the topics.
+	// A query that selects the lines. Empty: all lines of the topics. For a drop or a sample, it must hold both with and without the values
+	// that a line only mentions. For a mask, either suffices.
 	Where string `protobuf:"bytes,3,opt,name=where,proto3" json:"where,omitempty"`
 	// The effect on the selected lines. It is required.
 	//
@@ -326,6 +327,9 @@ type StoredPolicy struct {
 	Counts *PolicyCounts `protobuf:"bytes,5,opt,name=counts,proto3" json:"counts,omitempty"`
 	// The compacted topics that the policy names, and therefore skips.
 	SkippedTopics []string `protobuf:"bytes,6,rep,name=skipped_topics,json=skippedTopics,proto3" json:"skipped_topics,omitempty"`
+	// True for a drop or a sample from before the upgrade to version 0.6.0, which corrected the fields of some lines. It keeps every line
+	// that version 0.5.0 would have kept, until it is confirmed or gets another condition.
+	Unconfirmed   bool `protobuf:"varint,7,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -402,6 +406,13 @@ func (x *StoredPolicy) GetSkippedTopics() []string {
 	return nil
 }
 
+func (x *StoredPolicy) GetUnconfirmed() bool {
+	if x != nil {
+		return x.Unconfirmed
+	}
+	return false
+}
+
 // The records that a policy has changed or removed.
 type PolicyCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -465,7 +476,9 @@ type ApplyPoliciesRequest struct {
 	// Fail with RESOURCE_ALREADY_EXISTS instead of replacing a policy.
 	CreateOnly bool `protobuf:"varint,2,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`
 	// Report the changes without making them.
-	ValidateOnly  bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	ValidateOnly bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// Clear `StoredPolicy.unconfirmed`, which counts as an update. `TestPolicy` shows the effect. Needs metadata version 16.
+	Confirm       bool `protobuf:"varint,4,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -517,6 +530,13 @@ func (x *ApplyPoliciesRequest) GetCreateOnly() bool {
 func (x *ApplyPoliciesRequest) GetValidateOnly() bool {
 	if x != nil {
 		return x.ValidateOnly
+	}
+	return false
+}
+
+func (x *ApplyPoliciesRequest) GetConfirm() bool {
+	if x != nil {
+		return x.Confirm
 	}
 	return false
 }
@@ -907,7 +927,7 @@ type TestPolicyResponse struct {
 	// A few of the newest affected lines.
 	Examples []*PolicyExample `protobuf:"bytes,3,rep,name=examples,proto3" json:"examples,omitempty"`
 	// A query that finds the lines that the policy selects. For a mask, it finds the lines that still have a value to mask, so it also
-	// suits an erasure.
+	// suits an erasure. Like every search, it also finds the lines that only mention a value of the condition.
 	Query string `protobuf:"bytes,4,opt,name=query,proto3" json:"query,omitempty"`
 	// Sentences for people, for example about a field that no line has.
 	Warnings []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
@@ -1015,7 +1035,7 @@ type PolicyTopicCounts struct {
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// As in `TestPolicyResponse`.
 	TestedLines uint64 `protobuf:"varint,2,opt,name=tested_lines,json=testedLines,proto3" json:"tested_lines,omitempty"`
-	// The number of lines that `TestPolicyResponse.query` finds. A sample keeps its share of them.
+	// The number of lines that the policy selects. A sample keeps its share of them.
 	SelectedLines uint64 `protobuf:"varint,3,opt,name=selected_lines,json=selectedLines,proto3" json:"selected_lines,omitempty"`
 	// The number of selected lines that match `level>=error`. Zero for a mask.
 	SelectedErrorLines uint64 `protobuf:"varint,4,opt,name=selected_error_lines,json=selectedErrorLines,proto3" json:"selected_error_lines,omitempty"`
@@ -1278,7 +1298,7 @@ const file_millstream_v1_policy_service_proto_rawDesc = "" +
 	"DropAction\"-\n" +
 	"\fSampleAction\x12\x1d\n" +
 	"\n" +
-	"kept_share\x18\x01 \x01(\x01R\tkeptShare\"\xf3\x01\n" +
+	"kept_share\x18\x01 \x01(\x01R\tkeptShare\"\x95\x02\n" +
 	"\fStoredPolicy\x12-\n" +
 	"\x06policy\x18\x01 \x01(\v2\x15.millstream.v1.PolicyR\x06policy\x12\x1d\n" +
 	"\n" +
@@ -1287,16 +1307,18 @@ const file_millstream_v1_policy_service_proto_rawDesc = "" +
 	"updated_ms\x18\x03 \x01(\x03R\tupdatedMs\x12\x1a\n" +
 	"\beditable\x18\x04 \x01(\bR\beditable\x123\n" +
 	"\x06counts\x18\x05 \x01(\v2\x1b.millstream.v1.PolicyCountsR\x06counts\x12%\n" +
-	"\x0eskipped_topics\x18\x06 \x03(\tR\rskippedTopics\"C\n" +
+	"\x0eskipped_topics\x18\x06 \x03(\tR\rskippedTopics\x12 \n" +
+	"\vunconfirmed\x18\a \x01(\bR\vunconfirmed\"C\n" +
 	"\fPolicyCounts\x12\x14\n" +
 	"\x05lines\x18\x01 \x01(\x04R\x05lines\x12\x1d\n" +
 	"\n" +
-	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\"\x8f\x01\n" +
+	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\"\xa9\x01\n" +
 	"\x14ApplyPoliciesRequest\x121\n" +
 	"\bpolicies\x18\x01 \x03(\v2\x15.millstream.v1.PolicyR\bpolicies\x12\x1f\n" +
 	"\vcreate_only\x18\x02 \x01(\bR\n" +
 	"createOnly\x12#\n" +
-	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"g\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\x12\x18\n" +
+	"\aconfirm\x18\x04 \x01(\bR\aconfirm\"g\n" +
 	"\x15ApplyPoliciesResponse\x12\x18\n" +
 	"\acreated\x18\x01 \x03(\tR\acreated\x12\x18\n" +
 	"\aupdated\x18\x02 \x03(\tR\aupdated\x12\x1a\n" +

@@ -674,7 +674,7 @@ type LogLine struct {
 	Exception *string `protobuf:"bytes,11,opt,name=exception,proto3,oneof" json:"exception,omitempty"`
 	// A JSON object with the rest of the line's fields. The path of a value, joined with dots, is its name in a query.
 	OtherJson string `protobuf:"bytes,12,opt,name=other_json,json=otherJson,proto3" json:"other_json,omitempty"`
-	// The value of the field `request_id`, which links the lines of a request that has no trace. It also stays in `other_json`.
+	// The ID that links the lines of a request, from `request_id` or another usual name such as `requestId`. It also stays in `other_json`.
 	RequestId *string `protobuf:"bytes,13,opt,name=request_id,json=requestId,proto3,oneof" json:"request_id,omitempty"`
 	// The known level as which queries and counts treat the line, such as ERROR for a custom level with the severity number 18.
 	StandardLevel *string `protobuf:"bytes,14,opt,name=standard_level,json=standardLevel,proto3,oneof" json:"standard_level,omitempty"`

@@ -23,7 +23,12 @@ _DELETE = method_of(pb.DeletePolicyRequest, pb.DeletePolicyResponse, idempotent=
 
 
 async def apply_policies(
-    operation: Operation, policies: Iterable[Policy], *, create_only: bool, validate_only: bool
+    operation: Operation,
+    policies: Iterable[Policy],
+    *,
+    create_only: bool,
+    validate_only: bool,
+    confirm: bool = False,
 ) -> PolicyChanges:
     """Create and replace policies atomically."""
     definitions = list(map(messages.policy_message, policies))
@@ -34,6 +39,7 @@ async def apply_policies(
         policies=definitions,
         create_only=create_only,
         validate_only=validate_only,
+        confirm=confirm,
     )
     names = (definition.name for definition in definitions)
     actions = actions_by_name(names, response.created, response.updated)

@@ -36,7 +36,9 @@ class Policy(_message.Message):
     name: _builtins.str
     """Up to 100 ASCII letters, digits, dots, underscores and hyphens. Unique in the cluster."""
     where: _builtins.str
-    """A query that selects the lines. Empty: all lines of the topics."""
+    """A query that selects the lines. Empty: all lines of the topics. For a drop or a sample, it must hold both with and without the values
+    that a line only mentions. For a mask, either suffices.
+    """
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """As in `SearchRequest`. At least one entry is required. A policy never applies to compacted or internal topics."""
@@ -164,12 +166,17 @@ class StoredPolicy(_message.Message):
     EDITABLE_FIELD_NUMBER: _builtins.int
     COUNTS_FIELD_NUMBER: _builtins.int
     SKIPPED_TOPICS_FIELD_NUMBER: _builtins.int
+    UNCONFIRMED_FIELD_NUMBER: _builtins.int
     updated_by: _builtins.str
     """The principal that last changed it, such as `User:alice`."""
     updated_ms: _builtins.int
     """When the definition last changed, milliseconds since 1970 UTC."""
     editable: _builtins.bool
     """True if the caller may change and delete the policy."""
+    unconfirmed: _builtins.bool
+    """True for a drop or a sample from before the upgrade to version 0.6.0, which corrected the fields of some lines. It keeps every line
+    that version 0.5.0 would have kept, until it is confirmed or gets another condition.
+    """
     @_builtins.property
     def policy(self) -> Global___Policy:
         """The definition."""
@@ -191,10 +198,11 @@ class StoredPolicy(_message.Message):
         editable: _builtins.bool = ...,
         counts: Global___PolicyCounts | None = ...,
         skipped_topics: _abc.Iterable[_builtins.str] | None = ...,
+        unconfirmed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "policy", b"policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "editable", b"editable", "policy", b"policy", "skipped_topics", b"skipped_topics", "updated_by", b"updated_by", "updated_ms", b"updated_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "editable", b"editable", "policy", b"policy", "skipped_topics", b"skipped_topics", "unconfirmed", b"unconfirmed", "updated_by", b"updated_by", "updated_ms", b"updated_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -235,10 +243,13 @@ class ApplyPoliciesRequest(_message.Message):
     POLICIES_FIELD_NUMBER: _builtins.int
     CREATE_ONLY_FIELD_NUMBER: _builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
+    CONFIRM_FIELD_NUMBER: _builtins.int
     create_only: _builtins.bool
     """Fail with RESOURCE_ALREADY_EXISTS instead of replacing a policy."""
     validate_only: _builtins.bool
     """Report the changes without making them."""
+    confirm: _builtins.bool
+    """Clear `StoredPolicy.unconfirmed`, which counts as an update. `TestPolicy` shows the effect. Needs metadata version 16."""
     @_builtins.property
     def policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___Policy]:
         """The definitions."""
@@ -249,10 +260,11 @@ class ApplyPoliciesRequest(_message.Message):
         policies: _abc.Iterable[Global___Policy] | None = ...,
         create_only: _builtins.bool = ...,
         validate_only: _builtins.bool = ...,
+        confirm: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_only", b"create_only", "policies", b"policies", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["confirm", b"confirm", "create_only", b"create_only", "policies", b"policies", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -470,7 +482,7 @@ class TestPolicyResponse(_message.Message):
     """The number of those lines that the policy would change or remove. For a sample of stored lines, this is an estimate."""
     query: _builtins.str
     """A query that finds the lines that the policy selects. For a mask, it finds the lines that still have a value to mask, so it also
-    suits an erasure.
+    suits an erasure. Like every search, it also finds the lines that only mention a value of the condition.
     """
     @_builtins.property
     def examples(self) -> _containers.RepeatedCompositeFieldContainer[Global___PolicyExample]:
@@ -529,7 +541,7 @@ class PolicyTopicCounts(_message.Message):
     tested_lines: _builtins.int
     """As in `TestPolicyResponse`."""
     selected_lines: _builtins.int
-    """The number of lines that `TestPolicyResponse.query` finds. A sample keeps its share of them."""
+    """The number of lines that the policy selects. A sample keeps its share of them."""
     selected_error_lines: _builtins.int
     """The number of selected lines that match `level>=error`. Zero for a mask."""
     def __init__(

@@ -441,7 +441,7 @@ class LogLine(_message.Message):
     other_json: _builtins.str
     """A JSON object with the rest of the line's fields. The path of a value, joined with dots, is its name in a query."""
     request_id: _builtins.str
-    """The value of the field `request_id`, which links the lines of a request that has no trace. It also stays in `other_json`."""
+    """The ID that links the lines of a request, from `request_id` or another usual name such as `requestId`. It also stays in `other_json`."""
     standard_level: _builtins.str
     """The known level as which queries and counts treat the line, such as ERROR for a custom level with the severity number 18."""
     exception_type: _builtins.str

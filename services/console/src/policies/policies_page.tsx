@@ -26,7 +26,7 @@ const TEXT_LENGTH_MAX = 300;
 const COLUMNS: Column<Row>[] = [
   {
     title: "Name",
-    cell: ({ policy: { name, topics, where }, skippedTopics }) => (
+    cell: ({ policy: { name, topics, where }, skippedTopics, unconfirmed }) => (
       <span className="described">
         <a className="name" href={href("logs", "", { topics: topics.join(","), q: where })}>
           {name}
@@ -34,8 +34,14 @@ const COLUMNS: Column<Row>[] = [
         <small>
           {oneLine(where, TEXT_LENGTH_MAX) || "All lines"} in {escaped(topics.join(", "))}
         </small>
+        {unconfirmed && (
+          <small className="policy-caveat">
+            Keeps every line that version 0.5.0 would have kept. To review the effect of the
+            corrected fields, run <code>millstream policy confirm {name}</code>.
+          </small>
+        )}
         {skippedTopics.length > 0 && (
-          <small className="skipped-topics">
+          <small className="policy-caveat">
             Skips the compacted {skippedTopics.length > 1 ? "topics" : "topic"}{" "}
             {listed(skippedTopics)}
           </small>

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.possible_names import possible_names
 
 _NAMES: dict[str, list[str]] = json.loads(Path(__file__).with_name("id_names.json").read_bytes())
 ID_NAMES = (*_NAMES["trace_id"], *_NAMES["request_id"])
@@ -28,6 +29,6 @@ def normalized_id(text: str | None) -> str | None:
 
 def request_id_of(line: ParsedLine) -> str | None:
     """Return the ID of a line's request, or else a trace ID that is not a core field."""
-    return next(
-        filter(normalized_id, (field.read(line).main_text for field in _SHOWN_FIELDS)), None
-    )
+    names = possible_names(line)
+    texts = (field.read(line).main_text for field in _SHOWN_FIELDS if field.name in names)
+    return next(filter(normalized_id, texts), None)

@@ -33,8 +33,14 @@ _EXPONENTS = {
     **dict.fromkeys(("ms", "msec", "msecs", "millis", "milliseconds"), 0),
     **dict.fromkeys(("s", "sec", "secs", "seconds"), 3),
 }
-# The units of nginx's and pino's fields, whose names have none.
-_IMPLIED_UNITS = {"request_time": "s", "rt": "s", "responseTime": "ms"}
+# The units of nginx's, pino's and OpenTelemetry's fields, whose names have none.
+_IMPLIED_UNITS = {
+    "request_time": "s",
+    "rt": "s",
+    "responseTime": "ms",
+    "http.server.request.duration": "s",
+    "http.server.duration": "ms",
+}
 
 
 def duration_names(names: Iterable[str]) -> list[str]:

@@ -63,6 +63,7 @@ def info_of(stored: pb.StoredPolicy, warnings: Iterable[str]) -> PolicyInfo:
         updated_ms=stored.updated_ms,
         editable=stored.editable,
         warnings=tuple(warnings),
+        unconfirmed=stored.unconfirmed,
     )
 
 

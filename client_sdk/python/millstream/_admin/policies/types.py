@@ -72,6 +72,9 @@ class PolicyInfo:
     editable: bool
     # These name the brokers whose counts are missing.
     warnings: tuple[str, ...]
+    # True for a drop or a sample that keeps every line that version 0.5.0 would have kept, until
+    # `apply_policies` confirms it.
+    unconfirmed: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +95,7 @@ class PolicyTopicCounts:
     """The effect that a policy would have had on one topic."""
 
     tested_lines: int
-    # The lines that `PolicyTrial.query` finds. A sample keeps its share of them.
+    # The lines that the policy selects. A sample keeps its share of them.
     selected_lines: int
     # The selected lines that match `level>=error`. Zero for a mask.
     selected_error_lines: int

@@ -80,15 +80,17 @@ class Loader {
     const responses = await this.#read((options) => listPatterns(request, options));
     const patterns = responses.flatMap((response) => response.patterns);
     const summary = responses.at(-1)?.summary;
-    if (summary && patterns.length)
-      this.result.part = { spec, view, patterns, summary, recentMs };
+    if (summary && patterns.length) this.result.part = { spec, view, patterns, summary, recentMs };
   }
 
   /** Without any duration, the routes are ranked by their lines. */
   async routes(spec: Spec, view: View): Promise<void> {
     const requests = narrowed(spec.query, "@route=*");
     const statistic = statisticText("p95", DURATION);
-    await this.groups({ ...spec, query: narrowed(requests, `${DURATION}=*`) }, { ...view, statistic });
+    await this.groups(
+      { ...spec, query: narrowed(requests, `${DURATION}=*`) },
+      { ...view, statistic },
+    );
     if (this.result.part || this.result.progress?.partitionsTotal === 0) return;
     await this.groups({ ...spec, query: requests }, { ...view, statistic: "" });
   }

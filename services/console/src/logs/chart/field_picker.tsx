@@ -3,7 +3,7 @@
 import { useState } from "react";
 import { CompletingInput, useDraft } from "../../ui/completing_input";
 import { useFields } from "../fields/use_fields";
-import { best, DERIVED_FIELDS } from "../model/completion";
+import { best, DERIVED_FIELDS, DERIVED_NUMBERS } from "../model/completion";
 import { ranked } from "../model/ranking";
 import type { RunningSearch } from "../search/use_search";
 
@@ -24,7 +24,7 @@ export function FieldPicker({ value, onlyNumbers, search, onPick, ...input }: Pr
     .filter(({ types }) => !onlyNumbers || types.includes("number"))
     .map(({ name, types }) => ({ text: name, note: types[0] ?? "" }));
   // These come first, because the list shows only a limited number of options.
-  const options = onlyNumbers ? listed : [...DERIVED_FIELDS, ...listed];
+  const options = [...(onlyNumbers ? DERIVED_NUMBERS : DERIVED_FIELDS), ...listed];
 
   function pick(name: string) {
     setDraft(value);

@@ -21,6 +21,7 @@ export const DERIVED_FIELDS = [
   { text: "@route", note: "endpoint" },
   { text: "@pattern", note: "kind of line" },
 ];
+export const DERIVED_NUMBERS = [{ text: "@duration_ms", note: "any duration" }];
 
 interface Term {
   /** The field whose value is being typed. Undefined while a name is being typed. */

@@ -2,12 +2,12 @@
 
 import { useQuery } from "@tanstack/react-query";
 import { search } from "../../api/clients";
+import { failureOf } from "../../api/failure";
 import { escaped, oneLine } from "../../text/escapes";
 import { counted, duration } from "../../text/numbers";
 import { dateTime, iso, period } from "../../text/times";
 import { Dialog } from "../../ui/dialog";
 import { Loaded, Notice } from "../../ui/states";
-import { failureOf } from "../../api/failure";
 import { DURATION, type Line } from "../model/line";
 import { linesOf } from "../search/responses";
 import { ShortList } from "./short_list";
@@ -42,7 +42,8 @@ async function findTrace(query: string, range: TimeRange, fields: string[], sign
 function useTrace(term: string, range: TimeRange, enabled: boolean) {
   return useQuery({
     queryKey: ["trace", term, range],
-    queryFn: ({ signal }) => findTrace(term, range, [DURATION], signal).catch((error) => {
+    queryFn: ({ signal }) =>
+      findTrace(term, range, [DURATION], signal).catch((error) => {
         // Durations are unavailable until an upgrade from version 0.5.0 is complete.
         if (failureOf(error).reason !== "UNSUPPORTED") throw error;
         return findTrace(term, range, [], signal);

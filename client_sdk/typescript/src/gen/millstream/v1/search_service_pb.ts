@@ -498,7 +498,7 @@ export type LogLine = Message<"millstream.v1.LogLine"> & {
   otherJson: string;
 
   /**
-   * The value of the field `request_id`, which links the lines of a request that has no trace. It also stays in `other_json`.
+   * The ID that links the lines of a request, from `request_id` or another usual name such as `requestId`. It also stays in `other_json`.
    *
    * @generated from field: optional string request_id = 13;
    */
