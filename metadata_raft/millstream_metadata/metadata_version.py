@@ -82,6 +82,8 @@ HANDOVER_VERSION = 16
 IDENTITY_VERSION = 16
 #: The version that stores the cluster's time, and the jumps of its clock.
 CLOCK_VERSION = 16
+#: The version from which all nodes know own values and ``@duration_ms``.
+FIELDS_VERSION = 16
 #: The highest version that this software supports.
 LATEST_VERSION = 16
 

@@ -252,7 +252,7 @@ def _overrules_level_pair(shape: LineShape, place: Place, pair: Place) -> bool:
         return False
     if place.source is Source.LAYER_LEVEL:
         return place.rank in OVERRULING_RANKS and place.rank > pair.rank
-    return place.source is Source.HEADER
+    return place.source is Source.HEADER and place.rank != pair.rank
 
 
 def _message_roles(shape: LineShape, places: Sequence[Place]) -> Roles:

@@ -70,7 +70,9 @@ class LineValues:
         return texts + [text.rstrip("\r\n") for text in texts if text.endswith("\n")]
 
     def exists(self, *, with_mentions: bool) -> bool:
-        """True if the field has a value other than null."""
+        """True if the field has a value other than null. A level that a format implies counts if
+        any place names a level."""
+        with_mentions |= self.rank is not None
         return any(is_present(place) for place, _ in self.found(with_mentions=with_mentions))
 
 

@@ -113,24 +113,15 @@ class FieldOccurrences:
 
     def exists(self, *, with_mentions: bool) -> Mask:
         """Return ``LineValues.exists`` for each line."""
-        return self.rows_with(
-            self.where(
-                lambda place, role: (
-                    is_present(place) and is_seen(place, role, with_mentions=with_mentions)
-                )
-            )
-        )
+        is_found = self._seen(with_mentions=with_mentions)
+        is_level = self.where(lambda place, role: role is Role.OWN and place.rank is not None)
+        is_found |= self._seen(with_mentions=True) & self.rows_with(is_level)[self.rows]
+        return self.rows_with(is_found & self.where(lambda place, _: is_present(place)))
 
     def accepted_by(self, test: TextTest, *, with_mentions: bool) -> Mask:
         """Return the lines in which a test accepts any of ``LineValues.texts``."""
-        chosen = np.flatnonzero(
-            self.where(
-                lambda place, role: (
-                    place.kind is not Kind.OBJECT
-                    and is_seen(place, role, with_mentions=with_mentions)
-                )
-            )
-        )
+        has_text = self.where(lambda place, _: place.kind is not Kind.OBJECT)
+        chosen = np.flatnonzero(has_text & self._seen(with_mentions=with_mentions))
         codes, texts = self.texts_at(chosen)
         is_accepted = accepted_texts(test, texts).copy()
         has_break = mask_of(map(str.endswith, texts, repeat("\n")))
@@ -179,6 +170,9 @@ class FieldOccurrences:
             LineValues(occurrences, self._roles.get(pattern, {}))
             for occurrences, pattern in zip(found.values(), patterns, strict=True)
         ]
+
+    def _seen(self, *, with_mentions: bool) -> Mask:
+        return self.where(lambda place, role: is_seen(place, role, with_mentions=with_mentions))
 
     def _reduced(
         self,

@@ -30,6 +30,7 @@ CASES = [
     ("service", "GET /login?service=mail", {}, [], {"mail"}),
     ("host", 'GET /ping?host="db"', {}, [], {"db"}),
     ("level", "cannot set level=debug", {"level": "error"}, ["ERROR"], {"debug"}),
+    ("level", f"<14>{SYSLOG}so level=error", {"level": "error"}, ["ERROR"], set()),
     ("level", "level=debug port=80", {"level": "error"}, ["DEBUG"], {"error"}),
     ("level", {"PRIORITY": "3", "MESSAGE": "cannot set level=debug"}, {}, ["ERROR"], {"debug"}),
     ("level", {"level": "AUDIT", "message": "set level=debug"}, {}, ["AUDIT"], {"debug"}),
