@@ -29,7 +29,7 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
   dashboards.
 - Version 15 (release 0.5.0) adds queues, with the topic ``__share_group_state``.
 - Version 16 (release 0.6.0) adds the handover of leaders, missed trims, the accounts of single
-  sign-on, and the cluster's clock.
+  sign-on, the cluster's clock, and the confirmation of policies.
 """
 
 from collections.abc import Mapping
@@ -164,6 +164,11 @@ def check_parsers_allowed(version: int) -> None:
 def check_policies_allowed(version: int) -> None:
     """Raise ServiceError UNSUPPORTED if a cluster with this version cannot store policies."""
     _check_allowed("policies", POLICIES_VERSION, version)
+
+
+def check_policy_confirmations_allowed(version: int) -> None:
+    """Raise ServiceError UNSUPPORTED if some leader may read lines as version 0.5.0 does."""
+    _check_allowed("confirmations of policies", FIELDS_VERSION, version)
 
 
 def check_alert_options_allowed(options: str, version: int) -> None:

@@ -933,11 +933,17 @@ class AsyncAdmin:
         policies: Iterable[Policy],
         *,
         validate_only: bool = False,
+        confirm: bool = False,
         timeout: float | None = None,
     ) -> PolicyChanges:
-        """Create and replace policies atomically, and wait as ``create_policy`` does."""
+        """Create and replace policies atomically, and wait as ``create_policy`` does. ``confirm``
+        clears ``PolicyInfo.unconfirmed``, so first look at the effect with ``test_policy``."""
         return await _policies.apply_policies(
-            self._operation(timeout), policies, create_only=False, validate_only=validate_only
+            self._operation(timeout),
+            policies,
+            create_only=False,
+            validate_only=validate_only,
+            confirm=confirm,
         )
 
     async def list_policies(self) -> list[PolicyInfo]:

@@ -2488,12 +2488,15 @@ class PolicyRecord(_message.Message):
     HASH_KEY_FIELD_NUMBER: _builtins.int
     UPDATED_BY_FIELD_NUMBER: _builtins.int
     UPDATED_MS_FIELD_NUMBER: _builtins.int
+    USES_OWN_VALUES_FIELD_NUMBER: _builtins.int
     hash_key: _builtins.bytes
     """The secret key of its hashes. It stays the same when the definition changes."""
     updated_by: _builtins.str
     """As in `millstream.v1.StoredPolicy`."""
     updated_ms: _builtins.int
     """As in `millstream.v1.StoredPolicy`."""
+    uses_own_values: _builtins.bool
+    """From metadata version 16 on. Without it, the policy removes at most, and masks at least, the lines that version 0.5.0 would have."""
     @_builtins.property
     def policy(self) -> _policy_service_pb2.Policy:
         """The definition."""
@@ -2505,10 +2508,11 @@ class PolicyRecord(_message.Message):
         hash_key: _builtins.bytes = ...,
         updated_by: _builtins.str = ...,
         updated_ms: _builtins.int = ...,
+        uses_own_values: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["hash_key", b"hash_key", "policy", b"policy", "updated_by", b"updated_by", "updated_ms", b"updated_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hash_key", b"hash_key", "policy", b"policy", "updated_by", b"updated_by", "updated_ms", b"updated_ms", "uses_own_values", b"uses_own_values"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -32,6 +32,7 @@ from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.health_rules import Finding
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import topic_by_name
+from millstream_server.cluster.unconfirmed_policies import policy_findings
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
     CLUSTER,
@@ -95,6 +96,7 @@ class MonitoringServicer:
         of_queues = await self._queue_findings(image, queues, reports, caller.access)
         of_clocks = clock_findings(image.clock, self._context.clock.wall_ms())
         further = [*of_clocks, *of_archive, *backups.findings, *of_alerts, *of_queues]
+        further += policy_findings(image)
         response = health_response(cluster_facts(image, reports), caller.access, further)
         if backups.at_risk_ms is not None:
             response.backup_age_ms = backups.at_risk_ms

@@ -17,6 +17,7 @@ import msgspec
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream_server.logs.fields.exceptions import ParsedException, exceptions_in
+from millstream_server.logs.fields.ids import request_id_of
 from millstream_server.logs.fields.json_object import RepeatedValues
 from millstream_server.logs.fields.layer_levels import layer_rank
 from millstream_server.logs.fields.layers import LOGFMT, MESSAGE, Layer
@@ -46,7 +47,6 @@ _Value = str | int
 _SCALARS = (str, int)
 _PID = re.compile(r"[0-9]{1,18}")
 _TIME = LineField("time")
-_REQUEST_ID = LineField("request_id")
 _TEXT_SOURCES = (Source.TEXT, Source.HEADING, Source.STACK_TRACE)
 _EXCEPTION_PARTS = (LineField("exception.stacktrace"), LineField("exception.message"))
 # Several layers have these fields, with values that differ only in precision or in spelling.
@@ -147,8 +147,8 @@ def interpret(
         core[MESSAGE], core["exception"] = parts
     if levels.rank is not None:
         core["standard_level"] = standard_name(levels.rank)
-    if request_id := _REQUEST_ID.read(line).main_text:
-        core[_REQUEST_ID.name] = _text(request_id)
+    if request_id := request_id_of(line):
+        core["request_id"] = _text(request_id)
     other = remaining[0]
     for fields in remaining[1:]:
         other |= {name: value for name, value in fields.items() if name not in other}
