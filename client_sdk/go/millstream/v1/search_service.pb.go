@@ -1160,6 +1160,8 @@ type SearchProgress struct {
 	SupportsDerivedFields bool `protobuf:"varint,17,opt,name=supports_derived_fields,json=supportsDerivedFields,proto3" json:"supports_derived_fields,omitempty"`
 	// The policies that may have dropped or sampled lines of the searched topics and time range. Show them even if there are hits.
 	RemovingPolicies []*RemovingPolicy `protobuf:"bytes,18,rep,name=removing_policies,json=removingPolicies,proto3" json:"removing_policies,omitempty"`
+	// True in every response, except from brokers up to version 0.5.0, which take `@duration_ms` for a field that no line has.
+	SupportsDuration bool `protobuf:"varint,19,opt,name=supports_duration,json=supportsDuration,proto3" json:"supports_duration,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1318,6 +1320,13 @@ func (x *SearchProgress) GetRemovingPolicies() []*RemovingPolicy {
 		return x.RemovingPolicies
 	}
 	return nil
+}
+
+func (x *SearchProgress) GetSupportsDuration() bool {
+	if x != nil {
+		return x.SupportsDuration
+	}
+	return false
 }
 
 // A policy because of which a search may lack lines.
@@ -1592,7 +1601,7 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"omittedMax\x88\x01\x01\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessageB\x0f\n" +
 	"\r_total_seriesB\x0e\n" +
-	"\f_omitted_max\"\xa3\x06\n" +
+	"\f_omitted_max\"\xd0\x06\n" +
 	"\x0eSearchProgress\x12)\n" +
 	"\x10partitions_total\x18\x01 \x01(\rR\x0fpartitionsTotal\x12'\n" +
 	"\x0fpartitions_done\x18\x02 \x01(\rR\x0epartitionsDone\x12%\n" +
@@ -1613,7 +1622,8 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\x03cut\x18\x0f \x01(\v2\x18.millstream.v1.SearchCutR\x03cut\x12/\n" +
 	"\x13supports_statistics\x18\x10 \x01(\bR\x12supportsStatistics\x126\n" +
 	"\x17supports_derived_fields\x18\x11 \x01(\bR\x15supportsDerivedFields\x12J\n" +
-	"\x11removing_policies\x18\x12 \x03(\v2\x1d.millstream.v1.RemovingPolicyR\x10removingPoliciesB\r\n" +
+	"\x11removing_policies\x18\x12 \x03(\v2\x1d.millstream.v1.RemovingPolicyR\x10removingPolicies\x12+\n" +
+	"\x11supports_duration\x18\x13 \x01(\bR\x10supportsDurationB\r\n" +
 	"\v_reached_msB\v\n" +
 	"\t_since_msB\v\n" +
 	"\t_until_ms\"F\n" +
