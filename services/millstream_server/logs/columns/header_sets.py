@@ -54,7 +54,7 @@ class DistinctHeaders:
         headers = self._decoded.get(number)
         if headers is None:
             start, end = self._bounds[number : number + 2].tolist()
-            codes, names = self._names
+            codes, names = self.names
             own_names = map(names.__getitem__, codes[start:end].tolist())
             values = buffers.items_of(self._values, start, end, None)
             headers = self._decoded[number] = tuple(zip(own_names, values, strict=True))
@@ -62,7 +62,7 @@ class DistinctHeaders:
 
     def named(self, wanted: Collection[str]) -> Iterator[NamedHeaders]:
         """Yield the headers that have one of these names. Those of each set keep their order."""
-        codes, names = self._names
+        codes, names = self.names
         items = np.flatnonzero(np.array([name in wanted for name in names], bool).take(codes))
         sets = self._bounds.searchsorted(items, "right") - 1
         groups, examples = group_rows(len(items), [occurrence_numbers(sets), codes[items]])
@@ -80,7 +80,7 @@ class DistinctHeaders:
         return buffers.headers_of(self.array).bounds
 
     @cached_property
-    def _names(self) -> tuple[Integers, list[str]]:
+    def names(self) -> tuple[Integers, list[str]]:
         """A code for the name of each header, and the name for each code."""
         names = self.array.values.field(0)
         if not len(names):

@@ -7,14 +7,14 @@ they are copied, and parsed together.
 
 from abc import abstractmethod
 from collections.abc import Iterable, Sequence
-from functools import cached_property
 from itertools import repeat
 from typing import NamedTuple
 
 import numpy as np
+import pyarrow as pa
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.columns.buffers import listed, string_array, taken
+from millstream_server.logs.columns.buffers import binary_array
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.bulk.raw_lines import RawLines
@@ -56,11 +56,10 @@ class BlockPortion:
         """The timestamp that consumers receive for each row."""
         return self._rows.times_ms
 
-    @cached_property
-    def keys(self) -> Sequence[bytes | None]:
-        """The key of each row. Empty if no row has one."""
-        keys = self._rows.block.keys
-        return [] if keys is None else listed(taken(string_array(keys), self._rows.rows), None)
+    @property
+    def keys(self) -> pa.Array:
+        """The key of each row, as a binary array that may have nulls."""
+        return self._rows.keys
 
     def stored_cells(self, name: str) -> Cells | None:
         """Return the cells of a field, if most of them are stored."""
@@ -82,7 +81,7 @@ class CopiedPortion:
         pairs_ms: Integers = np.array(times_ms, np.int64).reshape(-1, 2)
         self.sort_ms = pairs_ms[:, 0]
         self.times_ms = pairs_ms[:, 1]
-        self.keys: Sequence[bytes | None] = keys
+        self.keys = binary_array(keys)
 
     def stored_cells(self, name: str) -> Cells | None:
         """Return None, because cells are not copied."""

@@ -1,34 +1,35 @@
 """Tallies the fields of the hits of one scan. No I/O."""
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from itertools import compress, islice, repeat
-from typing import Any
 
 import numpy as np
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.lists import lengths_of, mask_of
 from millstream_server.logs.fields.bulk.members.entries import numbered
-from millstream_server.logs.fields.numbers import number_in
+from millstream_server.logs.fields.bulk.names import LineNames
+from millstream_server.logs.fields.bulk.own_values import OwnValues, spelled_types, with_all_lines
+from millstream_server.logs.fields.listed_names import (
+    IMPLICIT_NAMES,
+    NAME_LENGTH_MAX,
+    STANDARD_NAMES,
+)
+from millstream_server.logs.fields.names import KEY, TOPIC
 from millstream_server.logs.formats.folding import fold
-from millstream_server.logs.formats.table import ALIASES
 from millstream_server.search.derived_fields.extractions import extracted_names
 from millstream_server.search.derived_fields.fields import DerivedField, field_for
 from millstream_server.search.language.parser import extractions_in
-from millstream_server.search.results.fields.tallying.derived import derived_values
-from millstream_server.search.results.fields.tallying.lookup import FoundField, fields_in
-from millstream_server.search.results.fields.tallying.members import is_constant
-from millstream_server.search.results.fields.tallying.names import TOPIC
-from millstream_server.search.results.fields.tallying.packed_ids import PackedIds
-from millstream_server.search.results.fields.tallying.pruning import (
+from millstream_server.search.results.fields.derived import derived_values
+from millstream_server.search.results.fields.packed_ids import PackedIds
+from millstream_server.search.results.fields.pruning import (
     FIELDS_MAX,
     SPELLINGS_MAX,
     surplus_fields,
     values_per_field,
 )
-from millstream_server.search.results.fields.tallying.records import DecodedRecords
-from millstream_server.search.results.fields.tallying.spellings import identities
+from millstream_server.search.results.fields.spellings import identities
 from millstream_server.search.results.portions import Portion, PortionCollector
 from millstream_server.search.terms.groups import label_for
 from millstream_server.search.terms.term import Term
@@ -37,8 +38,7 @@ from millstream_server.search.terms.values import ABBREVIATION_LENGTH
 # The values of a portion take about twenty times its size in memory.
 _PORTION_LINES = 16_384
 _PORTION_BYTES = 2 << 20
-# Lines can have these fields without any member of their names.
-_ALWAYS_COUNTED = (*ALIASES, TOPIC)
+_ALWAYS_COUNTED = (*IMPLICIT_NAMES, TOPIC)
 # A scan stops at these sizes.
 _COUNTED_FIELDS_MAX = 3 * FIELDS_MAX
 _COUNTED_VALUES_MAX = 250_000
@@ -56,29 +56,22 @@ class _Tally:
     def __init__(self) -> None:
         self.lines = 0
         self.types: Counter[str] = Counter()
-        self.values: Counter[Any] = Counter()
+        self.values: Counter[str] = Counter()
         #: This has the values instead of ``values``, as long as all of them fit.
         self.ids = PackedIds()
         self.omitted_ids = 0
         self.is_duplicate = True
 
-    def add(self, found: FoundField, *, with_values: bool) -> None:
-        self.lines += found.lines
-        self.types.update(found.types)
-        self.is_duplicate &= found.is_duplicate
-        if not with_values:
-            return
-        if found.counts:
-            self._unpack_ids()
-            self.values.update(found.counts)
-        for column in found.columns:
-            self._count(column)
+    def add(self, found: OwnValues, *, with_values: bool) -> None:
+        self.lines += found.line_count
+        self.types.update(found.types())
+        if with_values:
+            self._count(found.texts.tolist())
 
-    def add_derived(self, counts: Counter[str], *, with_values: bool) -> None:
+    def add_computed(self, counts: Counter[str], types: Counter[str], *, with_values: bool) -> None:
         self.lines += counts.total()
+        self.types.update(types)
         self.is_duplicate = False
-        for text, count in counts.items():
-            self.types["string" if number_in(text) is None else "number"] += count
         if with_values:
             self.values.update(counts)
 
@@ -87,15 +80,10 @@ class _Tally:
             self.values = self.ids.counts()
             self.ids = PackedIds()
 
-    def _count(self, column: Sequence[Any]) -> None:
-        if self.ids.count or not (self.values or is_constant(column)):
-            if not column or self.ids.add(column):
-                return
+    def _count(self, texts: list[str]) -> None:
+        if self.values or not self.ids.add(texts):
             self._unpack_ids()
-        if is_constant(column):
-            self.values[column[0]] += len(column)
-        else:
-            self.values.update(column)
+            self.values.update(texts)
 
 
 class FieldCollector(PortionCollector):
@@ -122,21 +110,38 @@ class FieldCollector(PortionCollector):
 
     def add_portion(self, portion: Portion) -> int:
         """Take all rows, and return their number."""
-        records = DecodedRecords(self._topic, portion, with_prefixes=self._with_prefixes)
-        self._total_lines += len(records)
-        names: Collection[str] = self._asked.fields
+        lines = with_all_lines(portion.lines)
+        self._total_lines += len(lines)
+        names = spelled = set(self._asked.fields)
         if not names:
-            names = [*_ALWAYS_COUNTED, *self._chosen_names(records.value_counts)]
-            self._unnamed_lines += int(records.is_unnamed.sum())
-        for name, counts in derived_values(portion.lines, self._derived.values()).items():
-            self._tallies[name].add_derived(counts, with_values=self._asked.top > 0)
-        names = [name for name in names if name not in self._derived]
-        found_fields = fields_in(records, names, marks_duplicates=not self._asked.fields)
-        for name, found in found_fields.items():
-            self._tallies[name].add(found, with_values=self._asked.top > 0)
+            listed = LineNames(lines, _is_usable, with_prefixes=self._with_prefixes)
+            self._unnamed_lines += int(listed.is_unnamed.sum())
+            spelled = {*_ALWAYS_COUNTED, *listed.counts}
+            listed.counts.update(listed.prefixed)
+            names = {*_ALWAYS_COUNTED, *self._chosen_names(listed.counts)}
+        with_values = self._asked.top > 0
+        for name, counts in derived_values(lines, self._derived.values()).items():
+            self._tallies[name].add_computed(counts, spelled_types(counts), with_values=with_values)
+        if TOPIC in names:
+            topics = Counter({self._topic: len(lines)})
+            types = Counter(string=len(lines))
+            self._tallies[TOPIC].add_computed(topics, types, with_values=with_values)
+        core: dict[str | None, OwnValues] = {}
+        # An alias comes after its core field, with which it is compared.
+        for name in sorted(names - {TOPIC, *self._derived}, key=STANDARD_NAMES.__contains__):
+            column = lines.key_column(portion.keys) if name == KEY else lines.column(name)
+            found = OwnValues(lines, name, column, identities)
+            if name in IMPLICIT_NAMES:
+                core[name] = found
+            if len(found.rows):
+                tally = self._tallies[name]
+                tally.add(found, with_values=with_values)
+                if tally.is_duplicate and name in spelled:
+                    standard = core.get(STANDARD_NAMES.get(name))
+                    tally.is_duplicate = not self._asked.fields and found.is_duplicate(standard)
         value_count = sum(len(tally.values) + tally.ids.count for tally in self._tallies.values())
         self.is_full |= value_count > _COUNTED_VALUES_MAX
-        return len(records)
+        return len(lines)
 
     def write_result(self, response: pb.SearchSpanResponse) -> None:
         """Put the tallies into a response."""
@@ -187,11 +192,7 @@ class FieldCollector(PortionCollector):
 
     def _labels(self, tally: _Tally) -> dict[str, int]:
         """Return the count for each spelling of the wanted values."""
-        counts: dict[Any, int] = tally.values
-        if tally.types.keys() == {"number"} and set(map(type, counts)) == {int}:
-            counts = dict(zip(map(str, counts), counts.values(), strict=True))
-        elif tally.types.keys() != {"string"}:
-            counts = _regrouped(counts, _texts(list(counts)))
+        counts: dict[str, int] = tally.values
         part = fold(self._asked.value_contains)
         if part:
             counts = {text: count for text, count in counts.items() if part in fold(text)}
@@ -222,15 +223,17 @@ class FieldCollector(PortionCollector):
         field.counts.extend(counts.values())
 
 
-def _regrouped(counts: dict[Any, int], keys: Iterable[str]) -> dict[str, int]:
+def _is_usable(name: str) -> bool:
+    """True if a query can refer to a line's own field of this name."""
+    if name.startswith("@") and (name == TOPIC or isinstance(field_for(name, ()), DerivedField)):
+        return False
+    return 0 < len(name) <= NAME_LENGTH_MAX and name.isprintable()
+
+
+def _regrouped(counts: dict[str, int], keys: Iterable[str]) -> dict[str, int]:
     codes, distinct = numbered(keys, len(counts))
     sums = np.bincount(codes, list(counts.values()), len(distinct)).astype(np.int64)
     return dict(zip(distinct, sums.tolist(), strict=True))
-
-
-def _texts(values: list[Any]) -> list[str]:
-    """Return ``as_text`` for values other than booleans."""
-    return list(map(str, map({None: "null"}.get, values, values)))
 
 
 def _fitting(texts: list[str]) -> list[str]:

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from millstream.v1 import search_fields_pb2 as fields_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.line_field import LineField
-from millstream_server.search.results.fields.tallying.names import PREFIXES
-from millstream_server.search.results.fields.tallying.pruning import (
+from millstream_server.logs.fields.listed_names import OPTIONAL_PREFIXES
+from millstream_server.search.results.fields.pruning import (
     SPELLINGS_MAX,
     identity,
     surplus_fields,
@@ -91,7 +91,7 @@ class FieldTotals:
         self, request: fields_pb.ListFieldsRequest, *, with_prefixes: bool = False
     ) -> None:
         self._with_prefixes = with_prefixes or any(
-            name.startswith(PREFIXES) for name in request.fields
+            name.startswith(OPTIONAL_PREFIXES) for name in request.fields
         )
         self._asked = fields_pb.ListFieldsRequest(
             top=request.top if request.HasField("top") else _TOP_DEFAULT,
@@ -108,7 +108,9 @@ class FieldTotals:
         """True if the listing must start again ``with_prefixes``. A line has a key such as
         ``extra.id``, and a query for that name also finds the ``id`` within other lines' ``extra``.
         This is rare, and always tallying both names would be slow."""
-        return not self._with_prefixes and any(name.startswith(PREFIXES) for name in self._fields)
+        return not self._with_prefixes and any(
+            name.startswith(OPTIONAL_PREFIXES) for name in self._fields
+        )
 
     def ask(self, request: pb.SearchSpanRequest) -> None:
         """Ask a scan for the fields of its lines."""

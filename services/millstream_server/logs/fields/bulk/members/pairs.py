@@ -28,6 +28,7 @@ from millstream_server.logs.fields.pairs import (
     PAIR_SEPARATOR,
     PUNCTUATION,
     PUNCTUATION_MAX,
+    PairReadings,
     parse_pairs,
     trimmed,
 )
@@ -51,6 +52,7 @@ class TextPairs:
         self.rows = rows[candidates]
         self._texts = Texts(texts).take(candidates)
         self.pair_names = PairNames(self._texts)
+        self._readings: dict[int, PairReadings] = {}
 
     @property
     def names(self) -> Set[str]:
@@ -130,7 +132,9 @@ class TextPairs:
 
     def parsed(self, indexes: Integers) -> list[JsonObjects]:
         """Return each member of ``PairReadings`` for some texts."""
-        results = map(parse_pairs, self._texts.take(indexes).items)
+        for index in set(indexes.tolist()).difference(self._readings):
+            self._readings[index] = parse_pairs(self._texts.items[index])
+        results = [self._readings[index] for index in indexes.tolist()]
         return list(map(JsonObjects, zip(*results, strict=True)))
 
 

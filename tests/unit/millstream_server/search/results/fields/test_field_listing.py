@@ -11,6 +11,7 @@ import pytest
 from millstream.v1.search_fields_pb2 import ListFieldsRequest
 from millstream.v1.search_service_pb2 import SearchResponse
 from millstream_metadata.metadata_version import LATEST_VERSION
+from millstream_server.logs.fields.bulk import parsed_lines
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS
@@ -19,7 +20,7 @@ from millstream_server.search.language.parser import parse_query
 from millstream_server.search.list_fields import list_fields
 from millstream_server.search.results.fields import collector as field_counts
 from millstream_server.search.results.fields import merge as totals
-from millstream_server.search.results.fields.tallying import lookup, pruning, records
+from millstream_server.search.results.fields import pruning
 from millstream_server.search.terms.groups import labels_of
 from millstream_server.search.terms.values import digest
 from tests.fakes.escaped_lines import MUTATIONS
@@ -181,7 +182,6 @@ async def test_types_follow_the_json_and_coverage_excludes_null():
         "ok": (["boolean", "number"], 3),
         "tags": (["array", "string"], 1),
         "n": (["number", "null"], 2),
-        "trace_id": (["string"], 0),
         "message": (["string"], 1),
     }
 
@@ -321,7 +321,7 @@ async def test_the_surplus_names_of_wide_lines_are_dropped_before_their_values_a
 ):
     monkeypatch.setattr(pruning, "FIELDS_MAX", 40)
     monkeypatch.setattr(field_counts, "_COUNTED_FIELDS_MAX", 120)
-    counted = calls_of(lookup, "FoundField", monkeypatch)
+    counted = calls_of(field_counts, "OwnValues", monkeypatch)
     texts = [spell([f"m{line}_{key}" for key in range(500)]) for line in range(4)]
     result = await listing(UnsealedLog(batches_of([text.encode() for text in texts])))
     assert len(counted) < 60
@@ -331,7 +331,7 @@ async def test_the_surplus_names_of_wide_lines_are_dropped_before_their_values_a
 
 
 async def test_the_fields_of_usual_lines_are_listed_without_the_line_parser(monkeypatch):
-    parsed = calls_of(records.DecodedRecords, "line", monkeypatch)
+    parsed = calls_of(parsed_lines, "occurrences_of", monkeypatch)
     texts = [
         *(text for text in SAMPLE_TEXTS if "\n" not in text and "\\n" not in text),
         '{"msg":"paid","tags":["a","b"],"user":{"id":7}}',
@@ -343,11 +343,11 @@ async def test_the_fields_of_usual_lines_are_listed_without_the_line_parser(monk
     found = {field.name: counts(field) for field in result.fields}
     assert (found["tags"], found["n"]) == ({"a": 20, "b": 20}, {"2": 20})
     assert found["zone"] == {"a": len(values)}
-    assert len(parsed) < len(values) // 20
+    assert not parsed
 
 
 async def test_a_field_in_a_wrapper_a_line_and_a_header_needs_no_line_parser(monkeypatch):
-    parsed = calls_of(records.DecodedRecords, "line", monkeypatch)
+    parsed = calls_of(parsed_lines, "occurrences_of", monkeypatch)
     texts = [f"12:00:{row:02} INFO evicted pod=web-{row}\n" for row in range(50)]
     wrapped = [{"log": text, "stream": "stdout", "time": "2026-01-31T12:00:00Z"} for text in texts]
     values = [json.dumps(line).encode() for line in wrapped]
@@ -391,7 +391,7 @@ async def test_values_in_several_parts_of_a_line_count_as_the_parser_says(seed):
 
 
 async def test_a_few_matches_in_each_of_many_row_groups_are_parsed_together(tmp_path, monkeypatch):
-    portions = calls_of(field_counts, "DecodedRecords", monkeypatch)
+    portions = calls_of(field_counts, "LineNames", monkeypatch)
     values = [json.dumps({"n": row % 50, "text": "x" * 200}).encode() for row in range(400)]
     result = await listing(SealedLog(tmp_path, batches_of(values, size=20)), "n=7")
     assert (result.total_lines, len(portions)) == (8, 1)

@@ -5,10 +5,9 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from millstream_server.logs.columns.lists import containing
+from millstream_server.logs.columns.lists import containing, objects_of
 from millstream_server.logs.formats.folding import fold
-from millstream_server.search.results.fields.tallying.members import as_objects
-from millstream_server.search.results.fields.tallying.pruning import identity
+from millstream_server.search.results.fields.pruning import identity
 
 # Finds the lines that may be numbers with another notation.
 _UNUSUAL_NUMBER = re.compile(r"\n(-?[0-9](?:[0-9]*+\.|e)[-+e0-9]++)(?=\n)")
@@ -16,7 +15,7 @@ _UNUSUAL_NUMBER = re.compile(r"\n(-?[0-9](?:[0-9]*+\.|e)[-+e0-9]++)(?=\n)")
 
 def identities(labels: Sequence[str]) -> list[str]:
     """Return ``identity`` for each label. Most labels only need folding, which takes one call."""
-    plain = as_objects(labels)
+    plain = objects_of(labels, len(labels))
     special = np.flatnonzero(containing(labels, "…\n"))
     plain[special] = ""
     folded = fold("\n".join(["", *plain.tolist(), ""]))

@@ -23,7 +23,7 @@ def derived_values(lines: ParsedLines, fields: Collection[DerivedField]) -> dict
         column = table.cells(field.name)
         cells = Counter(column.at(np.arange(len(lines))))
         for row in np.flatnonzero(column.irregular()).tolist():
-            cells[counted_cell(field, lines.line(row))] += 1
+            cells[counted_cell(field.read(lines.line(row)))] += 1
         counts: Counter[str] = Counter()
         for cell, count in cells.items():
             if cell is not IRREGULAR and (value := as_readings(cell).value):

@@ -1,0 +1,152 @@
+"""Lists the names under which some lines may have values.
+
+``{"user": {"id": 7}, "tags": ["a", "b"], "attributes": {"n": 1}}`` has the names ``user.id``,
+``tags`` and ``n``. Wide lines can have millions of names, so a name costs only a count here.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from itertools import chain
+
+import numpy as np
+
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.header_sets import HeaderSets, item_indexes
+from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.fields.bulk.layers.groups import LayerGroup
+from millstream_server.logs.fields.bulk.layers.logfmt import ExactPairs
+from millstream_server.logs.fields.bulk.members.flat import Members
+from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
+from millstream_server.logs.fields.bulk.members.pair_tokens import PairNames
+from millstream_server.logs.fields.bulk.members.pairs import TextPairs
+from millstream_server.logs.fields.bulk.members.tree import MemberTree, MemberValues
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.json_object import RepeatedValues
+from millstream_server.logs.fields.listed_names import HEADERS_PREFIX, NAME_LENGTH_MAX
+from millstream_server.logs.fields.members import NESTED, ROOT_KEYS
+from millstream_server.logs.formats.headers import STREAM_HEADER
+
+_CONTAINERS = frozenset((dict, list, RepeatedValues))
+
+
+class LineNames:
+    """The names in the layers, the pairs and the headers of some lines."""
+
+    def __init__(
+        self, lines: ParsedLines, is_usable: Callable[[str], bool], *, with_prefixes: bool
+    ) -> None:
+        """``with_prefixes`` adds names such as ``attributes.user`` to ``prefixed``."""
+        self._is_usable = is_usable
+        self._with_prefixes = with_prefixes
+        #: For each usable name, an upper bound for the number of its values.
+        self.counts: Counter[str] = Counter()
+        #: The same for names such as ``headers.host``, whose values also have a shorter name.
+        self.prefixed: Counter[str] = Counter()
+        #: The lines with a value that has no usable name.
+        self.is_unnamed: Mask = np.zeros(len(lines), bool)
+        sharing: dict[Members, list[LayerGroup]] = {}
+        for group in chain.from_iterable(lines.layers.depths):
+            sharing.setdefault(group.members, []).append(group)
+        for members, groups in sharing.items():
+            self._add_layers(members, groups)
+        self._add_pairs(lines.pairs)
+        self._add_headers(lines.raw.headers)
+        for row in np.flatnonzero(lines.layers.is_unsure).tolist():
+            line = lines.line(row)
+            objects = [*(layer.fields for layer in line.layers), *line.pairs()]
+            self._add_objects(JsonObjects(objects), np.full(len(objects), row))
+            self.is_unnamed[row] |= line.is_too_deep
+
+    def _add_layers(self, members: Members, groups: list[LayerGroup]) -> None:
+        if isinstance(members, JsonObjects):
+            rows = _rows_of(groups, len(members.objects))
+            self._add_objects(members, rows)
+        elif isinstance(members, ExactPairs):
+            self._add_signs(members.names, _rows_of(groups, len(members.names.texts)))
+        else:
+            for group in groups:
+                for key in members.keys:
+                    if not self._add(key, len(group.rows)):
+                        self._mark(group.rows[group.having(key)])
+
+    def _add_objects(self, layers: JsonObjects, rows: Integers) -> None:
+        objects = MemberTree(MemberValues.of(layers.objects))
+        pending = [(objects, "", self.counts)]
+        while pending:
+            tree, prefix, counts = pending.pop()
+            for key, (_, values) in tree.index().items():
+                name = prefix + key
+                count = len(values)
+                if len(name) <= NAME_LENGTH_MAX and not _CONTAINERS.isdisjoint(map(type, values)):
+                    count = len(tree.member(key)[0].values)
+                    if subtree := tree.subtree(key):
+                        count -= len(subtree.objects)
+                        if tree is objects and key in ROOT_KEYS:
+                            pending += self._roots(objects, key, subtree)
+                        else:
+                            pending.append((subtree, f"{name}.", counts))
+                if count and self._is_usable(name):
+                    counts[name] = counts.get(name, 0) + count
+                elif count and counts is self.counts:
+                    self._mark(rows[tree.member(key)[0].owners])
+
+    def _roots(
+        self, objects: MemberTree, key: str, subtree: MemberTree
+    ) -> Iterator[tuple[MemberTree, str, Counter[str]]]:
+        """The members of an object such as ``attributes`` need no prefix."""
+        root = objects.subtree(key, enters_arrays=key in NESTED)
+        assert root is not None
+        yield root, "", self.counts
+        if len(root.objects) < len(subtree.objects):
+            members, _ = objects.member(key)
+            in_arrays = ~np.isin(members.owners, root.owners)
+            yield members.only(in_arrays).objects(), f"{key}.", self.counts
+        if self._with_prefixes:
+            yield root, f"{key}.", self.prefixed
+
+    def _add_pairs(self, pairs: TextPairs) -> None:
+        if len(pairs.rows):
+            self._add_signs(pairs.pair_names, pairs.rows)
+            indexes, readings = pairs.unsure
+            for objects in readings:
+                self._add_objects(objects, pairs.rows[indexes])
+
+    def _add_signs(self, names: PairNames, rows: Integers) -> None:
+        codes, numbers = names.numbered
+        counts = np.bincount(codes).tolist()
+        unusable = [code for name, code in numbers.items() if not self._add(name, counts[code])]
+        self._mark(rows[names.rows[np.isin(codes, unusable)]])
+
+    def _add_headers(self, headers: HeaderSets) -> None:
+        codes, names = headers.distinct.names
+        bounds, items = item_indexes(headers.distinct.array, headers.codes)
+        codes = codes[items]
+        unusable = []
+        for code, count in enumerate(np.bincount(codes).tolist()):
+            name = names[code]
+            prefixed = HEADERS_PREFIX + name
+            if not count or name == STREAM_HEADER:
+                continue
+            if not name.startswith(HEADERS_PREFIX) and self._add(name, count):
+                self.prefixed[prefixed] += count
+            elif not self._add(prefixed, count):
+                unusable.append(code)
+        self._mark(bounds.searchsorted(np.flatnonzero(np.isin(codes, unusable)), "right") - 1)
+
+    def _add(self, name: str, count: int) -> bool:
+        """Count a name. Returns False instead if it is not usable."""
+        is_usable = self._is_usable(name)
+        if is_usable:
+            self.counts[name] += count
+        return is_usable
+
+    def _mark(self, rows: Integers) -> None:
+        self.is_unnamed[rows[rows >= 0]] = True
+
+
+def _rows_of(groups: list[LayerGroup], layer_count: int) -> Integers:
+    """Return the row of each layer in the members that some groups share, or -1."""
+    rows = np.full(layer_count, -1)
+    for group in groups:
+        rows[group.indexes] = group.rows
+    return rows

@@ -1,0 +1,14 @@
+"""The names under which the fields of lines are listed."""
+
+from millstream_server.logs.fields.members import ROOT_KEYS
+from millstream_server.logs.fields.names import KEY
+from millstream_server.logs.formats.table import ALIASES
+
+NAME_LENGTH_MAX = 200
+HEADERS_PREFIX = "headers."
+#: A member is listed without such a prefix, although a query also accepts its whole name.
+OPTIONAL_PREFIXES = tuple(f"{key}." for key in ROOT_KEYS)
+#: A record can have these fields without spelling their names.
+IMPLICIT_NAMES = (*ALIASES, KEY)
+#: The core field of each alias.
+STANDARD_NAMES = {alias: name for name, aliases in ALIASES.items() for alias in aliases}

@@ -1,1 +1,0 @@
-"""Finds the fields of many records at once, and limits their number. No I/O."""
