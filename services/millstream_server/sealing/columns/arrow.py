@@ -55,7 +55,7 @@ def stored_names(columns: Sequence[FieldColumn]) -> list[str]:
 
 
 def to_arrow(
-    columns: Sequence[FieldColumn], table: FieldTable, lines: Callable[[], ParsedLines]
+    columns: Sequence[FieldColumn], table: FieldTable, lines: Callable[[], ParsedLines] | None
 ) -> list[pa.Array]:
     """Return an array for each of the ``arrow_fields``. The lines complete the fixed columns."""
     arrays = []
@@ -64,10 +64,11 @@ def to_arrow(
         cells = table.columns[column.field]
         values, note_codes, notes = split_cells(cells.distinct, column.kind)
         codes = cells.codes
-        if column.field in FIXED_KINDS and len(irregular := np.flatnonzero(cells.irregular())):
-            main = ParsedLines(lines().raw.take(irregular)).column(column.field).reduced(main_cell)
+        irregular = np.flatnonzero(cells.irregular())
+        if lines and column.field in FIXED_KINDS and len(irregular):
+            main = lines().column(column.field).reduced(main_cell)
             codes = codes.astype(np.intp)
-            codes[irregular] = len(values) + main.codes
+            codes[irregular] = len(values) + main.codes[irregular]
             values = np.append(values, split_cells(main.distinct, column.kind).values)
         arrays.append(taken(_typed_array(values, column.kind), codes))
         if notes != [NO_NOTE]:
@@ -167,7 +168,11 @@ def converted(
         added = lines().table_to_store(missing)
         row_count = added.row_count
         cells |= added.columns
-    return to_arrow(new, FieldTable(row_count, cells), lines)
+    arrays = to_arrow(new, FieldTable(row_count, cells), None)
+    for index, column in enumerate(new):
+        if column.field in FIXED_KINDS and column in old:  # Its irregular cells have values too.
+            arrays[index] = stored[column.name].cast(_TYPES[column.kind]).combine_chunks()
+    return arrays
 
 
 def _replaces_number(note: Note) -> bool:

@@ -16,11 +16,9 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, as_readings
 from millstream_server.logs.columns.table import Cells
+from millstream_server.logs.fields.bulk.name_counts import count_names
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.bulk.raw_lines import RawLines
-from millstream_server.logs.fields.pairs import WHOLE_LOGFMT
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.formats.table import ALIASES
 from millstream_server.sealing.columns.notes import kind_of
 from millstream_server.sealing.columns.schema import FIXED_KINDS, FieldColumn, Kind, columns_for
 
@@ -29,8 +27,7 @@ _VALUE_SAMPLE_LINES = 1024
 _CANDIDATES_MAX = 64
 _NAME_LENGTH_MAX = 64
 _SHARE_OF_LINES_MIN = 0.05
-# A field that is mostly a pair in a longer sentence must be on this larger share of the lines.
-_SENTENCE_LENGTH_MAX = 160
+# A field that is mostly a pair in a long sentence must be on this larger share of the lines.
 _SHARE_OF_LONG_SENTENCES_MIN = 0.6
 _SHARE_OF_NUMBERS_MIN = 0.9
 # A field has few values if each occurs this often in the sample, on average. The lines of one
@@ -40,7 +37,6 @@ _LINES_PER_ID_MIN = 25
 _ID_NAME = re.compile(r"(?:(?:^|[-_.])(?i:id|uuid|port)|[a-z]I[dD])$")
 # Numbers that are mostly larger than this are times or ids.
 _QUANTITY_MAX = 1e9
-_CORE_NAMES = {alias: name for name, aliases in ALIASES.items() for alias in aliases}
 _NO_CANDIDATES = {*FIXED_KINDS, "time", "message", "exception", "pid", "trace_id", "span_id"}
 # Requests are often counted by this field, and its values are short.
 _CLIENT = "client"
@@ -70,16 +66,9 @@ def _sample(lines: RawLines, size: int) -> RawLines:
 
 
 def _frequent_names(lines: RawLines) -> list[str]:
-    counts: Counter[str] = Counter()
-    in_long_sentences: Counter[str] = Counter()
-    for line in map(lines.line, np.flatnonzero(~lines.is_huge).tolist()):
-        names = line.names()
-        for layer in line.layers:
-            names.discard(layer.inner_key)
-            for key in layer.lifted_keys:
-                names = {name for name in names if name.partition(".")[0] != key}
-        counts.update({_CORE_NAMES.get(name, name) for name in names} - _NO_CANDIDATES)
-        in_long_sentences.update(_names_only_in_long_sentence(line))
+    counts, in_long_sentences = count_names(lines)
+    for name in _NO_CANDIDATES:
+        del counts[name]
     for name, count in in_long_sentences.items():
         if counts[name] < min(2 * count, _SHARE_OF_LONG_SENTENCES_MIN * len(lines)):
             del counts[name]
@@ -87,15 +76,6 @@ def _frequent_names(lines: RawLines) -> list[str]:
     return sorted(usable, key=lambda name: (-counts[name], name))[
         : _CANDIDATES_MAX + len(lines.parsers.field_names)
     ]
-
-
-def _names_only_in_long_sentence(line: ParsedLine) -> set[str]:
-    """Return the names of a line's pairs, if its message is long and is not logfmt."""
-    message = next(iter(line.messages()), "")
-    if len(message) <= _SENTENCE_LENGTH_MAX or WHOLE_LOGFMT.fullmatch(message):
-        return set()
-    pairs = line.pairs().pairs
-    return set(pairs).difference(dict(line.headers), *(layer.fields for layer in line.layers))
 
 
 def _value_counts(cells: Cells) -> Counter[str]:

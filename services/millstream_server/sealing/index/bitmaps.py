@@ -14,8 +14,12 @@ import pyarrow as pa
 import stringzilla
 
 from millstream_server.logs.columns.buffers import listed, slice_codes
+from millstream_server.logs.fields.bulk.hidden_texts import (
+    BOUNDARY,
+    UncertainTextError,
+    decoded_texts,
+)
 from millstream_server.logs.formats.folding import FOLDS_TO_ASCII
-from millstream_server.sealing.index.decoding import BOUNDARY, UncertainTextError, decoded_texts
 from millstream_server.sealing.index.layout import STRIPES, Bitmap
 from millstream_server.sealing.index.windows import (
     THINNINGS,

@@ -11,6 +11,7 @@ from functools import cache
 import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import number_array, numbers_of
+from millstream_server.logs.fields.bulk.nanos import line_nanos, with_pushed_nanos
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.fields.version import PARSER_VERSION
@@ -22,7 +23,6 @@ from millstream_server.sealing.columns.arrow import (
     to_arrow,
 )
 from millstream_server.sealing.columns.json_labels import labels_of_fields, summarize_labels
-from millstream_server.sealing.columns.nanos import line_nanos, with_pushed_nanos
 from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.streams.summaries import summarize_streams
 from millstream_server.sealing.columns.summaries import summarize_counts, summarize_values

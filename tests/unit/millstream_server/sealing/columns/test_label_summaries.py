@@ -97,7 +97,7 @@ def test_stored_labels_equal_those_of_the_lines_after_every_kind_of_rewrite(seed
         (b'{"a":{"b":[7]}}', [], None),
         (b'{"a":[{"b":7}]}', [], None),
         (b'{"A":{"b":7}}', [], None),
-        (b"{}", [("a.b", b"7")], None),
+        (b'{"c":1}', [("a.b", b"7")], None),
         (b'{"message":"a.b=7"}', [], None),
         (rb'{"message":"{\"a\":{\"b\":7}}"}', [], None),
         (b"a.b=7", [], None),

@@ -22,8 +22,8 @@ async def test_a_search_considers_every_value_of_a_repeated_pair(is_sealed, tmp_
     assert {query: len((await log.search(query)).hits) for query in expected} == expected
 
 
-def test_only_the_fixed_columns_store_the_value_of_an_often_repeated_pair():
+def test_a_column_stores_the_value_of_an_often_repeated_pair():
     lines = [listing("host", ["db"] * 30), listing("n", [7] * 30), *[listing("n", [1])] * 9]
     disk = Disk()
     rows = disk.rows(disk.seal(Batches().add(lines)), ["host", "n"])
-    assert [(row["host"], row["n"]) for row in rows[:3]] == [("db", None), (None, None), (None, 1)]
+    assert [(row["host"], row["n"]) for row in rows[:3]] == [("db", None), (None, 7), (None, 1)]

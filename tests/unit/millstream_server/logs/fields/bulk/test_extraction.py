@@ -13,6 +13,7 @@ from millstream_server.logs.columns.cells import IRREGULAR, CellReadings
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.fields.bulk import table
 from millstream_server.logs.fields.bulk.layers import text_formats
+from millstream_server.logs.fields.bulk.nanos import line_nanos
 from millstream_server.logs.fields.bulk.origins import RowOrigins
 from millstream_server.logs.fields.bulk.parsers.rule_groups import rule_groups
 from millstream_server.logs.fields.fine_time import nanos_of
@@ -21,7 +22,6 @@ from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.fields.precedence import roles_of
 from millstream_server.logs.fields.streams import PushedStream
 from millstream_server.logs.formats.table import FORMATS
-from millstream_server.sealing.columns.nanos import line_nanos
 from tests.fakes.escaped_lines import MUTATIONS
 from tests.fakes.odd_lines import (
     FIELDS,
