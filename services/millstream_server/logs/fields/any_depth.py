@@ -1,4 +1,4 @@
-"""Finds the members whose path ends with a name, such as ``id`` in ``{"user":{"id":7}}``."""
+"""Reads members regardless of their depth, such as ``id`` in ``{"user":{"id":7}}``."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -9,6 +9,7 @@ from millstream_server.logs.fields.members import as_text
 from millstream_server.logs.fields.occurrences import in_layers
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.places import Kind
+from millstream_server.logs.formats.rows import ParserFormat
 
 
 def texts_at_any_depth(field: LineField, line: ParsedLine, *, with_mentions: bool) -> list[str]:
@@ -39,3 +40,19 @@ def _member_texts(name: str, line: ParsedLine) -> Iterator[str]:
             pending += [(element, ends) for element in value]
         elif "" in ends:
             yield as_text(value)
+
+
+def spelled_keys(line: ParsedLine) -> Iterator[str]:
+    """Yield the keys at every depth, which escapes may hide in the text of the line. The names that
+    a user's parser gives its fields are not part of the record."""
+    layers = [*line.without_parsers().layers, *(line.layers if line.parsers else ())]
+    pending: list[Any] = [
+        each.fields for each in layers if not isinstance(each.format, ParserFormat)
+    ]
+    while pending:
+        value = pending.pop()
+        if isinstance(value, dict):
+            yield from value
+            pending += value.values()
+        elif isinstance(value, list):
+            pending += value

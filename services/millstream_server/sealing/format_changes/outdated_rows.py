@@ -29,7 +29,7 @@ from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.layers.relaxed_patterns import relaxed
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.bulk.raw_lines import RawLines
-from millstream_server.logs.fields.layers import BYTES_KEY
+from millstream_server.logs.fields.keys import BYTES_KEY
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS
 from millstream_server.sealing.format_changes.changes import TableChange, Word
 from millstream_server.sealing.format_changes.examined_texts import examined_texts

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from functools import cache
 from operator import itemgetter
 
-from millstream_server.logs.fields.layers import MESSAGE
+from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.formats.text import without_surrogates
 
 PATH = "path"

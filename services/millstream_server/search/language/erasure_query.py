@@ -14,15 +14,15 @@ line, and ``hunter2`` finds ``hun`` at the end of one piece and ``ter2`` at the 
 from collections.abc import Callable, Iterator, Sequence
 from enum import IntEnum
 from functools import cached_property
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
+from millstream_server.logs.fields.any_depth import spelled_keys
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.fields.split_lines import SPLIT_HEADER
 from millstream_server.logs.formats.headers import STREAM_HEADER
-from millstream_server.logs.formats.rows import ParserFormat
 from millstream_server.search.language.parser import QueryError, has_blank_value, parse_query
 from millstream_server.search.terms.mentions import Mentions
 from millstream_server.search.terms.operators import AllOf, AnyOf, Not
@@ -173,11 +173,7 @@ class _Readings:
     @cached_property
     def _anywhere(self) -> ParsedLine:
         line = self._line
-        # The names that a user's parser gives its fields are not part of the record.
-        layers = [*line.without_parsers().layers, *(line.layers if line.parsers else ())]
-        spelled = [layer for layer in layers if not isinstance(layer.format, ParserFormat)]
-        texts = [line.text]
-        texts += _names_in([layer.fields for layer in spelled])
+        texts = [line.text, *spelled_keys(line)]
         texts += (name for name, _ in line.headers if name not in _OWN_HEADERS)
         if line.key:
             key = ParsedLine(line.topic, None, line.key, ())
@@ -196,15 +192,3 @@ class _Texts(ParsedLine):
 
     def texts(self) -> Iterator[str]:
         return iter(self._texts)
-
-
-def _names_in(root: Any) -> Iterator[str]:
-    """Yield the names of nested fields, which escapes may hide in the text of the line."""
-    pending = [root]
-    while pending:
-        value = pending.pop()
-        if isinstance(value, dict):
-            yield from value
-            pending += value.values()
-        elif isinstance(value, list):
-            pending += value

@@ -5,7 +5,7 @@ from functools import partial
 
 from millstream_server.logs.columns.cells import CellReadings, CellTable, MatchVerdict
 from millstream_server.logs.fields import streams
-from millstream_server.logs.fields.layers import BYTES_KEY
+from millstream_server.logs.fields.keys import BYTES_KEY
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.members import Fields
 from millstream_server.logs.fields.parsed_line import ParsedLine

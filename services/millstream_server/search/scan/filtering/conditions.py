@@ -19,7 +19,7 @@ from millstream_server.logs.fields.bulk.unparsed import (
     in_whole_texts,
     partial_table,
 )
-from millstream_server.logs.fields.layers import MESSAGE
+from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.names import KEY
 from millstream_server.logs.fields.parsed_line import ParsedLine

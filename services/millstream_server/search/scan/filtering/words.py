@@ -19,7 +19,7 @@ from millstream_server.logs.columns.text_column import accepted_texts
 from millstream_server.logs.columns.text_tests import TextPattern, TextTest, escaped
 from millstream_server.logs.fields.bulk.members.json_decoding import decode_objects
 from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
-from millstream_server.logs.fields.layers import BYTES_KEY
+from millstream_server.logs.fields.keys import BYTES_KEY
 from millstream_server.logs.formats.folding import fold
 from millstream_server.logs.formats.headers import SOURCE_HEADERS, STREAM_HEADER
 from millstream_server.search.scan.filtering.line_block import LineBlock

@@ -26,7 +26,7 @@ from typing import NamedTuple
 
 import stringzilla
 
-from millstream_server.logs.fields.layers import BYTES_KEY
+from millstream_server.logs.fields.keys import BYTES_KEY
 from millstream_server.logs.formats.folding import FOLDS_TO_ASCII, fold
 from millstream_server.logs.formats.text import COLOUR
 from millstream_server.search.scan.prefilter.excerpts import Excerpts, excerpts_of
