@@ -107,6 +107,18 @@ def _install(table):
         rows.JsonFormat(name=f"json-{number}", **shown, **each)
         for number, each in enumerate(attributes)
     ]
+    formats.ACCESS_FORMATS = [
+        rows.AccessFormat(
+            name=f"access-{number}",
+            codes=rows.Codes(each.status_key, dict(each.code_levels), "%s"),
+            markers=each.markers,
+            request_keys=each.request_keys,
+            method_keys=each.method_keys,
+            time_keys=each.time_keys,
+            **shown,
+        )
+        for number, each in enumerate(table.access_formats)
+    ]
     formats.ALIASES = dict(table.aliases)
     formats.TEXT_FORMAT_START = ""
     copied = import_module("millstream_server.sealing.format_changes.definition").current_table()

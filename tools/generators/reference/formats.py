@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from millstream_server.logs.fields.layers import LAYERS_MAX
 from millstream_server.logs.formats.level_names import LEVELS
-from millstream_server.logs.formats.rows import Format, TextFormat
+from millstream_server.logs.formats.rows import ACCESS_FIELDS, AccessFormat, Format, TextFormat
 from millstream_server.logs.formats.table import ALIASES, FORMATS, JSON_FORMATS
 from tools.generators.reference.markdown import NOTE, table
 
@@ -13,13 +13,21 @@ def _code(texts: Iterable[str]) -> str:
     return ", ".join(f"`{text}`" for text in dict.fromkeys(texts))
 
 
+def _fields(row: Format) -> str:
+    if isinstance(row, AccessFormat):
+        keys = _code(row.request_keys + row.markers)
+        needed = f"`{row.codes.group}` and one of {keys}"
+        return f"as written, and {_code(ACCESS_FIELDS)}. A line needs {needed}."
+    return _code(row.groups.values()) if isinstance(row, TextFormat) else "as written"
+
+
 def _formats(rows: Iterable[Format]) -> str:
     cells = (
         (
             row.title,
             _code(row.samples[0].text.splitlines()[:1]),
             row.samples[0].level or "",
-            _code(row.groups.values()) if isinstance(row, TextFormat) else "as written",
+            _fields(row),
         )
         for row in rows
     )

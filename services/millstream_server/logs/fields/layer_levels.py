@@ -14,7 +14,7 @@ from millstream_server.logs.fields.members import as_text
 from millstream_server.logs.fields.names import FieldName
 from millstream_server.logs.fields.places import Kind, Position
 from millstream_server.logs.formats.level_names import RANKS, rank_of
-from millstream_server.logs.formats.table import JSON_FORMATS, TEXT_FORMATS
+from millstream_server.logs.formats.table import ACCESS_FORMATS, JSON_FORMATS, TEXT_FORMATS
 
 LEVEL_NAME = FieldName("level")
 #: For each JSON key that holds a level as a number, the index in ``LEVELS`` for each number.
@@ -41,7 +41,7 @@ def level_literals(ranks: Collection[int]) -> list[LevelLiteral]:
     """Return the literals of the lines that have one of these levels, but neither its name nor its
     number in ``CODED_LEVELS``."""
     literals = {(row.literal, row.literal) for row, rank in _DEFAULTS if rank in ranks}
-    for row in (*JSON_FORMATS, *TEXT_FORMATS):
+    for row in (*JSON_FORMATS, *ACCESS_FORMATS, *TEXT_FORMATS):
         if codes := row.codes:
             wanted = "|".join(code for name, code in codes.levels.items() if RANKS[name] in ranks)
             if wanted:
@@ -74,7 +74,8 @@ def _candidates(layer: Layer) -> Iterator[tuple[int | None, str]]:
     name = fields.get(LEVEL_NAME.name)
     if type(name) is str and (layer.format is JSON or layer.rank is None):
         yield rank_of(name), name
-    yield layer.rank, ""
+    if layer.implied is None:
+        yield layer.rank, ""
     found = [each for each in LEVEL_NAME.occurrences_in(fields) if each[0].kind is Kind.SCALAR]
     named = [(place.rank, as_text(value)) for place, value in found]
     yield from named[:1]
@@ -92,6 +93,7 @@ def _candidates(layer: Layer) -> Iterator[tuple[int | None, str]]:
             if isinstance(number, str | int):
                 yield ranks.get(str(number)), first_text
     yield from named[1:]
+    yield layer.rank, ""
     for row, rank in _DEFAULTS:
         if not named and all(map(fields.get, row.keys)):
             yield rank, ""

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from millstream_server.logs.fields.json_access import access_formats, implied_fields
 from millstream_server.logs.fields.json_object import gathered, parse_object
 from millstream_server.logs.fields.pairs import parse_logfmt, parse_pairs
 from millstream_server.logs.fields.priorities import (
@@ -18,9 +19,16 @@ from millstream_server.logs.fields.priorities import (
     overrules_word,
 )
 from millstream_server.logs.formats.level_names import RANKS
-from millstream_server.logs.formats.rows import PATTERN_FLAGS, Format, JsonFormat, TextFormat
+from millstream_server.logs.formats.rows import (
+    PATTERN_FLAGS,
+    AccessFormat,
+    Format,
+    JsonFormat,
+    TextFormat,
+)
 from millstream_server.logs.formats.stack_traces import stack_trace_in
 from millstream_server.logs.formats.table import (
+    ACCESS_FORMATS,
     ALIASES,
     JSON_FORMATS,
     TEXT_FORMAT_PART,
@@ -57,7 +65,10 @@ _FORMAT_START = re.compile(TEXT_FORMAT_START, re.ASCII).match
 _FORMAT_PART = re.compile(rf"{TEXT_FORMAT_PART}|=|\{{|#033|\x1b|\ufeff", re.ASCII).search
 # Codes are cached, and none in JSON is this long.
 _CODE_CHARS_MAX = 16
-_CODES = {row.name: row.codes for row in (*JSON_FORMATS, *TEXT_FORMATS) if row.codes}
+_CODES = {
+    row.name: row.codes for row in (*JSON_FORMATS, *ACCESS_FORMATS, *TEXT_FORMATS) if row.codes
+}
+_LEVEL_KEYS = frozenset(("level", *ALIASES["level"]))
 
 
 class Layer(msgspec.Struct):
@@ -73,6 +84,13 @@ class Layer(msgspec.Struct):
     rank: int | None = None
     #: The keys whose content was lifted into other fields.
     lifted_keys: tuple[str, ...] = ()
+    #: For an access line in JSON, the fields that are not among its members.
+    implied: dict[str, Any] | None = None
+
+    @property
+    def all_fields(self) -> dict[str, Any]:
+        """The written and the implied fields."""
+        return self.fields | self.implied if self.implied else self.fields
 
 
 class CompiledFormat(NamedTuple):
@@ -152,8 +170,10 @@ def _is_overruled(sender: Layer, layer: Layer) -> bool:
 
 def object_layer(fields: dict[str, Any]) -> Layer:
     """Return the layer for the members of a JSON object."""
+    is_keyed = False
     for key, keys, row in KEYED_ROWS:
         if key in fields and fields.keys() >= keys:
+            is_keyed = True
             if row.lifted:
                 return _lifted_layer(row, fields) or _with_message(JSON, fields)
             if row.codes:
@@ -162,7 +182,27 @@ def object_layer(fields: dict[str, Any]) -> Layer:
                 fields[key] = _from_bytes(fields[key])
             if type(fields[key]) is str:
                 return Layer(row, fields, fields[key], key)
-    return _with_message(JSON, fields)
+    layer = _with_message(JSON, fields)
+    for access in () if is_keyed else access_formats(fields.keys()):
+        layer.implied = implied_fields(access, fields)
+        if layer.implied is not None:
+            layer.rank = status_rank(access, fields, layer.inner)
+            break
+    return layer
+
+
+def status_rank(row: AccessFormat, fields: dict[str, Any], message: str | None) -> int | None:
+    """Return the rank for the status of an access line in JSON, unless the line states a level."""
+    if not _LEVEL_KEYS.isdisjoint(fields) or (message and _states_level(visible_text(message))):
+        return None
+    return rank_of_code(row.name, str(fields[row.codes.group]))
+
+
+def _states_level(message: str) -> bool:
+    layer = recognize(message)
+    return not _LEVEL_KEYS.isdisjoint(
+        [*parse_pairs(message).pairs, *(layer.fields if layer else ())]
+    )
 
 
 def _lifted_layer(row: JsonFormat, fields: dict[str, Any]) -> Layer | None:

@@ -69,7 +69,7 @@ def _time_in_layers(
     text: str, zone: tzinfo, reference_ns: int | None, layouts: tuple[str, ...]
 ) -> int | None:
     for layer in layers_from(recognize(text)):
-        for value in filter(None, map(layer.fields.get, TIME_KEYS)):
+        for value in filter(None, map(layer.all_fields.get, TIME_KEYS)):
             first = value[0] if type(value) is RepeatedValues else value
             if not isinstance(first, str | int):
                 continue

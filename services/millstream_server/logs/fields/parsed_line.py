@@ -214,7 +214,7 @@ class ParsedLine:
     def names(self) -> set[str]:
         """Return the names under which a query finds the line's fields, except very long ones."""
         names = {name for name, _ in self.headers if name != STREAM_HEADER}
-        pending = [("", layer.fields) for layer in self.layers]
+        pending = [("", layer.all_fields) for layer in self.layers]
         pending.append(("", self.pairs().pairs))
         while pending:
             prefix, fields = pending.pop()

@@ -8,6 +8,8 @@ import msgspec
 
 #: The flags for the pattern of a text format.
 PATTERN_FLAGS = re.ASCII | re.DOTALL
+#: The fields that a line of an ``AccessFormat`` may have without spelling their names.
+ACCESS_FIELDS = ("time", "method", "path", "status")
 
 
 class FormatSample(NamedTuple):
@@ -70,6 +72,20 @@ class JsonFormat(Format, frozen=True, kw_only=True):
     lifted: Mapping[str, tuple[str, ...]] = {}
     #: The key whose text ends with the stack trace, if the lifted ``exception`` is an object.
     trace_key: str | None = None
+
+
+class AccessFormat(Format, frozen=True, kw_only=True):
+    """A server that writes access lines as JSON. Such an object has an HTTP status, and also a
+    marker or a request."""
+
+    #: Its group is the key of the status.
+    codes: Codes
+    #: Keys that an application's own lines rarely have.
+    markers: tuple[str, ...]
+    #: The keys that may hold a request line, a path, or an object with ``method`` and ``uri``.
+    request_keys: tuple[str, ...]
+    method_keys: tuple[str, ...] = ()
+    time_keys: tuple[str, ...] = ()
 
 
 class DecodedField(NamedTuple):

@@ -122,13 +122,13 @@ def parse_time_ns(
     is not after the day that follows ``reference_ns``. ``layouts`` are those of
     ``DATE_LAYOUTS`` to try first: with ``d/m/Y``, 01/12/2026 is in December.
     """
-    found = TIME.fullmatch(text)
+    found = _whole_time(text)
     return matched_time_ns(found, zone, reference_ns, layouts) if found else _epoch_ns(text)
 
 
 def zoned_time_ns(text: str) -> int | None:
     """Like ``parse_time_ns``, but only for a time that needs neither a zone nor a year."""
-    if found := TIME.fullmatch(text):
+    if found := _whole_time(text):
         return matched_time_ns(found, UTC, None) if found[_ZONE_GROUP] else None
     return _epoch_ns(text)
 
@@ -147,6 +147,11 @@ def matched_time_ns(
     # After a colon comes a count of milliseconds, which may lack its leading zeros.
     digits = fraction[1:].zfill(3) if fraction[0] == ":" else fraction[1:]
     return start + int(second + digits.ljust(9, "0"))
+
+
+def _whole_time(text: str) -> re.Match[str] | None:
+    """Apache's ``%t`` includes brackets, also in JSON."""
+    return TIME.fullmatch(text[1:-1] if text[:1] == "[" and text[-1] == "]" else text)
 
 
 def _epoch_ns(text: str) -> int | None:

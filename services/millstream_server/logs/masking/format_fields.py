@@ -9,12 +9,13 @@ from collections.abc import Iterator, Sequence
 from functools import cache
 from typing import Any
 
+from millstream_server.logs.fields.json_access import requests_in
 from millstream_server.logs.fields.layers import ABSENT_VALUES, BYTES_KEY, MESSAGE, Layer
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.formats.headers import Headers
 from millstream_server.logs.formats.rows import PATTERN_FLAGS, ParserFormat, TextFormat
-from millstream_server.logs.formats.table import TEXT_FORMATS
+from millstream_server.logs.formats.table import ACCESS_FORMATS, TEXT_FORMATS
 from millstream_server.logs.formats.text import visible_text
 from millstream_server.logs.masking.byte_arrays import ByteArray
 from millstream_server.logs.masking.escapes import (
@@ -28,6 +29,7 @@ from millstream_server.logs.masking.findings import Finding, findings_at, in_sou
 
 _BYTE_ARRAY = re.compile(rb'"%s"\s*+:\s*+(\[[0-9,\s]*+\])' % BYTES_KEY.encode())
 _INVALID = re.compile("[\ufffd\ud800-\udfff]")
+_PATH = "path"
 _ANY_TEXT = "(?s:.)"
 
 
@@ -38,6 +40,8 @@ class FormatFields:
         self._names = {field.lower() for field in fields}
         self._parsers = parsers
         literals = {row.literal for row in TEXT_FORMATS if self._names & set(row.groups.values())}
+        if _PATH in self._names:
+            literals.update(row.literal for row in ACCESS_FORMATS)
         if MESSAGE in self._names or self._names & set(map(str.lower, parsers.field_names)):
             literals.add("")
         #: An RE2 expression that matches each value with such a field. None if there are none.
@@ -59,6 +63,8 @@ class FormatFields:
                 spans += [(start, start + len(inner))] if inner and start >= 0 else []
             if spans:
                 findings += _in_layer(valid, text, spans)
+            if _PATH in self._names and layer.implied and _PATH in layer.implied:
+                findings += _implied_paths(valid, layer)
             text = inner
         if MESSAGE in self._names and not line.layers:
             findings += _in_layer(valid, text, [(0, len(text))])
@@ -81,6 +87,14 @@ class FormatFields:
             for group, name in groups:
                 if found and name in names and found[group] not in ABSENT_VALUES:
                     yield found.span(group)
+
+
+def _implied_paths(value: bytes, layer: Layer) -> Iterator[Finding]:
+    """Find the path in each request of an access line in JSON."""
+    for row in ACCESS_FORMATS:
+        for _, found in requests_in(row, layer.fields):
+            start, end = found.span(_PATH)
+            yield from _in_layer(value, f'"{found.string}"', [(start + 1, end + 1)])
 
 
 @cache

@@ -119,6 +119,9 @@ def _matches_with_pairs(row: TextDefinition) -> Iterator[TableChange]:
 def _word_changes(old: TableDefinition, new: TableDefinition) -> Iterator[TableChange]:
     for keyed in _differing(old.keyed_formats, new.keyed_formats):
         yield TableChange(_words(keyed.keys, are_keys=True))
+    for access in _differing(old.access_formats, new.access_formats):
+        for key in access.markers + access.request_keys:
+            yield TableChange(_words((key, access.status_key), are_keys=True))
     for level in _differing(old.level_names, new.level_names):
         yield TableChange(_words([level.name]))
     implied = _group_fields(old) | _group_fields(new) | _renamed_fields(old) | _renamed_fields(new)

@@ -11,8 +11,8 @@ from msgspec import Struct
 from millstream_server.logs.fields.layer_levels import CODED_LEVELS
 from millstream_server.logs.fields.layers import KEYED_ROWS
 from millstream_server.logs.formats.level_names import LEVELS, RANKS
-from millstream_server.logs.formats.rows import Format, JsonFormat, TextFormat
-from millstream_server.logs.formats.table import ALIASES, JSON_FORMATS, TEXT_FORMATS
+from millstream_server.logs.formats.rows import AccessFormat, Format, JsonFormat, TextFormat
+from millstream_server.logs.formats.table import ACCESS_FORMATS, ALIASES, JSON_FORMATS, TEXT_FORMATS
 
 
 class _Definition(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -56,6 +56,17 @@ class KeyedDefinition(_Definition, frozen=True):
     code_levels: tuple[tuple[str, str], ...] = ()
 
 
+class AccessDefinition(_Definition, frozen=True):
+    """An ``AccessFormat``."""
+
+    status_key: str
+    code_levels: tuple[tuple[str, str], ...]
+    markers: tuple[str, ...]
+    request_keys: tuple[str, ...]
+    method_keys: tuple[str, ...]
+    time_keys: tuple[str, ...]
+
+
 class LevelName(_Definition, frozen=True):
     """One name of a level."""
 
@@ -87,6 +98,7 @@ class TableDefinition(_Definition, frozen=True):
     level_names: tuple[LevelName, ...]
     level_numbers: tuple[LevelNumber, ...]
     default_levels: tuple[DefaultLevel, ...]
+    access_formats: tuple[AccessDefinition, ...] = ()
 
 
 @cache
@@ -95,6 +107,7 @@ def current_table() -> TableDefinition:
     return TableDefinition(
         text_formats=tuple(map(_text_definition, TEXT_FORMATS)),
         keyed_formats=tuple(_keyed_definition(row) for _, _, row in KEYED_ROWS),
+        access_formats=tuple(map(_access_definition, ACCESS_FORMATS)),
         aliases=ALIASES,
         level_names=tuple(LevelName(name, _usual_name(name)) for name in RANKS),
         level_numbers=tuple(
@@ -132,6 +145,17 @@ def _keyed_definition(row: JsonFormat) -> KeyedDefinition:
         trace_key=row.trace_key,
         code_key=row.codes.group if row.codes else "",
         code_levels=_code_levels(row),
+    )
+
+
+def _access_definition(row: AccessFormat) -> AccessDefinition:
+    return AccessDefinition(
+        status_key=row.codes.group,
+        code_levels=_code_levels(row),
+        markers=row.markers,
+        request_keys=row.request_keys,
+        method_keys=row.method_keys,
+        time_keys=row.time_keys,
     )
 
 

@@ -2,6 +2,7 @@
 ``rows`` explains the attributes of a row."""
 
 from millstream_server.logs.formats.rows import (
+    AccessFormat,
     Format,
     JsonFormat,
     TextFormat,
@@ -11,6 +12,7 @@ from millstream_server.logs.formats.table import (
     daemons,
     databases,
     generic,
+    json_access,
     json_loggers,
     languages,
     syslog,
@@ -21,6 +23,7 @@ from millstream_server.logs.formats.table.shared import UPPER_LEVEL
 #: Of the text formats, the first that matches applies.
 FORMATS: tuple[Format, ...] = (
     *json_loggers.ROWS,
+    *json_access.ROWS,
     *containers.ROWS,
     *syslog.ROWS,
     *web_servers.ROWS,
@@ -39,6 +42,7 @@ TEXT_FORMAT_PART = (
 )
 
 JSON_FORMATS = [row for row in FORMATS if isinstance(row, JsonFormat)]
+ACCESS_FORMATS = [row for row in FORMATS if isinstance(row, AccessFormat)]
 TEXT_FORMATS = [row for row in FORMATS if isinstance(row, TextFormat)]
 #: The names that loggers use for each core field. They apply if a line lacks the field.
 ALIASES = {

@@ -8,6 +8,7 @@ from millstream_server.logs.formats.rows import (
 )
 from millstream_server.logs.formats.stack_traces import STACK_KEY
 from millstream_server.logs.formats.table.shared import (
+    BEFORE_VALUE,
     LEVEL_LETTERS,
     MESSAGE,
     MESSAGE_AND_TIME,
@@ -16,8 +17,6 @@ from millstream_server.logs.formats.table.shared import (
 )
 
 _SIX_LEVELS = ("trace", "debug", "info", "warning", "error", "critical")
-# Ends a key and precedes its value, also within other JSON.
-_BEFORE_VALUE = r'\\*"[\\": \t\r\nnrt]+'
 
 ROWS: tuple[Format, ...] = (
     JsonFormat(
@@ -255,7 +254,7 @@ ROWS: tuple[Format, ...] = (
         literal="$date",
         keys=("ctx", "t", "s", "c"),
         lifted={"time": ("t", "$date"), "logger": ("c",), "thread": ("ctx",)},
-        codes=Codes("s", {**LEVEL_LETTERS, "debug": "D[1-5]?"}, rf'"s{_BEFORE_VALUE}%s'),
+        codes=Codes("s", {**LEVEL_LETTERS, "debug": "D[1-5]?"}, rf'"s{BEFORE_VALUE}%s'),
         samples=(
             FormatSample(
                 f'{{"t":{{"$date":"{SAMPLE_TIME}"}},"s":"E",  "c":"STORAGE","ctx":"conn1",'
@@ -273,7 +272,7 @@ ROWS: tuple[Format, ...] = (
         codes=Codes(
             "level",
             {name: str(code) for code, name in enumerate(_SIX_LEVELS[1:])},
-            rf"level{_BEFORE_VALUE}%s\b",
+            rf"level{BEFORE_VALUE}%s\b",
         ),
         samples=(
             FormatSample(
@@ -306,6 +305,18 @@ ROWS: tuple[Format, ...] = (
                 '{"PRIORITY":"3","SYSLOG_IDENTIFIER":"cart","MESSAGE":"no stock"}',
                 "error",
                 {**MESSAGE, "service": "cart"},
+            ),
+        ),
+    ),
+    JsonFormat(
+        name="nginx-json",
+        title="Other JSON with the variables of nginx",
+        names={"time": ("time_iso8601", "time_local")},
+        samples=(
+            FormatSample(
+                '{"time_iso8601":"2026-01-31T12:00:00+00:00","protocol":"TCP"}',
+                None,
+                {"time": "2026-01-31T12:00:00+00:00"},
             ),
         ),
     ),

@@ -4,9 +4,12 @@ from millstream_server.logs.formats.level_names import RANKS
 
 SYSLOG_LEVELS = ("emergency", "alert", "critical", "error", "warning", "notice", "info", "debug")
 LEVEL_LETTERS = {"debug": "D", "info": "I", "warning": "W", "error": "E", "critical": "F"}
+STATUS_LEVELS = {"info": r"[0-3]\d\d", "warning": r"4\d\d", "error": r"5\d\d"}
 
 #: A regular expression for the text between double quotes.
 QUOTED = r'(?:[^"\\]++|\\.)*+'
+#: Ends a key and precedes its value, also within other JSON.
+BEFORE_VALUE = r'\\*"[\\": \t\r\nnrt]+'
 ISO_TIME = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?(?:Z|[-+]\d\d:?\d\d)"
 UPPER_LEVEL = rf"(?:{'|'.join(RANKS).upper()})(?:[1-8]|[-+]\d\d?)?\b"
 LEVEL = rf"(?i:{UPPER_LEVEL})"

@@ -6,13 +6,19 @@ from millstream_server.logs.formats.rows import (
     FormatSample,
     TextFormat,
 )
-from millstream_server.logs.formats.table.shared import LEVEL, MESSAGE, QUOTED, SAMPLE_TIME
+from millstream_server.logs.formats.table.shared import (
+    LEVEL,
+    MESSAGE,
+    QUOTED,
+    SAMPLE_TIME,
+    STATUS_LEVELS,
+)
 
 # A status follows the quoted request, or precedes HAProxy's bytes, cookies and termination state.
 # uWSGI and Gin end it with a sign. With a shared context, a scan needs one pass for all of them.
 _STATUS = Codes(
     "status",
-    {"info": r"[0-3]\d\d", "warning": r"4\d\d", "error": r"5\d\d"},
+    STATUS_LEVELS,
     r' %s(?:(?<=" \d\d\d)| \+?\d+ [^ ]+ [^ ]+ [-a-z]{4} |\)| \|)',
 )
 _REQUEST = (

@@ -22,6 +22,8 @@ class JsonObjects:
 
     def __init__(self, objects: Sequence[Fields]) -> None:
         self.objects = objects
+        #: ``Layer.implied`` for each object, if any of them is an access line.
+        self.implied: JsonObjects | None = None
         self._members: dict[str, list[Any]] = {}
         self._types: dict[str, set[type]] = {}
         self._inner: dict[str, JsonObjects] = {}

@@ -30,6 +30,8 @@ class MemberColumn(NamedTuple):
 def columns_named(name: str, members: Members) -> Iterator[MemberColumn]:
     """Yield all values with a name."""
     pending: list[tuple[Members, Path, str]] = [(members, (), name)]
+    if isinstance(members, JsonObjects) and members.implied:
+        pending.append((members.implied, (), name))
     while pending:
         holders, path, rest = pending.pop()
         if rest in holders.keys:
