@@ -14,12 +14,13 @@ from millstream_server.logs.fields.members import (
 from millstream_server.logs.fields.places import ZERO_IDS, Kind, Occurrence, Place, Source
 from millstream_server.logs.formats.headers import STREAM_HEADER
 from millstream_server.logs.formats.level_names import is_level_field, rank_of
+from millstream_server.logs.formats.rows import ACCESS_FIELDS
 from millstream_server.logs.formats.stack_traces import (
     STACK_KEY,
     STACK_TRACE_LITERALS,
     stack_trace_in,
 )
-from millstream_server.logs.formats.table import ALIASES, TEXT_FORMATS
+from millstream_server.logs.formats.table import ACCESS_FORMATS, ALIASES, TEXT_FORMATS
 
 KEY = "key"
 TOPIC = "@topic"
@@ -86,7 +87,8 @@ class FieldName:
     def stored_names(self) -> Sequence[str]:
         """A record with the field has one of these or of ``format_literals``. Empty: not known."""
         is_unnamed = self.name in (KEY, MESSAGE, TOPIC) or "" in self._literals
-        return () if is_unnamed else self._last_parts
+        implying = [row.literal for row in ACCESS_FORMATS if self.name in ACCESS_FIELDS]
+        return () if is_unnamed else list(dict.fromkeys(self._last_parts + implying))
 
     @property
     def format_literals(self) -> Sequence[bytes]:

@@ -36,7 +36,7 @@ def in_layers(field: FieldName, layers: Sequence[Layer]) -> list[Occurrence]:
     """Return the occurrences in the outermost layers of a line, or in all."""
     found = []
     for depth, layer in enumerate(layers):
-        found += field.occurrences_in(layer.fields, Source.LAYER, depth)
+        found += field.occurrences_in(layer.all_fields, Source.LAYER, depth)
     return found
 
 
