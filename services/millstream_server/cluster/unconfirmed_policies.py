@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from millstream.v1.policy_service_pb2 import Policy
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import OWN_VALUES_VERSION
+from millstream_metadata.metadata_version import FIELDS_VERSION
 from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
 from millstream_server.cluster.topic_policies import removes_lines
@@ -26,7 +26,7 @@ def would_use_own_values(policy: Policy, image: Image) -> bool:
     """Return ``uses_own_values`` for a definition that is stored without a confirmation. It stays
     unset while a rollback is possible, and while the condition and the kind of action are the same.
     """
-    if image.metadata_version < OWN_VALUES_VERSION:
+    if image.metadata_version < FIELDS_VERSION:
         return False
     old = image.catalog.policies.get(policy.name)
     if old is None or old.uses_own_values:
@@ -37,7 +37,7 @@ def would_use_own_values(policy: Policy, image: Image) -> bool:
 def policy_findings(image: Image) -> Iterator[Finding]:
     """Yield a finding if any policy can be confirmed. ACLs may hide the names."""
     count = sum(map(is_unconfirmed, image.catalog.policies.values()))
-    if count and image.metadata_version >= OWN_VALUES_VERSION:
+    if count and image.metadata_version >= FIELDS_VERSION:
         subject = "1 policy keeps" if count == 1 else f"{count} policies keep"
         text = (
             f"{subject} every line that version 0.5.0 would have kept; run "
