@@ -25,7 +25,7 @@ from millstream._errors import (
     PermissionDeniedError,
     UnsupportedError,
 )
-from millstream._search.newer_terms import has_derived_fields
+from millstream._search.newer_terms import has_derived_fields, has_duration
 from millstream._search.request import Time, time_text
 from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1 import saved_search_service_pb2 as saved
@@ -35,6 +35,7 @@ _ALERTS = Feature("alerts and saved searches", "0.3.0")
 _UNKNOWN_FIELD = "does not know field"
 # The metadata versions that have alerts, but no derived fields.
 _WITHOUT_DERIVED_FIELDS = range(7, 11)
+_WITHOUT_DURATION = range(7, 16)
 
 
 async def apply_alerts(
@@ -170,13 +171,20 @@ async def delete_saved_search(operation: Operation, name: str) -> None:
 
 
 async def _check_derived_fields(operation: Operation, rules: Iterable[pb.AlertRule]) -> None:
-    """Raise UnsupportedError if a broker of version 0.4.0 could accept a rule and misread it."""
-    if not any(has_derived_fields(rule.query, [*rule.group_by, rule.statistic]) for rule in rules):
+    """Raise UnsupportedError if an older broker could accept a rule and misread it."""
+    searches = [(rule.query, [*rule.group_by, rule.statistic]) for rule in rules]
+    needs_duration = any(has_duration(*search) for search in searches)
+    if not needs_duration and not any(has_derived_fields(*search) for search in searches):
         return
     try:
         quorum = await describe_quorum(operation)
     except PermissionDeniedError:
         return  # Such a broker still warns that no line has the field.
+    if needs_duration and quorum.metadata_version in _WITHOUT_DURATION:
+        raise UnsupportedError(
+            "a rule can use @duration_ms only if all nodes are newer than version 0.5.0: upgrade "
+            "them, and check their metadata.version.max"
+        )
     if quorum.metadata_version in _WITHOUT_DERIVED_FIELDS:
         raise UnsupportedError(
             "a rule can use @route, @bytes or groups by @pattern only if all nodes are newer than "

@@ -1,6 +1,6 @@
 """Joins the responses of a search's calls into one result. This module does no I/O."""
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -10,7 +10,7 @@ from millstream._client.offsets import TopicPartition
 from millstream._errors import IncompleteSearchError, UnsupportedError
 from millstream._errors.status import from_code
 from millstream._loggers import get_logger
-from millstream._search.newer_terms import has_derived_fields, has_exact_terms
+from millstream._search.newer_terms import has_derived_fields, has_duration, has_exact_terms
 from millstream._search.results import (
     SearchCounts,
     SearchFailure,
@@ -47,19 +47,27 @@ class SearchState:
         self._needs_derived_fields = self.has_fields
         if self.has_fields:
             self.unsupported = "cannot return fields, which requires a version after 0.4.0"
+        self._needs_duration = False
         self._note_derived_fields(request.query, [*request.count.fields, *request.count.statistics])
+        self._note_duration("", request.fields)
         self._allow_partial = allow_partial
         self._progress = SearchProgress()
         # The progress when the previous call failed.
         self._earlier = SearchProgress()
         self.counts = SearchCounts()
 
-    def _note_derived_fields(self, query: str, names: Iterable[str]) -> None:
+    def _note_derived_fields(self, query: str, names: Sequence[str]) -> None:
         if has_derived_fields(query, names):
             self._needs_derived_fields = True
             self.unsupported = (
                 "cannot use @route or @bytes, or group by @pattern, up to version 0.4.0"
             )
+        self._note_duration(query, names)
+
+    def _note_duration(self, query: str, names: Sequence[str]) -> None:
+        if has_duration(query, names):
+            self._needs_duration = True
+            self.unsupported = "cannot use @duration_ms up to version 0.5.0"
 
     @property
     def has_fields(self) -> bool:
@@ -88,6 +96,8 @@ class SearchState:
         if self._needs_new_broker and not response.progress.supports_statistics:
             raise UnsupportedError("upgrade the broker")
         if self._needs_derived_fields and not response.progress.supports_derived_fields:
+            raise UnsupportedError("upgrade the broker")
+        if self._needs_duration and not response.progress.supports_duration:
             raise UnsupportedError("upgrade the broker")
 
     def take(self, response: pb.SearchResponse) -> SearchPage:

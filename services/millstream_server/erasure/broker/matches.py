@@ -16,6 +16,7 @@ from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun, Partitio
 from millstream_server.erasure.planning.samples import SAMPLES_MAX, shortened
 from millstream_server.erasure.planning.scanned_offsets import divide_set_aside, unscanned_offsets
 from millstream_server.erasure.wire import encode_records
+from millstream_server.search.older_versions.derived_fields import check_derived_fields
 from millstream_server.search.workers import Workers
 from millstream_server.storage.model.log_key import LogKey
 
@@ -45,6 +46,7 @@ async def find_matches(
     asked = request.wanted
     (topic,) = request.wanted.topics
     image = await replicas.context.cluster.read_barrier()
+    check_derived_fields(image.metadata_version, asked.query, ())  # The planner may be older.
     wanted = WantedRecords(
         asked.query,
         asked.since_ms if asked.HasField("since_ms") else None,

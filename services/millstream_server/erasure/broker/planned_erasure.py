@@ -27,6 +27,7 @@ from millstream_server.erasure.planning.plans import (
 from millstream_server.erasure.planning.selection import TargetTopic, select_targets
 from millstream_server.erasure.wire import run_count
 from millstream_server.runtime.rpc.access import Access
+from millstream_server.search.older_versions.fields_0_5 import erasure_warnings
 from millstream_server.search.older_versions.secret_terms import check_secret_terms
 
 _CONCURRENT_SCANS = 4
@@ -80,6 +81,9 @@ class PlannedErasure:
         unscanned = without_dropped(self.records, await self._earlier_unscanned())
         self.summary.unscanned_topics.extend(
             unscanned_topics(unscanned, targets, entries, context.image)
+        )
+        self.summary.warnings.extend(
+            erasure_warnings(context.image.metadata_version, self.wanted.query)
         )
         await self._find_other_copies()
         unrecorded_url = await unrecorded_backup_url(context.replicas.context)

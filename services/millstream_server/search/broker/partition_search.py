@@ -13,6 +13,7 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.isolation import READ_COMMITTED, READ_UNCOMMITTED
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.search.broker.chunks import evicted_chunk, in_time_range
+from millstream_server.search.older_versions.fields_0_5 import check_forwarded
 from millstream_server.search.older_versions.messages_0_4 import serve_untyped
 from millstream_server.search.workers import Workers
 from millstream_server.storage.log.chunks import FileRange, StoredChunk
@@ -101,6 +102,7 @@ class PartitionSearch:
         """Scan a chunk, or divide it if it is too large. Raises ServiceError."""
         if request.WhichOneof("kind") is None:
             return await serve_untyped(self.search, request)
+        check_forwarded(self._context.cluster.image.metadata_version, request)
         return await self.search(request)
 
     async def search(self, request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:

@@ -76,6 +76,8 @@ class FieldDiagnosis:
         needs = dict.fromkeys([*matches, *needs_of(term, names), *needs_of(None, shown)])
         usable = filter(_is_worth_probing, needs)
         self._probes = {need: need.probe for need in islice(usable, _NEEDS_MAX)}
+        #: False if the search only looks for words.
+        self.reads_fields = bool(counted or hit_fields or (term and any(term.conditions())))
         self._interprets_lines = term is not None or bool(counting.fields)
         self._topics: defaultdict[str, _Topic] = defaultdict(_Topic)
         self._matched: set[str] = set()

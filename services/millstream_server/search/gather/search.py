@@ -28,6 +28,10 @@ from millstream_server.search.gather.position import PartitionRange, SearchPosit
 from millstream_server.search.gather.scope import Scope
 from millstream_server.search.language.foreign_syntax import Hint
 from millstream_server.search.language.parser import has_exact_terms
+from millstream_server.search.older_versions.fields_0_5 import (
+    OLDER_FIELDS_WARNING,
+    has_older_fields,
+)
 from millstream_server.search.older_versions.leaders_0_3 import interpret_hits, reject_old_scan
 from millstream_server.search.results.aggregation import Aggregation
 from millstream_server.search.results.counts.merge import CountTotals
@@ -317,6 +321,10 @@ class Search:
             reject_old_scan(response)
         self._diagnosis.take(partition.topic, request.probes, response)
         self._no_hits.take(response)
+        if has_older_fields(response) and OLDER_FIELDS_WARNING not in self._result_warnings:
+            lists_fields = request.WhichOneof("kind") in ("fields", "signatures")
+            if lists_fields or self._diagnosis.reads_fields:
+                self._result_warnings.append(OLDER_FIELDS_WARNING)
         if request.hits.interpret:
             for _ in interpret_hits(response.hits):
                 await asyncio.sleep(0)
@@ -389,6 +397,7 @@ class Search:
             cut=self._totals.cut,
             supports_statistics=True,
             supports_derived_fields=True,
+            supports_duration=True,
             negated_hints=[hint.text for hint in self._hints if hint.is_negated],
             transaction_hints=_transaction_hints(position.ranges),
         )

@@ -1,15 +1,21 @@
-"""Keeps derived fields from nodes of version 0.4.0, which would take ``@route`` for a field that no
-line has."""
+"""Keeps derived fields from older nodes, which would take them for fields that no line has."""
 
 from collections.abc import Collection
 
-from millstream_metadata.metadata_version import PARSERS_VERSION
+from millstream_metadata.metadata_version import FIELDS_VERSION, PARSERS_VERSION, POLICIES_VERSION
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.search.derived_fields.fields import PATTERN, ROUTE
-from millstream_server.search.language.parser import has_derived_fields
+from millstream_server.search.derived_fields.fields import (
+    BYTES,
+    DURATION,
+    PATTERN,
+    ROUTE,
+    shown_name_of,
+)
+from millstream_server.search.language.parser import has_derived_fields, parse_query
 from millstream_server.search.older_versions.secret_terms import check_secret_terms
-from millstream_server.search.older_versions.size_field import check_size_field
 from millstream_server.search.statistics.names import parse_statistic
+
+_NEEDED_VERSIONS = {BYTES: POLICIES_VERSION, DURATION: FIELDS_VERSION}
 
 
 def check_derived_fields(
@@ -18,23 +24,30 @@ def check_derived_fields(
     """Raise ServiceError UNSUPPORTED if a valid search has fields or terms that some node may not
     know."""
     check_secret_terms(metadata_version, query)
-    check_size_field(metadata_version, query, names, statistics)
-    if metadata_version >= PARSERS_VERSION:
+    if metadata_version >= FIELDS_VERSION:
         return
     used = {*names, *(parse_statistic(text).field for text in statistics if text)}
-    if ROUTE in used or PATTERN in used or has_derived_fields(query):
-        raise _unsupported("extractions, @route and groups by @pattern", metadata_version)
+    if term := parse_query(query):
+        used.update(shown_name_of(condition.field.name) for condition in term.conditions())
+    for name, needed in _NEEDED_VERSIONS.items():
+        if name in used and metadata_version < needed:
+            raise _unsupported(f"{name} needs", needed, metadata_version)
+    is_derived = ROUTE in used or PATTERN in used or has_derived_fields(query)
+    if is_derived and metadata_version < PARSERS_VERSION:
+        raise _unsupported(
+            "extractions, @route and groups by @pattern need", PARSERS_VERSION, metadata_version
+        )
 
 
 def check_hit_fields(metadata_version: int) -> None:
     """Raise ServiceError UNSUPPORTED if some node may not know ``SearchRequest.fields``."""
     if metadata_version < PARSERS_VERSION:
-        raise _unsupported("the fields of hits", metadata_version)
+        raise _unsupported("the fields of hits need", PARSERS_VERSION, metadata_version)
 
 
-def _unsupported(features: str, metadata_version: int) -> ServiceError:
+def _unsupported(subject: str, needed: int, metadata_version: int) -> ServiceError:
     return ServiceError(
         Reason.UNSUPPORTED,
-        f"{features} need metadata version {PARSERS_VERSION}, but the cluster has version "
+        f"{subject} metadata version {needed}, but the cluster has version "
         f"{metadata_version}: upgrade all nodes, and check their metadata.version.max",
     )

@@ -25,7 +25,6 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_protocol.v1.standing_scan_pb2 import StandingResult
 from millstream_protocol.v1.untyped_search_span_pb2 import UntypedSpanRequest, UntypedSpanResponse
-from millstream_server.search.scan.messages import SCAN_VERSION
 from millstream_server.search.standing.windows.tally_columns import (
     append_tally,
     labels_by_tally,
@@ -41,6 +40,8 @@ _Call = Callable[[pb.SearchSpanRequest], Awaitable[pb.SearchSpanResponse]]
 # No node of version 0.4.0 can join a cluster with this metadata version.
 _TYPED_METADATA_VERSION = 10
 _UNTYPED_SCAN_VERSION = 1
+#: The first ``scan_version`` of leaders that know the kinds of requests.
+TYPED_SCAN_VERSION = 2
 _LOGQL_PREFIX = ") LogQL "
 _STREAM_KINDS = {
     pb.STREAM_ITEM_LABEL_NAME: "label names",
@@ -60,7 +61,7 @@ async def ask_leader(
         response = await send(_recast(_untyped_request(request), pb.SearchSpanRequest))
         return _typed_response(response, request)
     response = await send(request)
-    if (response.scan_version or response.worker_us) and response.scan_version < SCAN_VERSION:
+    if (response.scan_version or response.worker_us) and response.scan_version < TYPED_SCAN_VERSION:
         # Such a leader has seen neither the filter nor the kind.
         raise ServiceError(Reason.UNSUPPORTED, "its leader must be upgraded to run this search")
     return response

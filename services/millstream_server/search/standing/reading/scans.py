@@ -10,6 +10,10 @@ from msgspec.structs import astuple, replace
 from millstream.v1 import errors_pb2
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.search.older_versions.fields_0_5 import (
+    OLDER_FIELDS_WARNING,
+    has_older_fields,
+)
 from millstream_server.search.older_versions.leaders_0_3 import is_old_scan
 from millstream_server.search.standing.arrivals.ranges import AHEAD, FAR_MS, LATE_MS, LineSelection
 from millstream_server.search.standing.reading.coverage import StandingChunk
@@ -103,6 +107,8 @@ class SharedScan:
             if result is None:
                 continue
             reader.diagnosis.take(chunk.partition.place.topic, self._probes[index], response)
+            if has_older_fields(response) and reader.diagnosis.reads_fields:
+                reader.warn(OLDER_FIELDS_WARNING, last_ms)
             for warning in result.warnings:
                 reader.warn(warning, last_ms)
             if result.HasField("columns"):

@@ -11,7 +11,7 @@ from millstream_metadata.metadata_version import POLICIES_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_server.alerts.serving.validation import check_supported
 from millstream_server.sealing.parquet.reader import SealedFile
-from millstream_server.search.older_versions.size_field import check_size_field
+from millstream_server.search.older_versions.derived_fields import check_derived_fields
 from millstream_server.search.results.fields.merge import FieldTotals
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster
@@ -99,9 +99,9 @@ async def test_hits_and_lists_of_fields_have_the_size_on_request():
     "search", [("NOT @bytes>9", []), ("", ["@bytes"]), ("", [], ["sum(@bytes)"])]
 )
 def test_the_size_needs_a_cluster_without_older_nodes(search):
-    check_size_field(POLICIES_VERSION, *search)
+    check_derived_fields(POLICIES_VERSION, *search)
     with pytest.raises(ServiceError, match="@bytes needs metadata version 12"):
-        check_size_field(POLICIES_VERSION - 1, *search)
+        check_derived_fields(POLICIES_VERSION - 1, *search)
 
 
 def test_only_alert_rules_with_the_size_are_rejected_during_an_upgrade():

@@ -1,0 +1,44 @@
+"""Works with nodes of version 0.5.0, which lack ``@duration_ms`` and take mentions for values."""
+
+from millstream_metadata.metadata_version import FIELDS_VERSION
+from millstream_protocol.v1.partition_search_service_pb2 import (
+    SearchSpanRequest,
+    SearchSpanResponse,
+)
+from millstream_server.search.derived_fields.fields import DURATION
+from millstream_server.search.language.parser import parse_query
+from millstream_server.search.older_versions.derived_fields import check_derived_fields
+from millstream_server.search.older_versions.messages_0_4 import TYPED_SCAN_VERSION
+from millstream_server.search.scan.messages import SCAN_VERSION
+
+OLDER_FIELDS_WARNING = (
+    "A broker of an earlier version has searched some partitions, and reads the fields of some "
+    "lines differently. The results may change once all brokers are upgraded."
+)
+
+
+def has_older_fields(response: SearchSpanResponse) -> bool:
+    """True if a leader has scanned records with an earlier version of the parser."""
+    return TYPED_SCAN_VERSION <= response.scan_version < SCAN_VERSION
+
+
+def check_forwarded(metadata_version: int, request: SearchSpanRequest) -> None:
+    """Raise ServiceError UNSUPPORTED if an older broker has accepted a search with
+    ``@duration_ms``. It would merge this leader's result with the empty ones of older leaders."""
+    if metadata_version >= FIELDS_VERSION:
+        return
+    counting = request.counts.counting
+    names = [*counting.fields, *request.hits.fields, *request.fields.listing.fields]
+    if any(DURATION in text for text in (request.query, *names, *counting.statistics)):
+        check_derived_fields(metadata_version, request.query, names, counting.statistics)
+
+
+def erasure_warnings(metadata_version: int, query: str) -> list[str]:
+    """Return a warning if some leaders may miss lines that a valid query now matches."""
+    term = parse_query(query)
+    if metadata_version >= FIELDS_VERSION or term is None or not any(term.conditions()):
+        return []
+    return [
+        "The cluster may have brokers of version 0.5.0, which do not find the fields of some "
+        "lines, such as access lines in JSON. Repeat the erasure after the upgrade."
+    ]
