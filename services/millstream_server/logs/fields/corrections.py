@@ -9,19 +9,18 @@ than it affects. Archived files and stored policies both rely on this module.
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
-from typing import Any, NamedTuple
-
-import re2  # type: ignore[import-untyped]
+from typing import NamedTuple
 
 from millstream_server.logs.fields.layer_levels import CODED_LEVELS
 from millstream_server.logs.fields.layers import BYTES_KEY
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.members import NESTED
-from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.fields.places import ZERO_IDS
 from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.logs.formats.level_names import rank_of
+from millstream_server.logs.formats.rows import ACCESS_FIELDS
+from millstream_server.logs.formats.table import ACCESS_FORMATS
 
 #: What may hide a word: an escape of one of its characters, a colour code, the Kelvin sign, whose
 #: lower case is k, and journald's array of bytes.
@@ -46,7 +45,7 @@ class Correction(NamedTuple):
 
     #: An RE2 pattern that the bytes of an affected line match, unless they match ``HIDDEN_WORD``.
     spelling: str
-    #: Accepts the distinct texts, with the mentions, that the field has in an affected line.
+    #: Accepts the texts of the cell that version 1 has given an affected line.
     accepts: Callable[[Sequence[str]], bool] = lambda texts: True
     #: The pattern is for the joined names of the record's headers instead.
     is_for_headers: bool = False
@@ -86,18 +85,6 @@ def corrected_spelling(name: str, parsers: ParserSet = NO_PARSERS) -> str:
     return any_spelling(each for each in corrections_of(name, parsers) if not each.is_for_headers)
 
 
-def may_be_corrected(name: str, line: ParsedLine) -> bool:
-    """False if no correction of a field applies to a line."""
-    parsers = line.parsers if isinstance(line.parsers, ParserSet) else NO_PARSERS
-    texts = sorted(set(LineField(name).read(line).texts(with_mentions=True)))
-    header_names = "".join(header for header, _ in line.headers).encode("utf-8", "replace")
-    return any(
-        _compiled(each).search(header_names if each.is_for_headers else line.value)
-        for each in corrections_of(name, parsers)
-        if each.accepts(texts)
-    )
-
-
 def _of_field(field: LineField) -> Iterator[Correction]:
     pair = _any_of(field.names) + _EQUALS
     member = _any_of(name.rpartition(".")[2] for name in field.names) + _COLON
@@ -129,13 +116,9 @@ def _of_field(field: LineField) -> Iterator[Correction]:
         yield Correction("", lambda texts: ZERO_IDS[field.name] in texts)
     if field.name in ("logger", "pid", "thread"):  # Renamed members of quoted JSON were missed.
         yield Correction(r'(?:record|ctx)\\+"')
-    if field.name in ("level", "method", "path", "status", "time"):  # access lines in JSON
-        status = rf"(?:status|response_code|DownstreamStatus){_COLON}"
-        markers = (
-            "remote_addr|request(?:_uri|_method|_time)?|http_user_agent|referer|uri|"
-            "response_flags|upstream_host|authority|RequestPath"
-        )
-        yield Correction(_both(status, f'"(?:{markers}){_COLON}'))
+    for row in ACCESS_FORMATS if field.name in ("level", *ACCESS_FIELDS) else ():
+        marker = _any_of(row.markers + row.request_keys)
+        yield Correction(_both(f'"{row.codes.group}{_COLON}', f'"{marker}{_COLON}'))
     if field.name == "time":  # A time in brackets was invalid.
         yield Correction(rf"(?:{member}|{pair})(?:{_QUOTE})?\[")
 
@@ -182,10 +165,3 @@ def _any_of(names: Iterable[str]) -> str:
     """Return a pattern for some names. JSON may escape their unusual characters."""
     patterns = (re.sub(r"[^\w.@-]+", ".+", name, flags=re.ASCII) for name in names)
     return f"(?:{'|'.join(dict.fromkeys(patterns))})"
-
-
-@lru_cache(maxsize=256)
-def _compiled(correction: Correction) -> Any:
-    options = re2.Options()
-    options.encoding = re2.Options.Encoding.LATIN1
-    return re2.compile(any_spelling([correction]).encode(), options)

@@ -16,10 +16,8 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, CellReadings, MatchVerdict
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
-from millstream_server.logs.fields.version import PARSER_VERSION
 
-_LAYOUT_VERSION = 1
-SUMMARY_VERSION = PARSER_VERSION << 8 | _LAYOUT_VERSION
+LAYOUT_VERSION = 1
 
 _VALUES_MAX = 64
 _FIELD_BYTES_MAX = 1024

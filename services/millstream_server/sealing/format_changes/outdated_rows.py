@@ -29,17 +29,10 @@ from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.layers.relaxed_patterns import relaxed
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.bulk.raw_lines import RawLines
-from millstream_server.logs.fields.keys import BYTES_KEY
+from millstream_server.logs.fields.corrections import HIDDEN_WORD
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS
 from millstream_server.sealing.format_changes.changes import TableChange, Word
 from millstream_server.sealing.format_changes.examined_texts import examined_texts
-
-# What may hide a word: an escape of one of its characters, a colour code, the Kelvin sign, whose
-# lower case is k, and journald's array of bytes.
-_HIDING = (
-    r"\\u00(?:1[bB]|2[^67]|3[^cdeCDE]|[4-7])|\x1b|#033|\xe2\x84\xaa|\\u212[aA]"
-    rf'|{BYTES_KEY}\\*"[^"]*\['
-)
 
 
 def outdated_rows(changes: Sequence[TableChange], lines: RawLines) -> Mask:
@@ -136,7 +129,7 @@ class _SearchedItems:
     def may_have(self, word: Word) -> Mask:
         """Return the items that spell or may hide a word."""
         if self._may_hide is None:
-            self._may_hide = matching(string_array(self._strings), _HIDING)
+            self._may_hide = matching(string_array(self._strings), HIDDEN_WORD)
             self._lowered = bytes(self._strings.data).lower()
         if not stringzilla.contains(self._lowered, word.text.encode()):
             return self._may_hide

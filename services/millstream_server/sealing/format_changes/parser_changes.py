@@ -20,6 +20,7 @@ from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.corrections import has_corrections
 from millstream_server.logs.fields.parsers.compiled_rule import STATUS_FORMAT
 from millstream_server.logs.fields.parsers.conditions import has_value
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
@@ -71,7 +72,8 @@ def file_changes(record: ParserRecord, parsers: ParserSet) -> FileChanges | None
         or _has_changed_name(rule, table)
         or (rule.has_status_level and has_other_statuses)
     ]
-    return FileChanges(table, rules, recorded) if table or rules else None
+    is_current = not (table or rules or has_corrections(record.version))
+    return None if is_current else FileChanges(table, rules, recorded)
 
 
 def _status_levels(table: TableDefinition) -> Sequence[tuple[str, str]]:

@@ -9,22 +9,36 @@ The examination for a *broad* change, which has no word that the text index can 
 every line and takes about three times as long as an unsealed count. It is therefore postponed, and
 all rows count as outdated until the row group has been needed often. Meanwhile, a search parses
 only the rows that its other filters leave, and a refresh derives the columns again directly.
+
+In a file of an earlier parser version, every row group begins as a suspect for every field, because
+the index cannot find signs as short as a no-break space or the ``?`` of ``?level=``. Each field is
+examined and cleared separately.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache
+from itertools import filterfalse, product
 
 import numpy as np
+import pyarrow as pa
 from numpy.typing import NDArray
 
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.corrections import has_corrections
 from millstream_server.logs.fields.parsers.conditions import required_texts
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.formats.parsers.rule import ParserRule
+from millstream_server.sealing.columns.arrow import from_arrow, stored_names
+from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.summaries import ValueSummaries
 from millstream_server.sealing.format_changes.changes import TableChange, Word
+from millstream_server.sealing.format_changes.corrected_cells import (
+    corrected_cells,
+    corrected_times,
+)
 from millstream_server.sealing.format_changes.outdated_rows import outdated_rows
 from millstream_server.sealing.format_changes.parser_changes import (
     FileChanges,
@@ -51,6 +65,8 @@ EXAMINED_COLUMNS = (schema.VALUE, schema.HEADERS)
 # single search pays for the whole file. One search uses a row group several times.
 _USES_BEFORE_EXAMINATION = 12
 
+_Columns = Sequence[FieldColumn | None]
+
 
 class SuspectGroups:
     """The suspects of one file. This object holds neither the file nor its index."""
@@ -64,7 +80,7 @@ class SuspectGroups:
         self._use_counts: Counter[int] = Counter()
         if index is not None:
             with suppress(UnusableIndexError):  # Then it rules out nothing.
-                self._changes = _possible_changes(changes, index, len(file.groups))
+                self._changes = _possible_changes(changes, index, file)
 
     @property
     def numbers(self) -> Collection[int]:
@@ -78,19 +94,19 @@ class SuspectGroups:
             for group in groups
             if group in self._changes
             and group not in self._outdated
-            and not self._is_postponed(group)
+            and not self.is_postponed(group)
         ]
 
-    def outdated_in(self, file: SealedFile, group: int) -> Mask:
-        """Return the rows of a row group that may be outdated. Raises the errors of reading the
-        file."""
+    def outdated_in(self, file: SealedFile, group: int, lines: RawLines | None = None) -> Mask:
+        """Return the rows of a row group that may be outdated. Its ``lines`` save a read. Raises
+        the errors of reading the file."""
         row_count = file.groups[group].row_count
-        if group in self._changes and self._is_postponed(group):
+        if self.is_postponed(group):
             self._use_counts[group] += 1
             return np.ones(row_count, bool)
         if self.unexamined([group]):
             changes = self._changes[group]
-            lines = _lines_in(file, group).with_parsers(changes.recorded)
+            lines = (lines or _lines_in(file, group)).with_parsers(changes.recorded)
             is_outdated = outdated_rows(changes.table, lines)
             if changes.rules:
                 is_outdated |= affected_rows(changes.rules, lines)
@@ -98,15 +114,77 @@ class SuspectGroups:
                 self._outdated[group] = np.packbits(is_outdated)
             else:
                 del self._changes[group]
-        if group not in self._outdated:
-            return np.zeros(row_count, bool)
-        return np.unpackbits(self._outdated[group], count=row_count).view(bool)
+        return _unpacked(self._outdated.get(group), row_count)
 
-    def _is_postponed(self, group: int) -> bool:
+    def is_postponed(self, group: int) -> bool:
+        """True if all rows of a row group count as outdated for now."""
+        if group not in self._changes:
+            return False
         uses_max = _USES_BEFORE_EXAMINATION + group % _USES_BEFORE_EXAMINATION
         return self._use_counts[group] < uses_max and any(
             map(_is_broad, self._changes[group].table)
         )
+
+
+class SuspectColumns:
+    """The suspects of one file, for each of its columns. None stands for the nanoseconds."""
+
+    def __init__(self, groups: SuspectGroups, file: SealedFile, parsers: ParserSet) -> None:
+        self.groups = groups
+        self._parsers = parsers
+        self._group_count = len(file.groups)
+        self._is_corrected = has_corrections(file.manifest.parser.version)
+        # The outdated rows of each examined row group and column, or None if there are none.
+        self._outdated: dict[tuple[int, FieldColumn | None], NDArray[np.uint8] | None] = {}
+
+    def numbers(self, columns: _Columns) -> Collection[int]:
+        """Return the row groups that have not been cleared for all of some columns."""
+        if not self._is_corrected:
+            return self.groups.numbers
+        keys = product(range(self._group_count), columns)
+        return {group for group, column in keys if not self._is_cleared(group, column)}
+
+    def unexamined(self, groups: Sequence[int], columns: _Columns) -> list[int]:
+        """Return those of some row groups for which ``outdated_in`` reads the file."""
+        if not self._is_corrected:
+            return self.groups.unexamined(groups)
+        due = filterfalse(self.groups.is_postponed, groups)
+        return [group for group in due if self._unexamined_columns(group, columns)]
+
+    def outdated_in(self, file: SealedFile, group: int, columns: _Columns) -> list[Mask]:
+        """Return the outdated rows of each column. Raises the errors of reading the file."""
+        if not self._is_corrected or self.groups.is_postponed(group):
+            return [self.groups.outdated_in(file, group)] * len(columns)
+        if unexamined := self._unexamined_columns(group, columns):
+            for column, rows in self._examine(file, group, unexamined):
+                self._outdated[group, column] = np.packbits(rows) if rows.any() else None
+        row_count = file.groups[group].row_count
+        return [_unpacked(self._outdated[group, column], row_count) for column in columns]
+
+    def _is_cleared(self, group: int, column: FieldColumn | None) -> bool:
+        return (group, column) in self._outdated and self._outdated[group, column] is None
+
+    def _unexamined_columns(self, group: int, columns: _Columns) -> _Columns:
+        return [column for column in columns if (group, column) not in self._outdated]
+
+    def _examine(
+        self, file: SealedFile, group: int, columns: _Columns
+    ) -> Iterator[tuple[FieldColumn | None, Mask]]:
+        lines = _lines_in(file, group).with_parsers(self._parsers)
+        is_changed = self.groups.outdated_in(file, group, lines)
+        if None in columns:
+            yield None, is_changed | corrected_times(lines)
+        if fields := [column for column in columns if column]:
+            arrays = file.read(group, stored_names(fields))
+            stored = from_arrow(fields, pa.Table.from_arrays([*arrays.values()], [*arrays]))
+            outdated = corrected_cells(stored, lines, is_changed)
+            yield from ((column, outdated[column.field]) for column in fields)
+
+
+def _unpacked(bits: NDArray[np.uint8] | None, row_count: int) -> Mask:
+    if bits is None:
+        return np.zeros(row_count, bool)
+    return np.unpackbits(bits, count=row_count).view(bool)
 
 
 def _is_broad(change: TableChange) -> bool:
@@ -118,12 +196,14 @@ def _lines_in(file: SealedFile, group: int) -> RawLines:
 
 
 def _possible_changes(
-    changes: FileChanges, index: SearchIndex, group_count: int
+    changes: FileChanges, index: SearchIndex, file: SealedFile
 ) -> dict[int, FileChanges]:
+    group_count = len(file.groups)
+    version = file.manifest.parser.version
     is_parsed = np.zeros(group_count, bool)
     rules: dict[int, list[RuleChange]] = defaultdict(list)
     if changes.rules or changes.recorded:
-        sections = read_summaries(index, VALUE_SUMMARIES)
+        sections = read_summaries(index, VALUE_SUMMARIES, version)
         if sections is None:
             return dict.fromkeys(range(group_count), changes)
         values = ValueSummaries(sections)
@@ -132,7 +212,9 @@ def _possible_changes(
             groups = np.flatnonzero(affected_groups(change, values)).tolist()
             for group in _rule_lookup(change.rule).candidates(index, groups) if groups else ():
                 rules[group].append(change)
-    table = _possible_table_changes(changes.table, index, is_parsed) if changes.table else {}
+    table = (
+        _possible_table_changes(changes.table, index, version, is_parsed) if changes.table else {}
+    )
     return {
         group: FileChanges(table.get(group, ()), rules.get(group, ()), changes.recorded)
         for group in sorted({*table, *rules})
@@ -140,11 +222,11 @@ def _possible_changes(
 
 
 def _possible_table_changes(
-    changes: Sequence[TableChange], index: SearchIndex, is_parsed: Mask
+    changes: Sequence[TableChange], index: SearchIndex, version: int, is_parsed: Mask
 ) -> dict[int, Sequence[TableChange]]:
     """The starts of a row group that ``is_parsed`` lack the layers that its parsers replaced."""
     group_count = len(is_parsed)
-    starts = StartSummaries(read_summaries(index, START_SUMMARIES) or [b""] * group_count)
+    starts = StartSummaries(read_summaries(index, START_SUMMARIES, version) or [b""] * group_count)
     # A new field of a text format also changes where the parser looks for it in some lines with
     # colour codes, although they do not have that format.
     has_escapes = np.array(list(map(index.has_escapes, range(group_count))), bool)

@@ -10,10 +10,11 @@ from typing import NamedTuple
 
 from msgspec import json, msgpack
 
+from millstream_server.logs.fields.corrections import has_corrections
 from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.columns.schema import FieldColumn
-from millstream_server.sealing.columns.summaries import SUMMARY_VERSION
+from millstream_server.sealing.columns.summaries import LAYOUT_VERSION
 from millstream_server.sealing.index.layout import Bitmap, Section
 from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
 from millstream_server.sealing.index.writer import encode_index
@@ -58,8 +59,17 @@ def footer_metadata(columns: Sequence[FieldColumn]) -> dict[bytes, bytes]:
 def field_columns(sealed: SealedFile) -> list[FieldColumn] | None:
     """Return a file's field columns, or None if another version of the parser derived them and the
     nanoseconds. The table of formats may differ even so."""
-    if sealed.manifest.parser.version != PARSER_VERSION:
-        return None
+    return stored_columns(sealed) if sealed.manifest.parser.version == PARSER_VERSION else None
+
+
+def has_known_parser(sealed: SealedFile) -> bool:
+    """True if searches can use a file's columns, nanoseconds and summaries."""
+    version = sealed.manifest.parser.version
+    return version == PARSER_VERSION or has_corrections(version)
+
+
+def stored_columns(sealed: SealedFile) -> list[FieldColumn]:
+    """Return a file's field columns, whichever parser derived them."""
     return json.decode(sealed.metadata[_COLUMNS_KEY], type=list[FieldColumn])
 
 
@@ -74,14 +84,17 @@ def index_file(
         START_SUMMARIES: [summary.starts for summary in summaries],
         LABEL_SUMMARIES: [summary.labels for summary in summaries],
     }
-    sections = {name: Section(SUMMARY_VERSION, msgpack.encode(parts[name])) for name in parts}
+    version = _summary_version(PARSER_VERSION)
+    sections = {name: Section(version, msgpack.encode(parts[name])) for name in parts}
     return encode_index(sealed.id, bitmaps, sections)
 
 
-def read_summaries(index: SearchIndex, kind: str) -> list[bytes] | None:
-    """Return one kind of summary for each row group, or None if they are outdated. Raises
+def read_summaries(
+    index: SearchIndex, kind: str, parser_version: int = PARSER_VERSION
+) -> list[bytes] | None:
+    """Return one kind of summary for each row group, or None if they have another version. Raises
     UnusableIndexError."""
-    section = index.section(kind, SUMMARY_VERSION)
+    section = index.section(kind, _summary_version(parser_version))
     return None if section is None else msgpack.decode(section, type=list[bytes])
 
 
@@ -90,19 +103,24 @@ def read_index(
 ) -> tuple[IndexParts, int]:
     """Return the usable parts of a search index, and its size. These parts are always verified,
     and ``verify_all`` includes the rest of the file."""
+    version = sealed.manifest.parser.version
     try:
         with closing(files.open(path, read_only=True)) as file:
             index = SearchIndex(file, sealed.id)
             if verify_all:
                 index.verify()
-            values = read_summaries(index, VALUE_SUMMARIES)
-            counts = read_summaries(index, COUNT_SUMMARIES)
+            values = read_summaries(index, VALUE_SUMMARIES, version)
+            counts = read_summaries(index, COUNT_SUMMARIES, version)
             summaries = None
             if values is not None and counts is not None:
-                streams = read_summaries(index, STREAM_SUMMARIES) or [b""] * len(values)
-                starts = read_summaries(index, START_SUMMARIES) or [b""] * len(values)
-                labels = read_summaries(index, LABEL_SUMMARIES) or [b""] * len(values)
+                streams = read_summaries(index, STREAM_SUMMARIES, version) or [b""] * len(values)
+                starts = read_summaries(index, START_SUMMARIES, version) or [b""] * len(values)
+                labels = read_summaries(index, LABEL_SUMMARIES, version) or [b""] * len(values)
                 summaries = [*map(Summaries, values, counts, streams, starts, labels)]
             return IndexParts(index.bitmaps(), summaries), file.size()
     except (OSError, UnusableIndexError):
         return IndexParts(), 0
+
+
+def _summary_version(parser_version: int) -> int:
+    return parser_version << 8 | LAYOUT_VERSION

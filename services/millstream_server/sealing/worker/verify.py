@@ -10,7 +10,7 @@ from millstream_server.logs.columns.buffers import numbers_of
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.format.jobs import Verified, VerifyJob
 from millstream_server.sealing.format.placeholders import is_placeholder
-from millstream_server.sealing.parquet.derived import field_columns, read_index
+from millstream_server.sealing.parquet.derived import has_known_parser, read_index
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.to_batches import missing_rows
@@ -28,7 +28,7 @@ def verify(job: VerifyJob, files: Files) -> Verified:
             sealed.verify_start()
             index, read_bytes = read_index(files, job.paths.index, sealed, verify_all=True)
             read_bytes += _verify_outline(files, job.paths.outline, sealed)
-            needs_refresh = None in index or field_columns(sealed) is None
+            needs_refresh = None in index or not has_known_parser(sealed)
         for group in range(job.first_group, len(sealed.groups)):
             if (
                 job.bytes_max is not None

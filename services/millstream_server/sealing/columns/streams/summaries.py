@@ -140,6 +140,15 @@ class StreamSummaries:
         }
         return others
 
+    def without_derived(self, groups: Collection[int]) -> "StreamSummaries":
+        """Return summaries that have only the origins of some row groups."""
+        others = copy(self)
+        others._groups = {
+            number: group._replace(values=[], entries=b"") if number in groups else group
+            for number, group in self._groups.items()
+        }
+        return others
+
     def of(self, groups: Sequence[int]) -> tuple[list[StreamCount], list[int]]:
         """Return the streams of some row groups, and the row groups whose streams are unknown."""
         parts = []

@@ -155,7 +155,7 @@ class SealedBlock(RecordBlock):
 
     def stored_nanos(self) -> Integers | None:
         columns = self._columns
-        if columns.nanos is None and self._segment.has_current_parser:
+        if columns.nanos is None and self._segment.has_known_parser:
             # Rows that a filter has found in the values are about to become hits.
             others = _HIT_COLUMNS if schema.VALUE in columns.arrays else ()
             stored = numbers_of(self._array(schema.NANOS, *others))

@@ -3,8 +3,9 @@
 The search index and the field columns only save work. If they cannot be used, they rule out
 nothing, and the segment needs a refresh.
 
-The file may have been written with another table of formats, or other parsers. Its outdated rows
-then appear to have irregular cells, and the row groups that may have such rows have no summaries.
+The file may have been written with another table of formats, other parsers or an earlier version of
+the parser. Its outdated cells then appear to be irregular, and the row groups that may have such
+cells have no summaries of their fields.
 """
 
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -17,7 +18,7 @@ import numpy as np
 import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import Numbers, numbers_of
-from millstream_server.logs.columns.cells import IRREGULAR
+from millstream_server.logs.columns.cells import IRREGULAR, Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.fields.bulk.nanos import line_nanos, with_pushed_nanos
@@ -29,18 +30,24 @@ from millstream_server.logs.fields.bulk.origins import (
 )
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.corrections import has_corrections
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.fields.streams import JSON_PREFIX
 from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names
 from millstream_server.sealing.columns.json_labels import RowLabels
 from millstream_server.sealing.columns.schema import FieldColumn
+from millstream_server.sealing.columns.streams.counts import DERIVED_FIELDS
 from millstream_server.sealing.columns.streams.summaries import LabelledGroups, StreamSummaries
 from millstream_server.sealing.columns.summaries import CountSummaries, ValueSummaries
 from millstream_server.sealing.format.cached import NotCachedError
 from millstream_server.sealing.format.manifest import CorruptFileError, RangeReader
 from millstream_server.sealing.format_changes.parser_changes import file_changes
-from millstream_server.sealing.format_changes.suspects import EXAMINED_COLUMNS, SuspectGroups
+from millstream_server.sealing.format_changes.suspects import (
+    EXAMINED_COLUMNS,
+    SuspectColumns,
+    SuspectGroups,
+)
 from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
 from millstream_server.sealing.parquet.derived import (
@@ -48,8 +55,9 @@ from millstream_server.sealing.parquet.derived import (
     LABEL_SUMMARIES,
     STREAM_SUMMARIES,
     VALUE_SUMMARIES,
-    field_columns,
+    has_known_parser,
     read_summaries,
+    stored_columns,
 )
 from millstream_server.sealing.parquet.reader import LruCache, SealedFile
 from millstream_server.sealing.rows import schema
@@ -109,10 +117,10 @@ class SearchedSegment:
         self.file_id = file.id
         self.groups = file.groups
         self.groups_in = file.groups_in
-        self.has_current_parser = file.manifest.parser.version == PARSER_VERSION
-        self._changes = (
-            file_changes(file.manifest.parser, parsers) if self.has_current_parser else None
-        )
+        parser = file.manifest.parser
+        #: False if the columns, the nanoseconds and the summaries cannot be used.
+        self.has_known_parser = has_known_parser(file)
+        self._changes = file_changes(parser, parsers) if self.has_known_parser else None
         self.read_ahead = ReadAhead()
         #: Why the search index could not be read, although it exists.
         self.index_error = ""
@@ -123,7 +131,7 @@ class SearchedSegment:
             except UnusableIndexError as error:
                 self.index_error = str(error)
         self.needs_refresh = (
-            self._index is None or self._index.is_outdated or not self.has_current_parser
+            self._index is None or self._index.is_outdated or parser.version != PARSER_VERSION
         )
 
     def read(self, groups: Sequence[int], names: Collection[str]) -> Rows:
@@ -173,8 +181,10 @@ class SearchedSegment:
         if not columns:
             return FieldTable(sum(self.groups[group].row_count for group in groups), {})
         table = self._stored_table(groups, columns, as_numbers)
-        outdated = self._outdated_rows(groups)
-        return _with_irregular(table, outdated) if len(outdated) else table
+        if self._changes:
+            for column, rows in zip(columns, self._outdated_rows(groups, columns), strict=True):
+                table = _with_irregular(table, column.field, rows)
+        return table
 
     def columns_for(self, names: Collection[str]) -> list[FieldColumn]:
         """Return the columns that the file has for some fields."""
@@ -189,7 +199,7 @@ class SearchedSegment:
             is_possible = term.decide(
                 LabelledGroups(values, self.stream_summaries)
             ).possible.tolist()
-            suspects = self._suspect_numbers
+            suspects = self._suspects_for({each.field.name for each in term.conditions()})
             groups = [group for group in groups if is_possible[group] or group in suspects]
         try:
             return _lookup(wanted).candidates(self._index, groups)
@@ -209,9 +219,10 @@ class SearchedSegment:
         if counts is None:
             return None
         counts = copy(counts)
-        if suspects := self._suspect_numbers:
-            suspected = np.flatnonzero(np.isin(counts.row_groups, list(suspects)))
-            counts.table = _with_irregular(counts.table, suspected)
+        for field in counts.table.columns:
+            if suspects := self._suspects_for([field]):
+                is_suspected = np.isin(counts.row_groups, list(suspects))
+                counts.table = _with_irregular(counts.table, field, is_suspected)
         labels = label_fields(names)
         if not labels:
             return counts
@@ -228,8 +239,9 @@ class SearchedSegment:
     def stream_summaries(self) -> StreamSummaries | None:
         """Return the stored streams of the row groups, if they are usable."""
         streams = self._summary(STREAM_SUMMARIES, StreamSummaries) if self._knows_pushes else None
-        if streams and (suspects := self._suspect_numbers):
-            return streams.without(suspects)
+        if streams and self._changes:
+            streams = streams.without(self._suspects.groups.numbers)
+            return streams.without_derived(self._suspects_for(line_fields(DERIVED_FIELDS)))
         return streams
 
     def origins(self, groups: Sequence[int]) -> RowOrigins:
@@ -241,13 +253,14 @@ class SearchedSegment:
         return RowOrigins.of(self.headers(groups))
 
     def record_nanos(self, groups: Sequence[int], nanos: Numbers) -> Numbers:
-        """Return ``record_nanos`` for each row, given the stored column. The file must have the
-        current parser."""
+        """Return ``record_nanos`` for each row, given the stored column. The file must have a
+        known parser."""
         if not self._knows_pushes:
             nanos = with_pushed_nanos(nanos, self.headers(groups))
-        if self._changes is None or not self._changes.table:  # Users' parsers do not affect them.
-            return nanos
-        outdated = self._outdated_rows(groups)
+        is_corrected = has_corrections(self._file.manifest.parser.version)
+        if self._changes is None or not (self._changes.table or is_corrected):
+            return nanos  # Users' parsers do not affect them.
+        outdated = np.flatnonzero(self._outdated_rows(groups, [None])[0])
         if not len(outdated):
             return nanos
         values = self.read(groups, [schema.VALUE])[schema.VALUE]
@@ -284,34 +297,35 @@ class SearchedSegment:
             table: FieldTable = self._small_columns.get(key, load)
         return table
 
-    @property
-    def _suspect_numbers(self) -> Collection[int]:
-        return self._suspects.numbers if self._changes else ()
+    def _suspects_for(self, names: Collection[str]) -> Collection[int]:
+        return self._suspects.numbers(self.columns_for(names)) if self._changes else ()
 
     @cached_property
-    def _suspects(self) -> SuspectGroups:
+    def _suspects(self) -> SuspectColumns:
         """The worker keeps them with the summaries, so it examines each row group only once."""
 
-        def load() -> tuple[SuspectGroups, int]:
+        def load() -> tuple[SuspectColumns, int]:
             assert self._changes is not None
-            suspects = SuspectGroups(self._changes, self._file, self._index)
-            row_count = sum(self.groups[group].row_count for group in suspects.numbers)
+            groups = SuspectGroups(self._changes, self._file, self._index)
+            suspects = SuspectColumns(groups, self._file, self.parsers)
+            row_count = sum(self.groups[group].row_count for group in suspects.numbers([None]))
             return suspects, row_count // 8 + _ENTRY_BYTES
 
-        suspects: SuspectGroups = self._summaries.get((self._file.id, self.parsers), load)
+        suspects: SuspectColumns = self._summaries.get((self._file.id, self.parsers), load)
         return suspects
 
-    def _outdated_rows(self, groups: Sequence[int]) -> Numbers:
-        """Return the rows whose stored cells and nanoseconds may be wrong."""
-        suspects = self._suspect_numbers
-        if not any(group in suspects for group in groups):
-            return np.zeros(0, np.intp)
-        self.needs_refresh |= len(suspects) >= _REFRESHED_SHARE_MIN * len(self.groups)
-        unexamined = self._suspects.unexamined(groups)
+    def _outdated_rows(
+        self, groups: Sequence[int], columns: Sequence[FieldColumn | None]
+    ) -> list[Mask]:
+        """Return the rows that may be wrong in each column. None stands for the nanoseconds."""
+        suspects = self._suspects.groups.numbers
+        if any(group in suspects for group in groups):
+            self.needs_refresh |= len(suspects) >= _REFRESHED_SHARE_MIN * len(self.groups)
+        unexamined = self._suspects.unexamined(groups, columns)
         with self._reading(unexamined, EXAMINED_COLUMNS):
             self._file.require(unexamined, EXAMINED_COLUMNS)
-            masks = [self._suspects.outdated_in(self._file, group) for group in groups]
-        return np.flatnonzero(np.concatenate(masks))
+            masks = [self._suspects.outdated_in(self._file, group, columns) for group in groups]
+        return [np.concatenate(parts) for parts in zip(*masks, strict=True)]
 
     @property
     def _knows_pushes(self) -> bool:
@@ -333,13 +347,14 @@ class SearchedSegment:
     @cached_property
     def _columns(self) -> list[FieldColumn]:
         try:
-            return field_columns(self._file) or []
+            return stored_columns(self._file) if self.has_known_parser else []
         except CorruptFileError as error:
             raise UnreadableError(str(error)) from error
 
     def _summary(self, kind: str, decode: Callable[[list[bytes]], T]) -> T | None:
         def load() -> tuple[T, int]:
-            sections = None if self._index is None else read_summaries(self._index, kind)
+            version = self._file.manifest.parser.version
+            sections = None if self._index is None else read_summaries(self._index, kind, version)
             if sections is None:
                 raise _NoSummariesError
             decoded = decode(sections)
@@ -347,7 +362,7 @@ class SearchedSegment:
                 return decoded, decoded.size_bytes
             return decoded, _SUMMARY_GROWTH * sum(map(len, sections)) + _ENTRY_BYTES
 
-        if not self.has_current_parser:
+        if not self.has_known_parser:
             return None
         try:
             summaries: T = self._summaries.get((self._file.id, kind), load)
@@ -361,21 +376,19 @@ class SearchedSegment:
         return summaries
 
 
-def _with_irregular(table: FieldTable, rows: Numbers) -> FieldTable:
-    """Make all cells of some rows irregular."""
-    is_irregular = np.zeros(table.row_count, bool)
-    is_irregular[rows] = True
-    columns = {}
-    for field, cells in table.columns.items():
-        distinct = list(cells.distinct)
-        if IRREGULAR not in distinct:
-            distinct.append(IRREGULAR)
-        codes = np.where(is_irregular, distinct.index(IRREGULAR), cells.codes.astype(np.int32))
-        columns[field] = Cells(codes, distinct)
-    numbers = {
-        field: np.where(is_irregular, np.nan, column) for field, column in table.numbers.items()
-    }
-    return FieldTable(table.row_count, columns, numbers)
+def _with_irregular(table: FieldTable, field: str, rows: Mask) -> FieldTable:
+    """Make some cells of a field irregular."""
+    if not rows.any():
+        return table
+    cells = table.columns[field]
+    distinct = list(cells.distinct)
+    if IRREGULAR not in distinct:
+        distinct.append(IRREGULAR)
+    codes = np.where(rows, distinct.index(IRREGULAR), cells.codes.astype(np.int32))
+    numbers = dict(table.numbers)
+    if field in numbers:
+        numbers[field] = np.where(rows, np.nan, numbers[field])
+    return FieldTable(table.row_count, {**table.columns, field: Cells(codes, distinct)}, numbers)
 
 
 # A scan for alerts has the filters of all rules.

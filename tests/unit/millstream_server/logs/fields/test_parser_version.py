@@ -48,4 +48,4 @@ def test_the_results_for_one_table_change_only_with_the_version_of_the_parser():
             fine_time.nanos_of(value and value.replace(b".123", b".1234"), 1769860800123)
         )
     digest = sha256(ascii(results).encode()).hexdigest()[:16]
-    assert digest == DIGESTS[PARSER_VERSION], "increase PARSER_VERSION"
+    assert digest == DIGESTS.get(PARSER_VERSION), "increase PARSER_VERSION"

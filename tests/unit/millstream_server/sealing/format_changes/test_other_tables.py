@@ -1,43 +1,29 @@
 """Files that were sealed with another table of formats give current results, with little work."""
 
-from collections import Counter
 from functools import cache
-from pathlib import Path
 from random import Random
 
 import numpy as np
 import pyarrow.parquet as pq
 import pytest
 from msgspec import msgpack
-from msgspec.structs import astuple
 
-from millstream_server.logs.columns.cells import IRREGULAR
-from millstream_server.logs.fields import streams
-from millstream_server.logs.fields.bulk.layers.chains import LayerChains
-from millstream_server.logs.fields.cells import cell_of
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.sealing.format.jobs import SealedPaths, SealedSource, VerifyJob
+from millstream_server.sealing.format.jobs import VerifyJob
 from millstream_server.sealing.format_changes import suspects
 from millstream_server.sealing.format_changes.recording import current_recording, recorded_table
-from millstream_server.sealing.parquet.derived import field_columns
-from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.parquet.writer import SealedFileWriter
 from millstream_server.search.language.parser import parse_query
-from millstream_server.search.scan import selected_rows
-from millstream_server.search.scan.sealed.segment import SearchedSegment, SegmentCache
 from tests.fakes import sealed_files, sealed_search
 from tests.fakes.odd_lines import Records, odd_query
 from tests.fakes.other_tables import EDITS, edited_table, lines_for_edits, modules_with
 from tests.fakes.sealed_files import Batches, Disk, rows_in
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
+from tests.fakes.stored_segments import GOLDEN, TIME_MS, Work, check_segment, golden, opened
 from tests.suites import cases
 
 pytestmark = pytest.mark.slow
 
-GOLDEN = Path(__file__).parent.parent / "golden"
-TIME_MS = 1769860800123
 COUNTED = ("level", "level", "service", "host", "status", "n")
-LEVEL_LABEL = streams.label_field("detected_level")
 BY_LEVEL = {"fields": ["level"]}
 USUAL = b"2026-01-31 12:00:00,123 INFO no stock"
 BILLED = b"billing|error|7|2026-01-31T12:00:00.123456Z|no stock"
@@ -69,40 +55,6 @@ def random_case(seed):
     """Return some edits, and lines."""
     random = Random(seed)
     return random, random.sample(list(EDITS), (6, 1, 2)[seed % 3]), lines_for_edits(random, 100)
-
-
-def opened(disk, source, segment_class=SearchedSegment):
-    return segment_class(disk.open(source), disk.files.open(source.paths.index), SegmentCache())
-
-
-def golden(disk, name, line_count):
-    paths = SealedPaths("/golden.outline", "/golden.parquet", "/golden.search")
-    for path in astuple(paths):
-        disk.files.open(path, create=True).write(0, [(GOLDEN / name / path[1:]).read_bytes()])
-    return SealedSource(paths, 0, line_count)
-
-
-def check_segment(disk, source, lines):
-    """Compare the summaries, the columns and the nanoseconds with the line parser's results."""
-    segment = opened(disk, source)
-    parsed = list(map(lines.line, range(len(lines.values))))
-    fields = [column.field for column in field_columns(disk.open(source))]
-    for number, group in enumerate(segment.groups):
-        own = parsed[group.first_offset : group.next_offset]
-        labels = [streams.stream_labels(line) for line in own]
-        counts, unknown = segment.stream_summaries().of([number])
-        found = Counter()
-        for count in counts:
-            found[frozenset((count.labels | {"topic": ""}).items())] += count.lines
-        assert unknown or found == Counter(frozenset(each.items()) for each in labels)
-        table = segment.fields([number], [*fields, LEVEL_LABEL])
-        expected = {name: [cell_of(LineField(name).read(line)) for line in own] for name in fields}
-        expected[LEVEL_LABEL] = [each["detected_level"] for each in labels]
-        for name, cells in expected.items():
-            for stored, cell in zip(table.cells(name).at(np.arange(len(own))), cells, strict=True):
-                assert stored in (cell, IRREGULAR), name
-        nanos = [streams.record_nanos(line.value, line.headers, TIME_MS) for line in own]
-        assert segment.record_nanos([number], segment.numbers([number], "nanos")).tolist() == nanos
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -181,7 +133,7 @@ def test_files_that_record_no_table_keep_their_columns_after_a_change(name):
     disk = Disk()
     segment = opened(disk, golden(disk, name, 1200), later.SearchedSegment)
     for _ in range(2 * suspects._USES_BEFORE_EXAMINATION):
-        cells = segment.fields(range(len(segment.groups)), ["status"]).cells("status")
+        cells = segment.fields(range(len(segment.groups)), ["status", "level"]).cells("status")
     assert cells.at(np.arange(1200)) == ["200", "201", "202"] * 400
     assert not segment.count_summaries().table.cells("level").irregular().any()
 
@@ -191,27 +143,6 @@ def test_release_0_4_ignores_the_columns_that_another_table_has_derived():
     source = with_table(["add a format"], lambda: disk.seal(Batches().add([BILLED])))
     assert msgpack.decode(msgpack.encode(disk.open(source).manifest))["parser_version"] == 0
     assert not disk.run(VerifyJob(source.paths)).needs_refresh
-
-
-class Work:
-    """Counts the row groups whose values are read, and the lines whose layers are parsed."""
-
-    def __init__(self, monkeypatch):
-        self.read_groups = set()
-        self.parsed_lines = []
-        read_groups, parse = SealedFile.read_groups, LayerChains.__init__
-
-        def reading(file, groups, names):
-            self.read_groups.update(groups if "value" in names else ())
-            return read_groups(file, groups, names)
-
-        def parsing(chains, lines):
-            self.parsed_lines += lines.values.to_pylist()
-            parse(chains, lines)
-
-        monkeypatch.setattr(SealedFile, "read_groups", reading)
-        monkeypatch.setattr(LayerChains, "__init__", parsing)
-        monkeypatch.setattr(selected_rows, "HANDFUL", 0)
 
 
 def with_billed_lines(group_count, billed_groups, billed=BILLED):

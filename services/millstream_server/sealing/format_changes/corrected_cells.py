@@ -1,0 +1,65 @@
+"""Finds the stored cells of an earlier parser version that the current one does not confirm.
+
+The ``corrections`` of a field select a few candidates by their bytes and their stored cells. Only
+these lines are parsed, and a cell is outdated only if the result differs. No I/O.
+"""
+
+from collections.abc import Callable, Sequence
+from functools import cache, partial
+
+import numpy as np
+
+from millstream_server.logs.columns.buffers import Strings, headers_of, string_array, taken
+from millstream_server.logs.columns.cells import CellReadings, Mask
+from millstream_server.logs.columns.table import Cells, FieldTable
+from millstream_server.logs.columns.texts import matching
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.corrections import Correction, any_spelling, corrections_of
+
+
+def corrected_cells(stored: FieldTable, lines: RawLines, is_changed: Mask) -> dict[str, Mask]:
+    """Return the outdated rows of each column. ``is_changed`` has further candidates. Irregular
+    cells are outdated too, because the summaries may have values for them."""
+    is_candidate = is_changed.copy()
+    for name, cells in stored.columns.items():
+        is_candidate |= _candidates(corrections_of(name, lines.parsers), cells, lines)
+    outdated = {name: cells.irregular() for name, cells in stored.columns.items()}
+    rows = np.flatnonzero(is_candidate)
+    if len(rows) and outdated:
+        current = ParsedLines(lines.take(rows)).table(list(outdated))
+        for name, cells in stored.columns.items():
+            both = zip(cells.at(rows), current.cells(name).at(np.arange(len(rows))), strict=True)
+            outdated[name][rows] |= [old != new for old, new in both]
+    return outdated
+
+
+def corrected_times(lines: RawLines) -> Mask:
+    """Return the rows whose nanoseconds may be outdated."""
+    return matching(lines.values, any_spelling(corrections_of("time")))
+
+
+def _candidates(corrections: Sequence[Correction], cells: Cells, lines: RawLines) -> Mask:
+    """One pass over the lines serves all corrections that accept any of the cells."""
+    accepted_by = cache(lambda accepts: cells.test(partial(_has_texts, accepts)).certain)
+    possible = [each for each in corrections if accepted_by(each.accepts).any()]
+    is_spelled = matching(lines.values, any_spelling(c for c in possible if not c.is_for_headers))
+    is_candidate = np.zeros(len(lines), bool)
+    for correction in possible:
+        pattern = any_spelling([correction])
+        is_open = accepted_by(correction.accepts) & ~is_candidate
+        if correction.is_for_headers:
+            is_candidate |= is_open & _with_header_names(lines, pattern)
+        elif len(rows := np.flatnonzero(is_open & is_spelled)):
+            is_candidate[rows] = matching(taken(lines.values, rows), pattern)
+    return is_candidate
+
+
+def _has_texts(accepts: Callable[[Sequence[str]], bool], cell: CellReadings) -> bool:
+    return accepts(cell.texts)
+
+
+def _with_header_names(lines: RawLines, pattern: str) -> Mask:
+    bounds, names, _ = headers_of(lines.headers.distinct.array)
+    joined = string_array(Strings(names.bounds[bounds], names.data, None))
+    return matching(joined, pattern).take(lines.headers.codes)
