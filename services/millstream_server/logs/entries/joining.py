@@ -98,7 +98,7 @@ _LOGURU_FRAME = '> File "'
 _ZAP = re.compile(r"\S++\t(?:WARN|ERROR|D?PANIC|FATAL)\t")
 _ZAP_FUNCTION = re.compile(r"[\w/-]++\.[\w./%()*\[\]-]++$")
 # java.util.logging writes the level and the message on a second line.
-_JAVA_HEADER = re.compile(r"\w{3} \d\d, \d{4} \d\d?:\d\d:\d\d [AP]M \S++(?: \S++)?$")
+_JAVA_HEADER = re.compile(r"\w{3} \d\d, \d{4} \d\d?:\d\d:\d\d\s[AP]M \S++(?: \S++)?$")
 _JAVA_LEVEL = re.compile(r"(?:SEVERE|WARNING|INFO|CONFIG|FINE|FINER|FINEST): ")
 # Node.js begins a crash with a location, a line of code and a caret.
 _NODE_LOCATION = re.compile(r"(?:node:[\w/]++|(?:file:)?/\S*\.[cm]?[jt]s):\d++$")

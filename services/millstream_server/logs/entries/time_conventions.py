@@ -12,9 +12,11 @@ from collections.abc import Sequence
 from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
 from functools import partial
 from itertools import chain
+from operator import methodcaller
 
 from millstream_server.logs.entries.unformatted_times import unformatted_time_ns
 from millstream_server.logs.fields.line_time import line_time_ns
+from millstream_server.logs.formats.text import NO_BREAK_SPACES, with_plain_spaces
 from millstream_server.logs.formats.times import DATE_LAYOUTS, SECOND_NS, TIME, full_year
 
 # Each starts with a literal, which makes a search fast.
@@ -59,6 +61,7 @@ class TimeConventions:
     def learn(self, text: str, now_ms: int) -> None:
         """Examine some lines, which were written at ``now_ms`` at the latest."""
         now_ns = now_ms * 1_000_000
+        text = with_plain_spaces(text)
         if _has_ambiguous_date(text):
             self._learn_layouts(list(filter(_has_ambiguous_date, text.split("\n"))), now_ns)
         for name, pattern in _ABBREVIATIONS.items() if _ABBREVIATION_SIGN.search(text) else ():
@@ -66,7 +69,9 @@ class TimeConventions:
                 self._learn_offset(name, list(filter(pattern.search, text.split("\n"))), now_ns)
 
     def with_offsets(self, texts: Sequence[str]) -> Sequence[str]:
-        """Replace the ambiguous abbreviations by their offsets."""
+        """Replace the ambiguous abbreviations by their offsets, and no-break spaces by spaces."""
+        for space in () if all(map(str.isascii, texts)) else NO_BREAK_SPACES:
+            texts = list(map(methodcaller("replace", space, " "), texts))
         for name, offset in self._offsets.items():
             if offset:
                 texts = list(map(partial(_ABBREVIATIONS[name].sub, f" {offset}"), texts))

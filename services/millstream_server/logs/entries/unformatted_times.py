@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator
 from datetime import tzinfo
 
-from millstream_server.logs.fields.json_object import parse_object
+from millstream_server.logs.fields.json_object import parse_object, repaired_object
 from millstream_server.logs.fields.line_time import MAY_HAVE_TIME
 from millstream_server.logs.formats.text import visible_text
 from millstream_server.logs.formats.times import SECOND_NS, TIME, parse_time_ns
@@ -76,7 +76,7 @@ def unformatted_time_ns(
 
 def _in_json(text: str) -> Iterator[str]:
     try:
-        fields = parse_object(text) or {}
+        fields = parse_object(text) or repaired_object(text) or {}
     except RecursionError:
         return
     instant = fields.get("instant")  # Log4j's JsonLayout

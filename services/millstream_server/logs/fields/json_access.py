@@ -13,7 +13,7 @@ from millstream_server.logs.formats.table import ACCESS_FORMATS, ALIASES
 
 _TIME_KEYS = frozenset(("time", *ALIASES["time"]))
 _STATUSES = frozenset((*range(100, 600), *map(str, range(100, 600))))
-_REQUEST = re.compile(r"(?:(?P<method>[A-Z]++) (?:https?://[^\s/]++)?)?(?P<path>/[^\s?]*+)").match
+_REQUEST = re.compile(r"(?:(?P<method>[A-Z]++)\s(?:https?://[^\s/]++)?)?(?P<path>/[^\s?]*+)").match
 
 
 def access_formats(keys: Set[str]) -> list[AccessFormat]:

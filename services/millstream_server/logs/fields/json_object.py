@@ -8,7 +8,9 @@ from typing import Any
 import msgspec
 
 from millstream._search.deep_json import decode_json
-from millstream_server.logs.formats.text import without_colours
+from millstream_server.logs.fields.keys import BYTES_KEY
+from millstream_server.logs.formats.table.shared import QUOTED
+from millstream_server.logs.formats.text import NO_BREAK_SPACES, without_colours
 
 
 class JsonNumber(str):
@@ -43,6 +45,9 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 #: The escapes that need the exact decoder.
 COLON_OR_ESCAPE = re.compile(r"\\u00(?:3[aA]|1[bB])")
+_FLAW = re.compile(rf",(?=\s*+(?:[}}\]]|\Z))|[{''.join(NO_BREAK_SPACES)}]")
+_STRING_OR_FLAW = re.compile(rf'("{QUOTED}"?)|{_FLAW.pattern}', re.DOTALL)
+_BYTES_ARRAY = re.compile(rf'{BYTES_KEY}"[\s:]++\[')
 _FAST = msgspec.json.Decoder(float_hook=JsonNumber).decode
 #: Encodes decoded JSON well enough to count its colons.
 encode_colons = msgspec.json.Encoder(enc_hook=lambda number: 0).encode
@@ -77,6 +82,15 @@ def parse_object(text: str) -> dict[str, Any] | None:
         if has_escapes:
             _remove_colours(fields)
     return fields
+
+
+def repaired_object(text: str) -> dict[str, Any] | None:
+    """Like ``parse_object``, for a text that would be an object without its trailing commas and
+    the no-break spaces between its tokens. A format string with a typo writes such lines."""
+    # A search could not find the words in a malformed array of bytes.
+    if text.lstrip(" \t")[:1] != "{" or not _FLAW.search(text) or _BYTES_ARRAY.search(text):
+        return None
+    return parse_object(_STRING_OR_FLAW.sub(r"\1 ", text))
 
 
 def _remove_colours(fields: dict[str, Any]) -> None:

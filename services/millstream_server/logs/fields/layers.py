@@ -9,10 +9,11 @@ from functools import cache, lru_cache
 from typing import Any, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from millstream_server.logs.fields.json_access import access_formats, implied_fields
-from millstream_server.logs.fields.json_object import gathered, parse_object
-from millstream_server.logs.fields.pairs import parse_logfmt, parse_pairs
+from millstream_server.logs.fields.json_object import gathered, parse_object, repaired_object
+from millstream_server.logs.fields.pairs import parse_logfmt, parse_pairs, parse_structured_data
 from millstream_server.logs.fields.priorities import (
     BRACKETED_STARTS,
     FIRST_WORD_FORMAT,
@@ -35,7 +36,7 @@ from millstream_server.logs.formats.table import (
     TEXT_FORMAT_START,
     TEXT_FORMATS,
 )
-from millstream_server.logs.formats.text import visible_text
+from millstream_server.logs.formats.text import visible_text, with_plain_spaces
 
 #: Text within more layers than this is searched for words and pairs only.
 LAYERS_MAX = 8
@@ -62,12 +63,15 @@ PARSED_GROUPS = ("_pairs", "_json")
 TIMED_TEXT = "[{}] {}"
 _FORMAT_START = re.compile(TEXT_FORMAT_START, re.ASCII).match
 # This also finds logfmt, JSON, and the invisible characters that could hide a format.
-_FORMAT_PART = re.compile(rf"{TEXT_FORMAT_PART}|=|\{{|#033|\x1b|\ufeff", re.ASCII).search
+_FORMAT_PART = re.compile(
+    rf"{TEXT_FORMAT_PART}|=|\{{|#033|\x1b|\ufeff|\xa0|\u202f", re.ASCII
+).search
 # Codes are cached, and none in JSON is this long.
 _CODE_CHARS_MAX = 16
 _CODES = {
     row.name: row.codes for row in (*JSON_FORMATS, *ACCESS_FORMATS, *TEXT_FORMATS) if row.codes
 }
+_TEXT_ORDER = {row.name: index for index, row in enumerate(TEXT_FORMATS)}
 _LEVEL_KEYS = frozenset(("level", *ALIASES["level"]))
 
 
@@ -86,6 +90,8 @@ class Layer(msgspec.Struct):
     lifted_keys: tuple[str, ...] = ()
     #: For an access line in JSON, the fields that are not among its members.
     implied: dict[str, Any] | None = None
+    #: The text has the format only if trailing commas or no-break spaces are tolerated.
+    is_repaired: bool = False
 
     @property
     def all_fields(self) -> dict[str, Any]:
@@ -258,12 +264,20 @@ def _from_bytes(numbers: list[Any]) -> str | list[Any]:
         return numbers
 
 
+def json_layer(text: str) -> Layer | None:
+    """Return the layer of a JSON object. Raises RecursionError if it is nested too deeply."""
+    if (fields := parse_object(text)) is not None:
+        return object_layer(fields)
+    if (fields := repaired_object(text)) is not None:
+        return replace(object_layer(fields), is_repaired=True)
+    return None
+
+
 def _json_layer(text: str) -> Layer | None:
     try:
-        fields = parse_object(text)
+        return json_layer(text)
     except RecursionError:
         return None
-    return None if fields is None else object_layer(fields)
 
 
 def logfmt_layer(text: str) -> Layer | None:
@@ -276,9 +290,27 @@ def logfmt_layer(text: str) -> Layer | None:
 
 
 def text_layer(text: str, *, only_wrappers: bool) -> Layer | None:
-    """Return the layer for the first text format that matches."""
+    """Return the layer for the first text format that matches. No-break spaces count as spaces if
+    that gives the text a level, an earlier format of the table, or more of its time."""
+    layer = matched_layer(text, text, only_wrappers=only_wrappers)
+    spaced = with_plain_spaces(text)
+    if spaced != text:
+        repaired = matched_layer(text, spaced, only_wrappers=only_wrappers)
+        if repaired and (layer is None or _completeness(repaired) > _completeness(layer)):
+            return replace(repaired, is_repaired=True)
+    return layer
+
+
+def _completeness(layer: Layer) -> tuple[bool, int, int]:
+    has_level = layer.rank is not None or "level" in layer.fields
+    return has_level, -_TEXT_ORDER[layer.format.name], len(str(layer.fields.get("time", "")))
+
+
+def matched_layer(text: str, spaced: str, *, only_wrappers: bool = False) -> Layer | None:
+    """Divide a text as the first format divides ``spaced``, which differs at most in its spaces."""
     for pattern, row, groups in compiled_formats(only_wrappers=only_wrappers):
-        if found := pattern.match(text):
+        if match := pattern.match(spaced):
+            found = match if spaced is text else _groups_in(text, match)
             fields = {
                 name: value
                 for group, name in groups
@@ -287,16 +319,20 @@ def text_layer(text: str, *, only_wrappers: bool) -> Layer | None:
             if row.decoded and (value := row.decoded.values.get(found[row.decoded.group])):
                 fields[row.decoded.name] = value
             if "_pairs" in pattern.groupindex and found["_pairs"]:
-                fields = parse_pairs(found["_pairs"])[0] | fields
-            inner = fields.pop(MESSAGE, None) or text[found.end() :]
+                fields = parse_structured_data(found["_pairs"]) | fields
+            inner = fields.pop(MESSAGE, None) or text[match.end() :]
             if "_json" in pattern.groupindex and found["_json"]:
                 members = _json_layer(found["_json"])
-                if members is None:
+                if members is None or members.is_repaired:
                     continue
                 fields = gathered([*fields.items(), *members.fields.items()])
-            rank = rank_of_code(row.name, found[row.codes.group]) if row.codes else None
+            rank = rank_of_code(row.name, match[row.codes.group]) if row.codes else None
             return Layer(row, fields, inner, None, rank)
     return None
+
+
+def _groups_in(text: str, match: re.Match[str]) -> dict[str, str]:
+    return {group: text[slice(*match.span(group))] for group in match.re.groupindex}
 
 
 @cache  # Compiling on first use keeps the start of a node and of a command fast.

@@ -9,7 +9,7 @@ import msgspec
 from millstream_server.logs.fields.json_object import RepeatedValues
 from millstream_server.logs.fields.layers import layers_from, recognize
 from millstream_server.logs.formats.table import ALIASES
-from millstream_server.logs.formats.text import visible_text
+from millstream_server.logs.formats.text import visible_text, with_plain_spaces
 from millstream_server.logs.formats.times import (
     TIME,
     matched_time_ns,
@@ -49,6 +49,7 @@ def line_time_ns(
     The outermost time applies. A time that a message merely mentions does not.
     The other arguments are those of ``parse_time_ns``.
     """
+    text = with_plain_spaces(text)
     if text[:1] == "{":
         try:
             for value in msgspec.structs.astuple(decode_json_times(text)):

@@ -9,14 +9,17 @@ from millstream_server.logs.fields.json_object import gathered, parse_object
 from millstream_server.logs.formats.table.shared import QUOTED
 from millstream_server.logs.formats.text import without_colours
 
-# The second kind of quoted value ends in a backslash, as a Windows path may.
+# The second kind of quoted value ends in a backslash, as a Windows path may. In `"/?q=" "curl"`,
+# the quote after the parameter closes its URL.
 _PAIR = re.compile(
     r"([?&])?(?<![\w.-])([\w.-]++)="
-    rf"""(?:"({QUOTED})"|"([^"]*+)"|'([^'\n]*+)'(?!\w)|(\S*+))""",
+    rf"""(?:(?(1)(?!"[\s,]))(?:"({QUOTED})"|"([^"]*+)")|'([^'\n]*+)'(?!\w)|(\S*+))""",
     re.DOTALL,
 )
 _LOGFMT_PAIR = re.compile(rf'([\w.-]++)=(?:"({QUOTED})"|(\S*+))', re.DOTALL)
 WHOLE_LOGFMT = re.compile(rf'(?:[\w.-]++=(?:"{QUOTED}"|[^\s"]*+)(?: ++|\Z))++', re.DOTALL)
+_PARAMETER = re.compile(rf'(?<![\w.-])([\w.-]++)="({QUOTED})"', re.DOTALL)
+_PARAMETER_ESCAPE = re.compile(r'\\(["\\\]])')
 _ESCAPES = re.compile(r'(?:\\(?:["\\nrt]|u[0-9a-fA-F]{4}))++')
 _WELL_ESCAPED = re.compile(r'(?:[^\\]++|\\["\\nrtuUx])*+')
 #: A regular expression for a character that may separate two pairs instead of a space.
@@ -33,6 +36,12 @@ def parse_logfmt(text: str) -> dict[str, Any] | None:
         return None
     pairs = _LOGFMT_PAIR.findall(text)
     return gathered([(name, bare or unescaped(quoted)) for name, quoted, bare in pairs])
+
+
+def parse_structured_data(text: str) -> dict[str, Any]:
+    """Return the parameters of a syslog message, as in RFC 5424, section 6.3.3."""
+    found = _PARAMETER.findall(text)
+    return gathered((name, _PARAMETER_ESCAPE.sub(r"\1", value)) for name, value in found)
 
 
 class PairReadings(NamedTuple):

@@ -3,14 +3,13 @@
 from collections.abc import Iterator, Sequence
 from typing import Any, Protocol
 
-from millstream_server.logs.fields.json_object import parse_object
 from millstream_server.logs.fields.layers import (
     BYTES_KEY,
     JSON,
     Layer,
     is_object,
+    json_layer,
     layers_from,
-    object_layer,
     recognize,
 )
 from millstream_server.logs.fields.members import NESTED, Fields, as_text
@@ -85,14 +84,13 @@ class ParsedLine:
         self._shape: LineShape | None = None
         self._pair_text: str | None = None
         self._pairs: PairReadings | None = None
+        #: The outermost layer, if the value is a JSON object.
+        self.json: Layer | None = None
         try:
-            fields = parse_object(self.text)
+            self.json = json_layer(self.text)
         except RecursionError:
-            fields = None
             self.is_too_deep = True
             self._layers = []
-        #: The outermost layer, if the value is a JSON object.
-        self.json = None if fields is None else object_layer(fields)
         self._outermost = self.json
 
     @property
@@ -202,7 +200,7 @@ class ParsedLine:
                 yield _decoded(value)
         if _hides_values(self.free_text):
             yield from _values(
-                [_spelled_fields(layer) for layer in self.layers if layer is not self.json]
+                [each.fields for each in self.layers if each is not self.json and _is_spelled(each)]
             )
             yield from _values(list(self.pairs()))
 
@@ -233,12 +231,9 @@ def _hides_values(text: str) -> bool:
     return "\\" in text or BYTES_KEY in text
 
 
-def _spelled_fields(layer: Layer) -> Fields:
-    """Omit a decoded field, because a word finds only the text that a line contains."""
-    decoded = DECODED_FIELDS.get(layer.format.name)
-    if decoded is None:
-        return layer.fields
-    return {name: value for name, value in layer.fields.items() if name != decoded.name}
+def _is_spelled(layer: Layer) -> bool:
+    """A word finds only the text that a line contains, and not what syslog's header encodes."""
+    return layer.format.name not in DECODED_FIELDS
 
 
 def _values(root: Any) -> Iterator[str]:

@@ -105,7 +105,7 @@ class TextFormat(Format, frozen=True, kw_only=True):
 
     #: Matches the start of a line. The rest is the message, unless a group has that name. Groups
     #: are fields, except those that begin with ``_``. Digits after a group's name are ignored.
-    #: The group ``_pairs`` holds ``name=value`` pairs, and ``_json`` holds an object.
+    #: The group ``_pairs`` holds syslog's structured data, and ``_json`` holds an object.
     pattern: str
     decoded: DecodedField | None = None
 

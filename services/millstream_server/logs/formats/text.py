@@ -4,6 +4,13 @@ import re
 
 #: A terminal's control sequence, such as a change of colour. rsyslog writes ESC as ``#033``.
 COLOUR = re.compile(r"(?:\x1b|#033)(?:\[[0-9;:?]{0,64}[A-Za-z]|\(B)")
+#: These look like spaces. Since version 20, Java writes the second before AM and PM.
+NO_BREAK_SPACES = ("\xa0", "\u202f")
+
+
+def with_plain_spaces(text: str) -> str:
+    """Replace no-break spaces by ordinary ones."""
+    return text if text.isascii() else text.replace("\xa0", " ").replace("\u202f", " ")
 
 
 def without_colours(text: str) -> str:

@@ -10,6 +10,8 @@ from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from functools import lru_cache
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
+from millstream_server.logs.formats.text import with_plain_spaces
+
 SECOND_NS = 1_000_000_000
 _DAY_NS = 86_400 * SECOND_NS
 _MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
@@ -151,6 +153,7 @@ def matched_time_ns(
 
 def _whole_time(text: str) -> re.Match[str] | None:
     """Apache's ``%t`` includes brackets, also in JSON."""
+    text = with_plain_spaces(text)
     return TIME.fullmatch(text[1:-1] if text[:1] == "[" and text[-1] == "]" else text)
 
 

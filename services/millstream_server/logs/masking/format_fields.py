@@ -10,13 +10,19 @@ from functools import cache
 from typing import Any
 
 from millstream_server.logs.fields.json_access import requests_in
-from millstream_server.logs.fields.layers import ABSENT_VALUES, BYTES_KEY, MESSAGE, Layer
+from millstream_server.logs.fields.layers import (
+    ABSENT_VALUES,
+    BYTES_KEY,
+    MESSAGE,
+    Layer,
+    matched_layer,
+)
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.formats.headers import Headers
 from millstream_server.logs.formats.rows import PATTERN_FLAGS, ParserFormat, TextFormat
 from millstream_server.logs.formats.table import ACCESS_FORMATS, TEXT_FORMATS
-from millstream_server.logs.formats.text import visible_text
+from millstream_server.logs.formats.text import visible_text, with_plain_spaces
 from millstream_server.logs.masking.byte_arrays import ByteArray
 from millstream_server.logs.masking.escapes import (
     BACKSLASHES,
@@ -56,6 +62,8 @@ class FormatFields:
         text = line.text
         for layer in line.layers:
             spans = list(self._spans_in(layer, text))
+            if layer.is_repaired and (as_written := matched_layer(text, text)):
+                spans += self._spans_in(as_written, text)
             inner = visible_text(layer.inner or "")
             # A message with a name is masked like any other member or pair.
             if MESSAGE in self._names and layer is line.layers[-1] and not layer.inner_key:
@@ -66,8 +74,8 @@ class FormatFields:
             if _PATH in self._names and layer.implied and _PATH in layer.implied:
                 findings += _implied_paths(valid, layer)
             text = inner
-        if MESSAGE in self._names and not line.layers:
-            findings += _in_layer(valid, text, [(0, len(text))])
+        if MESSAGE in self._names and not _has_format_as_written(line):
+            findings += _in_layer(valid, line.text, [(0, len(line.text))])
         return findings
 
     def _spans_in(self, layer: Layer, text: str) -> Iterator[Span]:
@@ -83,10 +91,17 @@ class FormatFields:
                     yield _characters(data[:start]), _characters(data[:end])
         elif isinstance(layer.format, TextFormat):
             pattern, groups = _compiled(layer.format.name)
-            found = pattern.match(text)
+            found = pattern.match(with_plain_spaces(text) if layer.is_repaired else text)
             for group, name in groups:
                 if found and name in names and found[group] not in ABSENT_VALUES:
                     yield found.span(group)
+
+
+def _has_format_as_written(line: ParsedLine) -> bool:
+    """The whole text of any other line counts as its message."""
+    if line.layers and line.layers[0].is_repaired:
+        return line.parser_depth is not None or matched_layer(line.text, line.text) is not None
+    return bool(line.layers)
 
 
 def _implied_paths(value: bytes, layer: Layer) -> Iterator[Finding]:
@@ -110,7 +125,7 @@ def _hint_for(literals: set[str]) -> Any:
         or _ANY_TEXT
         for literal in sorted(literals)
     ]
-    hidden = rf"\\u00|\\t|\x1b|#033|{BYTES_KEY}"
+    hidden = rf"\\u00|\\t|\x1b|#033|\xc2\xa0|\xe2\x80\xaf|\\u202[fF]|{BYTES_KEY}"
     return compile_hint(f"(?i:{'|'.join(expressions)})|{hidden}")
 
 

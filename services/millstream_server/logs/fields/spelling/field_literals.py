@@ -12,6 +12,7 @@ from millstream_server.logs.fields.spelling.requirements import (
     Requirements,
 )
 from millstream_server.logs.fields.spelling.status_literals import STATUS, status_literals
+from millstream_server.logs.formats.text import NO_BREAK_SPACES
 
 
 def required_for_field(
@@ -22,12 +23,16 @@ def required_for_field(
     if not field.is_in_record:
         return ()
     decoding = list(map(FormatLiteral, field.decoding_literals))
-    of_value: Requirements = [[*literals, *decoding] for literals in in_value]
+    of_value: Requirements = [
+        [*map(_without_brackets, literals), *decoding] for literals in in_value
+    ]
     if not field.stored_names:
         return of_value
     of_statuses = status_literals(accepts) if accepts and field.name == STATUS else None
     of_formats = of_statuses or list(map(FormatLiteral, field.format_literals))
-    return [*of_value, [*field.stored_names, *of_formats, ParsedValue(field.names)]]
+    # A line may have a no-break space where the literal of its format has a space.
+    spaces = NO_BREAK_SPACES if any(b" " in each.text for each in of_formats) else ()
+    return [*of_value, [*field.stored_names, *of_formats, *spaces, ParsedValue(field.names)]]
 
 
 def unnamed_level_literals(ranks: Collection[int]) -> Iterator[RequiredLiteral]:
@@ -36,4 +41,10 @@ def unnamed_level_literals(ranks: Collection[int]) -> Iterator[RequiredLiteral]:
         if numbers := frozenset(text for text, rank in coded.items() if rank in ranks):
             yield LevelNumbers(key, numbers)
     yield from (FormatLiteral(*literal) for literal in level_literals(ranks))
+    yield from NO_BREAK_SPACES
     yield ParsedValue(ranks=frozenset(ranks))
+
+
+def _without_brackets(literal: RequiredLiteral) -> RequiredLiteral:
+    """The structured data of syslog has a backslash before each closing bracket in a value."""
+    return max(literal.split("]"), key=len) if isinstance(literal, str) else literal

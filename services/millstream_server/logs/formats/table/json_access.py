@@ -3,7 +3,8 @@
 from millstream_server.logs.formats.rows import AccessFormat, Codes, Format, FormatSample
 from millstream_server.logs.formats.table.shared import BEFORE_VALUE, SAMPLE_TIME, STATUS_LEVELS
 
-_AFTER_STATUS = f"status{BEFORE_VALUE}%s"
+# With an s at both ends, the literal could be hidden in every line that has a German sharp s.
+_STATUS = Codes("status", STATUS_LEVELS, f"status{BEFORE_VALUE}%s", literal="statu")
 _REQUEST = {"method": "GET", "path": "/cart", "status": "502"}
 
 ROWS: tuple[Format, ...] = (
@@ -11,7 +12,7 @@ ROWS: tuple[Format, ...] = (
         name="access-json",
         title="Access logs of nginx, ingress-nginx, Apache and Caddy in JSON",
         literal="status",
-        codes=Codes("status", STATUS_LEVELS, _AFTER_STATUS),
+        codes=_STATUS,
         markers=(
             *("remote_addr", "request_method", "request_time", "body_bytes_sent"),
             *("http_user_agent", "referer"),
@@ -66,7 +67,7 @@ ROWS: tuple[Format, ...] = (
         name="traefik-json",
         title="Traefik's access log in JSON",
         literal="status",
-        codes=Codes("DownstreamStatus", STATUS_LEVELS, _AFTER_STATUS),
+        codes=_STATUS._replace(group="DownstreamStatus"),
         markers=("RequestMethod",),
         request_keys=("RequestPath",),
         method_keys=("RequestMethod",),

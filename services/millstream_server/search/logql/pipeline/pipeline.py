@@ -217,8 +217,9 @@ def _text_of(line: ParsedLine) -> str:
 
 def _written_members(line: ParsedLine) -> Fields | None:
     """Return the line's parsed JSON, unless the line's format may have changed the members."""
-    if line.json and not line.json.lifted_keys and BYTES_KEY not in line.json.fields:
-        return line.json.fields
+    layer = line.json
+    if layer and not (layer.lifted_keys or layer.is_repaired or BYTES_KEY in layer.fields):
+        return layer.fields
     return None
 
 

@@ -43,6 +43,7 @@ def processed(stages, text):
         ("| json", '{"app":"x","trace":"y"}', {"app_extracted": "x", "trace_extracted": "y"}),
         ("| json", r'{"a":"\ud800","a":2}', {"a": "?"}),
         ("| json", "text", NOT_JSON),
+        ("| json", '{"a":1,}', NOT_JSON),
         ("| json a", "12", NOT_JSON),
         ("| json a", "", NOT_JSON),
         ('| json | __error__=""', "text", None),

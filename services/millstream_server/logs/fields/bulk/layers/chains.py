@@ -31,7 +31,7 @@ from millstream_server.logs.fields.bulk.layers.groups import (
 from millstream_server.logs.fields.bulk.layers.json_formats import json_groups
 from millstream_server.logs.fields.bulk.layers.logfmt import logfmt_groups
 from millstream_server.logs.fields.bulk.layers.priorities import without_overruled_words
-from millstream_server.logs.fields.bulk.layers.text_formats import text_groups
+from millstream_server.logs.fields.bulk.layers.text_formats import have_no_break_spaces, text_groups
 from millstream_server.logs.fields.bulk.layers.text_starts import TextStarts
 from millstream_server.logs.fields.bulk.members.flat import MISSING, ListedMembers
 from millstream_server.logs.fields.bulk.members.json_decoding import (
@@ -39,7 +39,7 @@ from millstream_server.logs.fields.bulk.members.json_decoding import (
 )
 from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
 from millstream_server.logs.fields.bulk.raw_lines import RawLines
-from millstream_server.logs.fields.json_object import parse_object
+from millstream_server.logs.fields.json_object import parse_object, repaired_object
 from millstream_server.logs.fields.layers import LAYERS_MAX, LOGFMT, TIMED_TEXT
 from millstream_server.logs.fields.parsers.own_texts import is_carrier
 
@@ -60,6 +60,7 @@ class LayerChains:
 
     def __init__(self, lines: RawLines) -> None:
         self._row_count = len(lines)
+        self._has_parsers = bool(lines.parsers)
         self._is_unsure = lines.is_huge
         #: ``ParsedLine.text``. It may be empty instead for a JSON object or an unsure line.
         self.texts: Objects = np.full(len(lines), "", object)
@@ -247,6 +248,10 @@ class LayerChains:
         for index in np.delete(candidates, indexes).tolist():
             try:
                 fields = parse_object(texts.items[index])
+                if fields is None:
+                    fields = repaired_object(texts.items[index])
+                    if fields is not None and self._has_parsers:  # They see its whole text.
+                        self._is_unsure[rows[index]] = True
             except RecursionError:
                 self._is_unsure[rows[index]] = True
             else:
@@ -282,7 +287,8 @@ def _possible_carriers(texts: Texts) -> Integers:
     """Return the indexes of the texts that begin like a wrapper or an object."""
     if not len(texts):
         return np.zeros(0, np.intp)
-    return np.flatnonzero(texts.starting_with(_OBJECT_START) | TextStarts(texts).may_have_wrapper())
+    may_be_wrapped = TextStarts(texts).may_have_wrapper() | have_no_break_spaces(texts)
+    return np.flatnonzero(texts.starting_with(_OBJECT_START) | may_be_wrapped)
 
 
 def _without_requests(outer: Sequence[LayerGroup], group: LayerGroup) -> LayerGroup:

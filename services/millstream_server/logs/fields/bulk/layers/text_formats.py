@@ -49,12 +49,23 @@ _SAMPLE_TEXTS = 16
 _TUNED_QUOTED = rf'(?>[^"]*+(?<!\\)|{QUOTED})'
 _TEXT = attrgetter("string")
 _AS_MISSING = dict.fromkeys(ABSENT_VALUES, MISSING)
+_parse = partial(text_layer, only_wrappers=False)
+
+
+def have_no_break_spaces(texts: Texts) -> Mask:
+    """Return the texts with a space outside ASCII. All such spaces have the same code."""
+    found = np.zeros(len(texts), bool)
+    found[texts.indexes_at(np.flatnonzero(texts.codes == ord("\N{NO-BREAK SPACE}")))] = True
+    return found
 
 
 def text_groups(rows: Integers, texts: Texts, is_wanted: Mask) -> Iterator[LayerGroup]:
     """Yield the layers of the wanted texts that have a text format. ``rows`` has their rows."""
     starts = TextStarts(texts) if is_wanted.sum() >= _RE2_TEXTS_MIN else None
-    is_remaining = is_wanted.copy()
+    is_unusual = is_wanted & have_no_break_spaces(texts)
+    unusual = np.flatnonzero(is_unusual)
+    yield from groups_of(rows[unusual], list(map(_parse, texts.take(unusual).items)))
+    is_remaining = is_wanted & ~is_unusual
     formats = compiled_formats(only_wrappers=False)
     for number in starts.format_numbers() if starts else range(len(formats)):
         compiled = formats[number]
@@ -119,9 +130,8 @@ def _groups(
         return
     if not needs_parser.all():
         yield group.only(~needs_parser)
-    parse = partial(text_layer, only_wrappers=False)
     texts = map(_TEXT, compress(matches, needs_parser.tolist()))
-    yield from groups_of(rows[needs_parser], list(map(parse, texts)))
+    yield from groups_of(rows[needs_parser], list(map(_parse, texts)))
 
 
 def _rests(matches: Sequence[re.Match[str]]) -> Objects:

@@ -19,6 +19,8 @@ from millstream_server.logs.columns.texts import CharacterClass, Texts
 _NAME = CharacterClass(r"[\w.-]")
 _WORD = CharacterClass(r"\w")
 _SPACE = CharacterClass(r"\s")
+_URL_SIGN = CharacterClass("[?&]")
+_AFTER_URL = CharacterClass(r"[\s,]")
 # Each pass settles one more token whose value overlaps the next. More passes are rarely needed.
 _PASSES_MAX = 4
 
@@ -99,6 +101,8 @@ class PairTokens:
         codes = self._codes
         ends = np.zeros(len(names.signs), np.intp)
         opened = np.flatnonzero(codes[names.signs + 1] == ord('"'))
+        in_url = _URL_SIGN.of(codes[names.name_starts[opened] - 1])
+        opened = opened[~(in_url & _AFTER_URL.of(codes[names.signs[opened] + 2]))]
         if not len(opened):
             return ends
         quotes = np.flatnonzero(codes == ord('"'))

@@ -9,7 +9,8 @@ in the value of ``"cart"``. A pattern follows that value, and rules out the firs
     {"cart":{"items":[{"id":7}]}}              The pattern does not follow deeper objects.
 
 The pattern also follows an object within a string, as OTLP and Docker store it. Its quotes are then
-written ``\"``, and the string may end in ``\n``. A line with any other escape stays open.
+written ``\"``, and the string may end in ``\n``. A line with any other escape, or with a
+no-break space, stays open.
 """
 
 from millstream_server.logs.columns.cells import Mask
@@ -21,7 +22,7 @@ from millstream_server.logs.formats.table import JSON_FORMATS
 # A format puts objects under these names, which the line does not spell.
 _LIFTED_KEYS = {name.rpartition(".")[2] for row in JSON_FORMATS for name in row.lifted}
 _FOLLOWED_ESCAPES = frozenset('"\n')
-_OTHER_ESCAPE = r'\\(?:[^"n]|n[^"])'
+_OTHER_ESCAPE = r'\\(?:[^"n]|n[^"])|[\x{a0}\x{202f}]'
 
 
 def has_spelled_path(field: LineField) -> bool:

@@ -27,7 +27,7 @@ from millstream_server.logs.fields.layers import BYTES_KEY
 from millstream_server.logs.formats.folding import fold
 from millstream_server.logs.formats.text import COLOUR
 
-_SHORT_ESCAPES = dict(zip(b'"\\/bfnrt', '"\\/\b\f\n\r\t', strict=True))
+_SHORT_ESCAPES = dict(zip(b'"\\/]bfnrt', '"\\/]\b\f\n\r\t', strict=True))
 _HEXADECIMAL = re.compile(rb"[0-9a-fA-F]{4}")
 # These characters can form another escape. A surrogate is only half of a character.
 _FORMS_ESCAPES = re.compile(r"[0-9A-Za-z\\#:\[\x1b\ud800-\udfff]")

@@ -318,7 +318,12 @@ class FileSource:
         entries = reader.feed(data, self._written_ms)
         self._send(reader, entries)
         if not self.has_unread and (content.is_compressed or not self._context.follow):
-            if not (has_successor and self.ends_inside_line):
+            may_grow = not (content.is_compressed or has_successor) and (
+                now_s - modified_ms(content, now_s) / 1000 < ABANDONED_S
+            )
+            if self._context.from_end and may_grow:  # A later run sends the unfinished line.
+                self.flush()
+            elif not (has_successor and self.ends_inside_line):
                 self.finish()
             if content.corruption:
                 self._context.report.fail(

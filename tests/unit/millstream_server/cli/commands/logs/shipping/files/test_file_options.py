@@ -146,3 +146,12 @@ def test_a_relative_exclusion_applies_at_any_depth(machine, pattern):
 
 def test_a_comma_before_a_name_separates_fields():
     assert parse_fields(["env=prod,teams=a,b"]) == (("env", b"prod"), ("teams", b"a,b"))
+
+
+def test_from_end_leaves_an_unfinished_line_to_a_later_run(machine):
+    machine.write(b"old\nhalf")
+    assert machine.run(from_end=True) == []
+    machine.write(b" done\nnew\nlast")
+    assert machine.run(from_end=True) == ["half done", "new"]
+    machine.now_s += 3600
+    assert machine.run(from_end=True) == ["last"]
