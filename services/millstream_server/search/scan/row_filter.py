@@ -85,7 +85,6 @@ class RowFilter:
             topic=rows.context.topic,
             read_keys=lambda: open_rows.keys,
             stored=open_rows.stored_table(fields_named_by(self._term)),
-            copy_lines=lambda indexes: open_rows.take(indexes).lines,
         )
         certain, possible = rows.block.verdict(self._term)
         certain[open_rows.rows] = found.certain

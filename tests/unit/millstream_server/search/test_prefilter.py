@@ -11,6 +11,7 @@ import pytest
 from millstream.record import parse_header
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.spelling import escapes, excerpts
 from millstream_server.logs.formats.table import FORMATS
 from millstream_server.sealing.rows.decoding import decode_batch
 from millstream_server.sealing.rows.from_batches import rows_from
@@ -19,7 +20,7 @@ from millstream_server.search.scan.batches.block import BatchBlock, BatchColumns
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.block_cache import BlockMemory
 from millstream_server.search.scan.literal_rows import rows_with_literals
-from millstream_server.search.scan.prefilter import absent_literals, escapes, excerpts, literals
+from millstream_server.search.scan.prefilter import literals
 from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.scan.scan import scan
 from tests.fakes import stored_batches
@@ -75,8 +76,6 @@ def test_every_set_of_literals_finds_a_line_that_matches(row, monkeypatch):
         monkeypatch.setattr(literals, "_DENSE_FORMAT_BYTES", random.choice((1, 9999)))
         monkeypatch.setattr(excerpts, "_EXCERPT_BYTES", random.choice((1, 50)))
         monkeypatch.setattr(excerpts, "_EXCERPTED_PARTS", random.choice((0, 999)))
-        monkeypatch.setattr(absent_literals, "_BYTES_PER_WINDOW", random.choice((1, 50, 9999)))
-        monkeypatch.setattr(absent_literals, "_WINDOW_BYTES", random.randint(1, 40))
         line = ParsedLine("t", None, value, ())
         for text in queries_about(random, line):
             query, prefilters = compiled(text)

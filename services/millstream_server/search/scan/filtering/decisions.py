@@ -21,7 +21,6 @@ from millstream_server.search.scan.filtering.conditions import (
 )
 from millstream_server.search.scan.filtering.line_block import (
     LineBlock,
-    LineCopier,
     is_most,
     with_rows,
 )
@@ -39,13 +38,11 @@ def decide_lines(
     topic: str,
     read_keys: Callable[[], pa.Array],
     stored: FieldTable | None = None,
-    copy_lines: LineCopier | None = None,
 ) -> MatchVerdict:
     """Return the results of ``term.matches``, except for a few lines that are left to the parser.
 
     ``read_keys`` returns the keys of the records as a binary array, which may have nulls. It is
     called only for a condition on ``key``. ``stored`` has the cells that need no parsing.
-    ``copy_lines`` supplies the lines that must be parsed, so that the caller can use them again.
     """
     block = LineBlock(lines, topic, read_keys, stored or FieldTable(len(lines), {}))
     evaluation = _Evaluation(block.stored)
@@ -54,7 +51,7 @@ def decide_lines(
     verdict = evaluation.verdict(term, np.zeros(len(lines), bool))
     passes = [
         _Pass(block, _by_bytes, 1),
-        _Pass(block, _by_parsing, block.parsed_lines_min, copy_lines),
+        _Pass(block, _by_parsing, block.parsed_lines_min),
     ]
     for current in passes:
         is_open = is_wanted & verdict.possible & ~verdict.certain
@@ -71,12 +68,10 @@ class _Pass:
         block: LineBlock,
         decide: Callable[[Term, LineBlock], MatchVerdict],
         lines_min: int,
-        copy_lines: LineCopier | None = None,
     ) -> None:
         self._block = block
         self._decide = decide
         self._lines_min = lines_min
-        self._copy_lines = copy_lines
         self._copies: list[tuple[Integers, LineBlock]] = []
 
     def refined(self, term: Term, known: MatchVerdict, rows: Integers) -> MatchVerdict:
@@ -98,7 +93,7 @@ class _Pass:
         copied_count = sum(len(own_rows) for own_rows, _ in self._copies)
         if is_most(len(rows), len(self._block)) or copied_count > len(self._block):
             return rows, self._block
-        copy = self._block.take(rows, self._copy_lines)
+        copy = self._block.take(rows)
         self._copies.append((rows, copy))
         return np.arange(len(rows)), copy
 

@@ -1,54 +1,20 @@
 """The lines that a filter is evaluated on, in the forms that its terms need."""
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from functools import cached_property
 
 import numpy as np
 import pyarrow as pa
 
 from millstream_server.logs.columns import buffers
-from millstream_server.logs.columns.cells import Mask, MatchVerdict
-from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.columns.lists import mask_of
-from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
+from millstream_server.logs.columns.cells import MatchVerdict
+from millstream_server.logs.columns.header_values import HeaderValues
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.fields.bulk.origins import label_name, with_labels
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
 from millstream_server.logs.fields.streams import DERIVED_FROM
-
-#: Returns the lines at some ascending rows.
-LineCopier = Callable[[Integers], ParsedLines]
-
-
-class HeaderValues:
-    """The headers of some lines. Each distinct set contributes its *items* only once."""
-
-    def __init__(self, headers: HeaderSets) -> None:
-        self._sets, examples = group_rows(len(headers.codes), [headers.codes])
-        array = buffers.taken(headers.distinct.array, headers.codes[examples])
-        bounds, names, values = buffers.headers_of(array)
-        self._set_count = len(examples)
-        self._owners = np.arange(len(examples)).repeat(np.diff(bounds))
-        self._name_codes, distinct = buffers.slice_codes(
-            names.data, names.bounds[:-1], names.bounds[1:]
-        )
-        self._names = TextColumn.decoded(distinct).texts()
-        #: The value of each item. A null is empty.
-        self.values = TextColumn.decoded(buffers.string_array(values))
-        self._has_value = np.ones(len(self.values), bool)
-        if values.is_null is not None:
-            self._has_value = ~values.is_null
-
-    def named(self, names: Collection[str]) -> Mask:
-        """Return the items that have one of these names, and are not null."""
-        return mask_of(map(names.__contains__, self._names))[self._name_codes] & self._has_value
-
-    def lines_with(self, items: Mask) -> Mask:
-        """Return the lines that have any of these items."""
-        found = np.zeros(self._set_count, bool)
-        found[self._owners[items]] = True
-        return found[self._sets]
 
 
 class LineBlock:
@@ -69,9 +35,9 @@ class LineBlock:
     def __len__(self) -> int:
         return len(self.lines)
 
-    def take(self, rows: Integers, copy_lines: LineCopier | None = None) -> "LineBlock":
-        """Return a copy of some lines. By default, none of them has been parsed."""
-        lines = ParsedLines(self.lines.raw.take(rows)) if copy_lines is None else copy_lines(rows)
+    def take(self, rows: Integers) -> "LineBlock":
+        """Return a copy of some lines, none of which has been parsed."""
+        lines = ParsedLines(self.lines.raw.take(rows))
         columns = {
             name: cells._replace(codes=cells.codes[rows])
             for name, cells in self.stored.columns.items()

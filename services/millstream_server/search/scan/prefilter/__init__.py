@@ -9,7 +9,8 @@ The modules use these terms:
 - A *format literal* is a text that every line of a log format contains. It finds the lines that
   have a field or a level without spelling it.
 - An *escape* makes the stored bytes differ from the text that a query sees, and may therefore hide
-  a literal. JSON escapes and colour codes are the usual ones, and ``escapes.py`` lists all kinds.
+  a literal. JSON escapes and colour codes are the usual ones.
+  ``logs/fields/spelling/escapes.py`` lists all kinds.
 - A *candidate* is a record with a literal, or with an escape that may hide one. Only candidates are
   parsed. ``scan/literal_rows.py`` finds those of a block.
 """

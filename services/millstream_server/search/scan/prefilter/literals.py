@@ -18,6 +18,13 @@ from itertools import islice
 from typing import NamedTuple
 
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.fields.spelling.escapes import (
+    EscapeFinder,
+    spellings_of,
+)
+from millstream_server.logs.fields.spelling.excerpts import MARGIN_BYTES
+from millstream_server.logs.fields.spelling.level_numbers import LevelNumberLiterals
+from millstream_server.logs.fields.spelling.raw_bytes import Data, lower, occurrences, zero_digits
 from millstream_server.logs.fields.spelling.requirements import (
     FormatLiteral,
     LevelNumbers,
@@ -26,16 +33,7 @@ from millstream_server.logs.fields.spelling.requirements import (
     with_parsers,
 )
 from millstream_server.logs.formats.folding import characters_folding_to, fold
-from millstream_server.search.scan.prefilter.absent_literals import AbsentLiterals
-from millstream_server.search.scan.prefilter.escapes import (
-    EscapeFinder,
-    escape_excerpts,
-    spellings_of,
-)
-from millstream_server.search.scan.prefilter.excerpts import MARGIN_BYTES
 from millstream_server.search.scan.prefilter.format_patterns import FormatPattern
-from millstream_server.search.scan.prefilter.level_numbers import LevelNumberLiterals
-from millstream_server.search.scan.prefilter.raw_bytes import Data, lower, occurrences, zero_digits
 
 #: An ASCII letter with this bit is in lower case.
 CASE_BIT = 0x20
@@ -121,7 +119,7 @@ class LiteralSet:
         for each in alternatives:
             if isinstance(each, LevelNumbers):
                 numbers.setdefault(each.key.encode(), set()).update(each.numbers)
-        self._level_numbers = {key: LevelNumberLiterals(key, numbers[key]) for key in numbers}
+        self._level_numbers = [LevelNumberLiterals(key, numbers[key]) for key in numbers]
         self._all_literals = [*self._literals, *(each.text for each in self._formats), *numbers]
 
         # Format literals need zeroed data, which also serves other literals that have no digits.
@@ -141,10 +139,6 @@ class LiteralSet:
     @cached_property
     def _escapes(self) -> EscapeFinder:
         return EscapeFinder(self._all_literals)
-
-    @cached_property
-    def _absent_literals(self) -> AbsentLiterals:
-        return AbsentLiterals(self._all_literals)
 
     @property
     def can_use_caseless(self) -> bool:
@@ -177,40 +171,31 @@ class LiteralSet:
     def _positions_in_lowered(self, data: Data, count_max: int) -> list[int] | None:
         """Find the texts, the level numbers, the format literals and the escapes, in any data."""
         lowered = self._lower(data)
-        needs_zeroed = self._formats or self._level_numbers
-        zeroed = zero_digits(data) if needs_zeroed and self._lower is lower else lowered
-        excerpts = escape_excerpts(data)
-        absent = self._absent_literals.absent_from(data, zeroed) if self._formats else set()
-        searches: list[tuple[Data, bytes]] = [
-            (lowered, literal) for literal in self._literals if literal not in absent
-        ]
-        for key, numbers in self._level_numbers.items():
-            if key not in absent:
-                spellings = numbers.literals_in(data, zeroed, excerpts)
-                searches += [(data, spelling) for spelling in spellings]
+        searches: list[tuple[Data, bytes]] = [(lowered, literal) for literal in self._literals]
+        for numbers in self._level_numbers:
+            searches += [(data, spelling) for spelling in numbers.literals_in(data)]
         positions = _occurrences(searches, count_max)
         if positions is None:
             return None
         if self._formats:
             sparse_max = len(data) // _DENSE_FORMAT_BYTES
             sparse_max += min(len(positions), _SHARED_FORMATS_FACTOR * sparse_max)
-            found = self._format_positions(data, zeroed, absent, sparse_max, count_max)
+            zeroed = zero_digits(data) if self._lower is lower else lowered
+            found = self._format_positions(data, zeroed, sparse_max, count_max)
             if found is None:
                 return None
             positions += found
-        positions += self._escapes.positions_in(data, lowered, excerpts)
+        positions += self._escapes.positions_in(data, lowered)
         return positions if len(positions) <= count_max else None
 
     def _format_positions(
-        self, data: Data, zeroed: bytes, absent: set[bytes], sparse_max: int, count_max: int
+        self, data: Data, zeroed: bytes, sparse_max: int, count_max: int
     ) -> list[int] | None:
         """Find the format literals. One that occurs more than ``sparse_max`` times is replaced by
         its pattern, which is slower to search but selects fewer records."""
         positions = []
         patterns = set()
         for literal, pattern in self._formats:
-            if literal in absent:
-                continue
             found = occurrences(zeroed, literal, sparse_max if pattern else count_max)
             if found is not None:
                 positions += found
@@ -224,7 +209,7 @@ class LiteralSet:
         for pattern in patterns:
             positions += pattern.positions_in(lowered, count_max - len(positions))
         # Any escape may hide a match of a pattern.
-        return positions + _all_escapes().positions_in(data, lowered, escape_excerpts(data))
+        return positions + _all_escapes().positions_in(data, lowered)
 
 
 def _occurrences(searches: list[tuple[Data, bytes]], count_max: int) -> list[int] | None:

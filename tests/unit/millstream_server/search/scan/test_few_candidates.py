@@ -152,10 +152,10 @@ async def test_the_candidates_of_several_row_groups_are_parsed_together(tmp_path
 
 
 async def test_a_count_uses_the_lines_that_its_filter_has_parsed(parsed):
-    values = [b'{"%s":{"n":%d}}' % (b"page" if n % 5 else b"cart", n) for n in range(400)]
+    values = [b'{"%s":%d,"n":%d}' % (b"page" if n % 5 else b"cart", n, n) for n in range(400)]
     records = [(offset, NOW_MS, None, value, []) for offset, value in enumerate(values)]
     log = UnsealedLog(batches_of(records, 100))
-    assert len((await log.search("cart.n=*", count={"fields": ["cart.n"]})).counts) == 80
+    assert len((await log.search("cart=*", count={"fields": ["n"]})).counts) == 80
     assert parsed == [80]
 
 

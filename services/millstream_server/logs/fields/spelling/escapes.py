@@ -27,15 +27,15 @@ from typing import NamedTuple
 import stringzilla
 
 from millstream_server.logs.fields.keys import BYTES_KEY
-from millstream_server.logs.formats.folding import FOLDS_TO_ASCII, fold
-from millstream_server.logs.formats.text import COLOUR
-from millstream_server.search.scan.prefilter.excerpts import Excerpts, excerpts_of
-from millstream_server.search.scan.prefilter.raw_bytes import (
+from millstream_server.logs.fields.spelling.excerpts import Excerpts, excerpts_of
+from millstream_server.logs.fields.spelling.raw_bytes import (
     UNICODE_ESCAPE,
     Data,
     occurrences,
     zero_digits,
 )
+from millstream_server.logs.formats.folding import FOLDS_TO_ASCII, fold
+from millstream_server.logs.formats.text import COLOUR
 
 # With more places than this, a pass of a regular expression is faster than a match at each place.
 _PLACES_MAX = 256
@@ -88,11 +88,6 @@ def _removable_colours(literals: Iterable[bytes]) -> dict[bytes, re.Pattern[byte
     spellings = bytes(byte for byte in range(256) if zero_digits(bytes([byte])) in following)
     unless = b"(?![%b])" % re.escape(spellings + _ESCAPE_BYTES) if following else b""
     return {start: re.compile(pattern + unless) for start, pattern in _USUAL_COLOURS.items()}
-
-
-def escape_excerpts(data: Data) -> Excerpts | None:
-    """Return excerpts that have all escapes of the data, or None if they would be large."""
-    return excerpts_of(data, _ESCAPE_BYTES)
 
 
 class _EscapeKind(NamedTuple):
@@ -161,14 +156,9 @@ class EscapeFinder:
             return None
         return excerpts
 
-    def positions_in(self, data: Data, lowered: bytes, excerpts: Excerpts | None) -> list[int]:
-        """Return the positions of the escapes. The digits of ``lowered`` do not matter.
-        ``excerpts`` is ``escape_excerpts(data)``."""
-        if excerpts is not None and not self._positions(excerpts.joined, excerpts.lowered):
-            return []
-        if excerpts is None and self._has_only_harmless_colours(data):
-            return []
-        return self._positions(data, lowered)
+    def positions_in(self, data: Data, lowered: bytes) -> list[int]:
+        """Return the positions of the escapes. The digits of ``lowered`` do not matter."""
+        return [] if self._has_only_harmless_colours(data) else self._positions(data, lowered)
 
     def _has_only_harmless_colours(self, data: Data) -> bool:
         """True if the data has many colour codes, and removing them reveals neither a literal nor

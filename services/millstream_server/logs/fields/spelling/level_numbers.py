@@ -13,8 +13,7 @@ from collections.abc import Collection
 
 import stringzilla
 
-from millstream_server.search.scan.prefilter.excerpts import Excerpts
-from millstream_server.search.scan.prefilter.raw_bytes import Data, zero_digits
+from millstream_server.logs.fields.spelling.raw_bytes import Data
 
 _SPELLINGS_MAX = 12
 # Neither a digit, nor the start of an escape or of a colour code.
@@ -37,13 +36,10 @@ class LevelNumberLiterals:
         # Whether each spelling has one of the numbers. The most frequent spelling comes first.
         self._known: dict[bytes, bool] = {}
 
-    def literals_in(self, data: Data, zeroed: bytes, excerpts: Excerpts | None) -> list[bytes]:
-        """Return case-sensitive literals for the places where the key may have such a number.
-        ``zeroed`` is ``zero_digits(data)``, and the excerpts have all of its escapes."""
+    def literals_in(self, data: Data) -> list[bytes]:
+        """Return case-sensitive literals for the places where the key may have such a number."""
         literals = []
         unexplained = stringzilla.count(data, self._key, allowoverlap=True)
-        if unexplained and excerpts and self._has_only_names(data, zeroed, excerpts, unexplained):
-            return []
         for spelling, is_wanted in self._known.items():
             if not unexplained:
                 break
@@ -52,24 +48,6 @@ class LevelNumberLiterals:
             if count and is_wanted:
                 literals.append(spelling)
         return self._learn(data) if unexplained else literals
-
-    def _has_only_names(self, data: Data, zeroed: bytes, excerpts: Excerpts, count: int) -> bool:
-        """True if each of the key's ``count`` values is a string that begins with neither a digit
-        nor an escape. This takes two passes, instead of one for each level's name."""
-        starts = {spelling[:-1] for spelling in self._known}
-        if len(self._known) <= 2 or len(starts) > 1:
-            return False
-        start = starts.pop()
-        return (
-            start.endswith(b'"')
-            and all(number.isdigit() for number in self._numbers)
-            and stringzilla.count(data, start) == count
-            and not stringzilla.contains(zeroed, zero_digits(start + b"0"))
-            and not any(
-                stringzilla.contains(excerpts.joined, start + byte)
-                for byte in (b"\\", b"#", b"\x1b")
-            )
-        )
 
     def _learn(self, data: Data) -> list[bytes]:
         """Find all spellings with the regular expression, and return the wanted ones."""
