@@ -59,38 +59,38 @@ class ValueTerm(FieldTerm):
 
     def __init__(self, field: LineField, test: TextTest) -> None:
         super().__init__(field)
-        self._test = test
+        self.text_test = test
 
     def matches(self, line: ParsedLine) -> bool:
-        return any(map(self._test.accepts, self._texts(line)))
+        return any(map(self.text_test.accepts, self._texts(line)))
 
     def decide(self, table: CellTable) -> MatchVerdict:
         """A cell does not say which of its texts are mentions. If these do not count, only the
         cell's own value proves a match, unless it is a standard name that the line may lack."""
-        in_texts = table.test(self.field.name, CellTest(self._test))
+        in_texts = table.test(self.field.name, CellTest(self.text_test))
         if self.with_mentions:
             return in_texts
         if self.field.is_level:
             return in_texts._replace(certain=table.undecided().certain)
-        certain = table.test(self.field.name, CellTest(self._test, is_for_value=True)).certain
-        if self._test.accepts(""):
+        certain = table.test(self.field.name, CellTest(self.text_test, is_for_value=True)).certain
+        if self.text_test.accepts(""):
             has_value = table.test(self.field.name, lambda cell: cell.value is not None)
             certain = certain & has_value.certain
         return in_texts._replace(certain=certain)
 
     def decide_occurrences(self, table: "FieldOccurrences") -> MatchVerdict:
-        matches = table.accepted_by(self._test, with_mentions=self.with_mentions)
+        matches = table.accepted_by(self.text_test, with_mentions=self.with_mentions)
         return MatchVerdict(matches, matches | table.is_unread)
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
-        return filter(self._test.accepts, self._texts(line))
+        return filter(self.text_test.accepts, self._texts(line))
 
     def required(self) -> Requirements:
         return self._literals
 
     @cached_property
     def _literals(self) -> Requirements:
-        return self._required(self._in_value(), self._test)
+        return self._required(self._in_value(), self.text_test)
 
     def _in_value(self) -> Requirements:
         """Return the literals that every accepted text contains."""
@@ -108,26 +108,26 @@ class OwnValueTerm(FieldTerm):
 
     def __init__(self, field: LineField, test: TextTest) -> None:
         super().__init__(field)
-        self._test = test
+        self.text_test = test
         self._in_any_text = ValueTerm(field, test)
 
     def matches(self, line: ParsedLine) -> bool:
-        is_own = any(map(self._test.accepts, self.field.read(line).own_texts or [""]))
+        is_own = any(map(self.text_test.accepts, self.field.read(line).own_texts or [""]))
         return is_own or (self.with_mentions and self._in_any_text.matches(line))
 
     def decide(self, table: CellTable) -> MatchVerdict:
-        own = table.test(self.field.name, CellTest(self._test, is_for_value=True))
+        own = table.test(self.field.name, CellTest(self.text_test, is_for_value=True))
         return _either(own, self._in_any_text.decide(table)) if self.with_mentions else own
 
     def decide_occurrences(self, table: "FieldOccurrences") -> MatchVerdict:
-        own = table.counted_cells.test(CellTest(self._test, is_for_value=True))
+        own = table.counted_cells.test(CellTest(self.text_test, is_for_value=True))
         if not self.with_mentions:
             return own
         return _either(own, self._in_any_text.decide_occurrences(table))
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
         for place, value in self.field.read(line).own:
-            if value != "" and self._test.accepts(own_text(place, value)):
+            if value != "" and self.text_test.accepts(own_text(place, value)):
                 yield str(as_text(value))
 
 

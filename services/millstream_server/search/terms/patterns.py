@@ -59,10 +59,6 @@ class Regex:
         """True if the pattern matches a text from its start to its end."""
         return self._compiled.fullmatch(text.encode("utf-8", "replace")) is not None
 
-    def may_match_within(self, text: str) -> bool:
-        """False if the pattern finds nothing in any part of a text, wherever that part begins."""
-        return self._unanchored.search(text.encode("utf-8", "replace")) is not None
-
     def may_match_character(self, character: str) -> bool:
         """False if no match contains this character."""
         return self._any_character.search(character.encode("utf-8", "replace")) is not None
@@ -86,26 +82,18 @@ class Regex:
 
     @cached_property
     def unanchored_source(self) -> str:
-        """The pattern of ``may_match_within``."""
+        """A pattern that matches a text if this one matches any part of it."""
         return _TOKEN.sub(lambda token: "(?:)" if token["anchor"] else token[0], self._text)
-
-    @cached_property
-    def _unanchored(self) -> Any:
-        return _compile_or_match_all(self.unanchored_source)
 
     @cached_property
     def _any_character(self) -> Any:
         tokens = _TOKEN.finditer(self._text)
         classes = {token[0] for token in tokens if token.lastgroup in (None, "plain")} - {"|", ")"}
         either = "|".join(sorted(classes))
-        return _compile_or_match_all(f"(?s:{either})|(?is:{either})")
-
-
-def _compile_or_match_all(text: str) -> Any:
-    try:
-        return compile_regex(text)
-    except ValueError:  # A pattern that is derived from another one may need more memory.
-        return compile_regex("")
+        try:
+            return compile_regex(f"(?s:{either})|(?is:{either})")
+        except ValueError:  # A pattern that is derived from another one may need more memory.
+            return compile_regex("")
 
 
 def compile_regex(text: str, *, captures: bool = False) -> Any:

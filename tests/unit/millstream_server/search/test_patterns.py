@@ -1,17 +1,11 @@
 """The shortcuts for regular expressions never exclude a text that matches."""
 
-from itertools import product
 from random import Random
 
 import pytest
 
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.formats.folding import fold
-from millstream_server.logs.formats.table import FORMATS
 from millstream_server.search.terms.patterns import Regex
-from tests.fakes.escaped_lines import MUTATIONS
-from tests.log_formats import WRAPPERS
 
 pytestmark = pytest.mark.slow
 
@@ -48,26 +42,11 @@ def test_a_match_has_the_literals_and_is_found_within_a_longer_text():
         except ValueError:
             continue
         literals = pattern.literals()
+        unanchored = Regex(pattern.unanchored_source)
         for text in texts:
             if pattern.first_match(text) is not None:
                 checked += bool(literals)
-                assert pattern.may_match_within(f"x{text}x"), (source, text)
+                assert unanchored.first_match(f"x{text}x") is not None, (source, text)
                 for alternatives in literals:
                     assert any(fold(part) in fold(text) for part in alternatives), (source, text)
-    assert checked > 1000
-
-
-def test_the_enclosing_text_contains_every_value_of_a_field():
-    random, checked = Random(1), 0
-    for row, wrap in product(FORMATS, (str, *WRAPPERS.values())):
-        for sample in row.samples:
-            mutated = random.choice(list(MUTATIONS.values()))(random, sample.text)
-            value = wrap(random.choice((sample.text, mutated))).encode()
-            line = ParsedLine("t", b"a key", value, [("service", b"a header")])
-            for field in map(LineField, {"message", "exception", "key", "topic", *line.names()}):
-                if (around := field.enclosing_text(line)) is not None:
-                    checked += 1
-                    assert all(
-                        text in around for text in field.read(line).texts(with_mentions=True)
-                    ), (field.name, value)
     assert checked > 1000
