@@ -29,6 +29,7 @@ _FORMATS = (
     {"format": "<_>|<status>|<_>"},
     {"format": r"(?P<n>\d+)(?:\|(?P<invoice>\w+))?", "syntax": pb.PARSER_SYNTAX_REGEX},
     {"format": "$host|$status|$request", "syntax": pb.PARSER_SYNTAX_NGINX},
+    {"format": '{"message": "%(levelname)s|%(n)s|%(message)s"}', "syntax": pb.PARSER_SYNTAX_PYTHON},
 )
 _CONDITIONS = (
     *("", "service=billing", "service=billing", "service=shop", "service=bil*g OR host=node"),

@@ -10,7 +10,7 @@ stay joined only if a frame follows them.
 import re
 from collections.abc import Iterable, Sequence
 from enum import Enum, auto
-from itertools import repeat, takewhile
+from itertools import compress, count, repeat, takewhile
 from operator import contains, itemgetter, not_, or_
 
 from millstream_server.logs.fields.layers import recognize
@@ -230,7 +230,7 @@ class LineJoiner:
             self._start = start
             return True
         if _begins_event(start, has_time):
-            return has_time and self._is_postgresql_part(text)
+            return has_time and self.is_postgresql_part(text)
         if self._start.startswith((_SLOW_QUERY, _SLOW_QUERY_USER)):
             return self._continues_slow_query(start)
         if self._trace is _TracePart.REPORT:
@@ -364,7 +364,8 @@ class LineJoiner:
         rank = LEVEL.read(ParsedLine("", None, self._start.encode(errors="replace"), ())).rank
         return rank is not None and rank >= RANKS[lowest]
 
-    def _is_postgresql_part(self, text: str) -> bool:
+    def is_postgresql_part(self, text: str) -> bool:
+        """Return True for a line such as DETAIL, from the process that wrote the first line."""
         part = recognize(text)
         if part is None or part.format.name != "postgresql" or "part" not in part.fields:
             return False
@@ -402,6 +403,22 @@ def stands_alone(text: str, has_time: bool) -> bool:
     return bool(_RUST.match(start) or _LEVEL_ANYWHERE.search(start)) or _states_level(start)
 
 
+def is_second_part(first: str, text: str) -> bool:
+    """Return True if PostgreSQL or java.util.logging has written two lines for one event, although
+    the second has its own time or level."""
+    if _JAVA_HEADER.match(first):
+        return _JAVA_LEVEL.match(text) is not None
+    return _POSTGRESQL_PART in text and LineJoiner(first, True).is_postgresql_part(text)
+
+
+def possible_second_parts(texts: Sequence[str]) -> set[int]:
+    """Return the indexes of the lines for which ``is_second_part`` may hold."""
+    found = set(compress(count(), map(contains, texts, repeat(_POSTGRESQL_PART))))
+    if any(map(_JAVA_HEADER.match, texts)):
+        found.update(compress(count(), map(_JAVA_LEVEL.match, texts)))
+    return found
+
+
 def is_trace_line(text: str) -> bool:
     """Return True for the heading of a stack trace, and for a frame."""
     start = text[:_EXAMINED_CHARS]
@@ -424,7 +441,7 @@ def _begins_event(start: str, has_time: bool) -> bool:
 def _states_level(start: str) -> bool:
     """Return True if a line has a known format, which gives it a level."""
     layer = recognize(start)
-    return layer is not None and "level" in layer.fields
+    return layer is not None and ("level" in layer.fields or layer.rank is not None)
 
 
 def _start_of(text: str) -> str:

@@ -13,16 +13,37 @@ reader examines such a line on its own.
 
 from collections.abc import Collection, Sequence
 from itertools import compress, count, repeat
-from operator import add, and_, attrgetter, contains, eq, gt, is_, is_not, mod, not_, or_, sub
+from operator import (
+    add,
+    and_,
+    attrgetter,
+    contains,
+    eq,
+    gt,
+    is_,
+    is_not,
+    itemgetter,
+    mod,
+    not_,
+    or_,
+    sub,
+)
 from typing import cast
 
-from millstream_server.logs.entries.joining import surely_starts_entry
+from millstream_server.logs.entries.joining import possible_second_parts, surely_starts_entry
 from millstream_server.logs.entries.rule_columns import RuleMatches, visible_texts
 from millstream_server.logs.entries.source_parsers import FieldTimeline, SourceParsers, stated_rank
-from millstream_server.logs.entries.sparse_columns import mapped, without
+from millstream_server.logs.entries.sparse_columns import mapped, where, without
 from millstream_server.logs.entries.unwrapped_lines import UnwrappedLines
 from millstream_server.logs.fields.parsers.compiled_rule import CompiledRule
-from millstream_server.logs.formats.parsers.times import MILLISECONDS_FIELD, milliseconds_in
+from millstream_server.logs.formats.parsers.times import (
+    MILLISECONDS_FIELD,
+    any_time,
+    may_continue_time,
+    may_precede_time,
+    milliseconds_in,
+    whole_time,
+)
 
 
 class ParsedStarts:
@@ -89,6 +110,7 @@ class ParsedStarts:
                 selected = without(selected, dated)
             self._apply_rules(rules, visible_texts(selected))
         self._starting |= dated & self.unparsed
+        self._starting -= possible_second_parts(lines.texts)
         # The time of a container runtime remains.
         if with_time := {each for each in distinct if each.stream is not None and not each.prefix}:
             wrapped = set(compress(count(), map(with_time.__contains__, lines.wrappers)))
@@ -104,7 +126,7 @@ class ParsedStarts:
             if not matches.texts:
                 continue
             texts = without(texts, matches.texts)
-            times = matches.field("time")
+            times = _whole_times(matches)
             timed = self._read_times(compiled, matches, times)
             counts = matches.field(MILLISECONDS_FIELD)
             self._milliseconds |= mapped(milliseconds_in, without(counts, counts.keys() - timed))
@@ -127,6 +149,18 @@ class ParsedStarts:
         self._peeked_ms.setdefault(timeline, {}).update(peeked_ms)
         self.times_ms |= peeked_ms
         return (leading & self._timed).union(peeked_ms)
+
+
+def _whole_times(matches: RuleMatches) -> dict[int, str]:
+    """Return ``whole_time`` for the lines that have the field ``time``."""
+    times = matches.field("time")
+    parts = list(map(str.partition, map(matches.texts.__getitem__, times), times.values()))
+    doubtful = {
+        *compress(times, map(may_precede_time, map(itemgetter(0), parts))),
+        *compress(times, map(may_continue_time, map(itemgetter(2), parts))),
+    }
+    texts = where(any_time().search, without(matches.texts, matches.texts.keys() - doubtful))
+    return times | {index: whole_time(text, times[index]) for index, text in texts.items()}
 
 
 def _keeps_usual_times(compiled: CompiledRule) -> bool:

@@ -47,6 +47,7 @@ from millstream_server.logs.entries.envelopes import (
 from millstream_server.logs.entries.joining import (
     LineJoiner,
     each_is_unrelated,
+    is_second_part,
     is_trace_line,
     stands_alone,
     surely_starts_entry,
@@ -479,6 +480,8 @@ class EntryReader:
             return
         if self._parsers.is_active:
             self._parse(line)
+            if previous and not previous.since_loose and is_second_part(previous.lines[0], text):
+                line.start = previous.start = None  # The built-in rules join these lines.
         is_first = line.start or (
             line.time_ms and line.stream is None and surely_starts_entry(text)
         )
@@ -524,15 +527,21 @@ class EntryReader:
         has_time = self._states_time(line)
         if has_time and surely_starts_entry(text):
             return False
-        first = draft.start.plain_text if draft.start else draft.lines[0]
-        joiner = draft.joiner = draft.joiner or LineJoiner(first, self._states_time(draft))
+        if draft.joiner is None:
+            first = draft.start.plain_text(draft.lines[0]) if draft.start else draft.lines[0]
+            draft.joiner = LineJoiner(first, self._states_time(draft))
+        joiner = draft.joiner
         if joiner.reveals_crash(text):
             line.lines.insert(0, draft.lines.pop().rpartition("\n")[2])
             line.offset = draft.last_offset
             line.envelope = draft.last_envelope
             return False
         if not joiner.accepts(text, has_time, follows_blank=bool(draft.blank_lines)):
-            if not has_message or stands_alone(text, has_time):
+            if (
+                not has_message
+                or stands_alone(text, has_time)
+                or self._parsers.matches(text, line.prefix, line.headers)
+            ):
                 return False
             draft.loose_count += 1
             draft.since_loose = draft.since_loose or []

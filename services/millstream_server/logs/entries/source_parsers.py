@@ -16,6 +16,7 @@ from millstream_server.logs.entries.containers import Headers, UnwrappedLine
 from millstream_server.logs.entries.time_columns import field_times_ms
 from millstream_server.logs.entries.time_conventions import TimeConventions, has_ambiguous_time
 from millstream_server.logs.entries.timeline import SourceTimeline
+from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.compiled_rule import CompiledRule, compiled_rule
 from millstream_server.logs.fields.parsers.conditions import condition_texts
@@ -27,6 +28,7 @@ from millstream_server.logs.formats.parsers.times import (
     counts_milliseconds,
     milliseconds_in,
     rule_time_ns,
+    whole_time,
 )
 from millstream_server.logs.formats.text import visible_text
 from millstream_server.logs.formats.time_zones import zone_named
@@ -56,9 +58,12 @@ class EntryStart(NamedTuple):
     #: None if the format has no free text, which further lines could continue.
     message: str | None
 
-    @property
-    def plain_text(self) -> str:
-        """The level and the message, in a form that needs no parser."""
+    def plain_text(self, line: str) -> str:
+        """Return the line, or else its level and its message, in a form that needs no parser."""
+        built_in = LEVEL.read(ParsedLine("", None, line.encode(errors="replace"), ())).rank
+        is_sufficient = built_in is not None or self.message is None
+        if is_sufficient and self.rank in (None, built_in) and not line.startswith("{"):
+            return line
         level = "" if self.rank is None else f"{LEVELS[self.rank][0].upper()} "
         return level + (self.message or "")
 
@@ -109,6 +114,7 @@ class SourceParsers:
         rule = compiled.rule
         time_ms = None
         if time := fields.get("time"):
+            time = whole_time(text, time)
             if usual_ms and text.startswith(time) and not (rule.time_layout or rule.time_zone):
                 time_ms = usual_ms
             else:
@@ -119,6 +125,11 @@ class SourceParsers:
         if time_ms is None and rank is None:
             return None
         return EntryStart(time_ms, rank, None if rule.has_status_level else fields.get("message"))
+
+    def matches(self, text: str, prefix: str, headers: Headers) -> bool:
+        """Return True if a line has the format of a parser, even without a time or a level."""
+        text = visible_text(text)
+        return any(rule.fields_in(text) is not None for rule in self.rules_for(prefix, headers))
 
     def timeline_of(self, compiled: CompiledRule) -> "FieldTimeline":
         """Return the reader of a rule's times."""

@@ -122,7 +122,12 @@ def field_times_ms(
     """Return the time in each usual value of a rule's field ``time``. It is negative if invalid.
     ``layouts`` apply to a rule without a layout of its own."""
     if rule.time_layout:
-        return _layout_times_ms(rule, values, zone, now_ns)
+        in_layout = _layout_times_ms(rule, values, zone, now_ns)
+        longer = found_by(TIME.fullmatch, without(values, in_layout))  # See ``whole_time``.
+        longer_ms = matched_times_ms(
+            list(longer.values()), lambda found: rule_time_ns(rule, found.string, zone, now_ns)
+        )
+        return in_layout | dict(zip(longer, longer_ms, strict=True))
     convert = partial(matched_time_ns, zone=zone, reference_ns=now_ns, layouts=layouts)
     stripped = mapped(str.strip, values)
     matches = found_by(TIME.fullmatch, stripped)
@@ -156,7 +161,8 @@ def _layout_times_ms(
         lambda found: rule_time_ns(rule, found.string, zone, now_ns),
     )
     has_valid_second = map(lt, offsets_ms, repeat(_LEAP_MINUTE_MS))
-    return dict(compress(zip(matches, times_ms, strict=True), has_valid_second))
+    valid = dict(compress(zip(matches, times_ms, strict=True), has_valid_second))
+    return dict.fromkeys(matches, UNDECIDED) | valid
 
 
 def _offsets_ms(seconds: Iterable[str], decimals: Iterable[str]) -> list[int]:

@@ -92,6 +92,8 @@ class Layer(msgspec.Struct):
     implied: dict[str, Any] | None = None
     #: The text has the format only if trailing commas or no-break spaces are tolerated.
     is_repaired: bool = False
+    #: A parser has divided the whole JSON object around this layer, and not its message.
+    divides_object: bool = False
 
     @property
     def all_fields(self) -> dict[str, Any]:

@@ -15,7 +15,7 @@ from millstream_server.logs.fields.layers import (
 from millstream_server.logs.fields.members import NESTED, Fields, as_text
 from millstream_server.logs.fields.names import DECODED_FIELDS
 from millstream_server.logs.fields.pairs import PairReadings, parse_pairs
-from millstream_server.logs.fields.places import LineShape, traits_of
+from millstream_server.logs.fields.places import LineShape, Occurrence, traits_of
 from millstream_server.logs.fields.priorities import starts_with_pair
 from millstream_server.logs.formats.headers import SOURCE_HEADERS, STREAM_HEADER
 from millstream_server.logs.formats.rows import ParserFormat
@@ -37,6 +37,9 @@ class LineParsers(Protocol):
 
     def layers_of(self, plain: "ParsedLine") -> list[Layer]:
         """Return the layers of a line, given the same line without any parser."""
+
+    def inherited_levels(self, line: "ParsedLine") -> list[Occurrence]:
+        """Return the level that the layer of a parser takes from the built-in formats."""
 
 
 class ParsedLine:

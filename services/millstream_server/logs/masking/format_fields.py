@@ -59,8 +59,9 @@ class FormatFields:
         valid = value.decode(errors="surrogateescape").encode(errors="replace")
         line = ParsedLine("", None, valid, headers, self._parsers)
         findings = []
-        text = line.text
+        outer_text = text = line.text
         for layer in line.layers:
+            text = outer_text if layer.divides_object else text
             spans = list(self._spans_in(layer, text))
             if layer.is_repaired and (as_written := matched_layer(text, text)):
                 spans += self._spans_in(as_written, text)
@@ -73,7 +74,7 @@ class FormatFields:
                 findings += _in_layer(valid, text, spans)
             if _PATH in self._names and layer.implied and _PATH in layer.implied:
                 findings += _implied_paths(valid, layer)
-            text = inner
+            outer_text, text = text, inner
         if MESSAGE in self._names and not _has_format_as_written(line):
             findings += _in_layer(valid, line.text, [(0, len(line.text))])
         return findings
@@ -81,10 +82,14 @@ class FormatFields:
     def _spans_in(self, layer: Layer, text: str) -> Iterator[Span]:
         """Yield the positions of the fields in the text of a layer."""
         names = [name for name in layer.fields if name.lower() in self._names]
+        if layer.divides_object and MESSAGE in self._names:  # Escapes may hide its text.
+            names.append(MESSAGE)
         if not names:
             return
         if isinstance(layer.format, ParserFormat):
-            [rule] = (each for each in self._parsers.compiled if each.format == layer.format)
+            [rule] = (
+                each for each in self._parsers.compiled if each.format.name == layer.format.name
+            )
             data = _encoded(text)
             for name, (start, end) in (rule.spans_in(data) or {}).items():
                 if name in names:

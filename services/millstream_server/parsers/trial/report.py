@@ -6,24 +6,27 @@ from datetime import UTC, timedelta, timezone, tzinfo
 from itertools import islice
 from typing import NamedTuple
 
-from msgspec.structs import replace
-
 from millstream.v1 import parser_service_pb2 as pb
+from millstream_server.logs.entries.joining import stands_alone
+from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.line_time import line_time_ns
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers import matching
-from millstream_server.logs.fields.parsers.parser_set import ParserSet
-from millstream_server.logs.formats.level_names import LEVELS
+from millstream_server.logs.formats.level_names import standard_name
 from millstream_server.logs.formats.parsers.rule import ParserRule
 from millstream_server.logs.formats.parsers.times import (
     MILLISECONDS_FIELD,
     counts_milliseconds,
     milliseconds_in,
     rule_time_ns,
+    whole_time,
 )
+from millstream_server.logs.formats.time_zones import zone_named
 from millstream_server.logs.formats.times import SECOND_NS
 from millstream_server.parsers.trial.task import LINES_MAX, TrialTask
 from millstream_server.runtime.text.quantities import counted
+from millstream_server.runtime.text.time_formats import format_timestamp
 
 _MATCHED_SAMPLES = 5
 _UNMATCHED_SAMPLES = 3
@@ -57,12 +60,14 @@ def report_of(task: TrialTask) -> pb.TestParserResponse:
             *_unreadable_times(task.rule, matched),
             *_assumed_zone(task.rule, matched),
             *_unknown_levels(matched),
-            *_lost_levels(task.rule, matched),
+            *_other_levels(matched),
+            *_other_times(task.rule, matched),
+            *_joined_lines(task.rule, unmatched if matched else ()),
             *_overlaps(task, matched),
         ],
     )
     for line in unmatched[:_UNMATCHED_SAMPLES]:
-        response.samples.add(text=_shortened(matching.unwrapped_text(line)))
+        response.samples.add(text=_shortened(matching.unwrapped_text(task.rule, line)))
     return response
 
 
@@ -77,7 +82,9 @@ def _time_ms(
     rule: ParserRule, match: matching.RuleMatch, zone: tzinfo, timestamp_ms: int
 ) -> int | None:
     text = match.fields.get("time")
-    time_ns = rule_time_ns(rule, text, zone, timestamp_ms * _NS_PER_MS) if text else None
+    if not text:
+        return None
+    time_ns = rule_time_ns(rule, whole_time(match.text, text), zone, timestamp_ms * _NS_PER_MS)
     if time_ns is None:
         return None
     if counts_milliseconds(rule):
@@ -95,7 +102,7 @@ def _sample(matched: _MatchedLine) -> pb.ParserSample:
             pb.ParsedField(name=name, value=_shortened(value))
             for name, value in match.fields.items()
         ],
-        level=None if match.rank is None else LEVELS[match.rank][0].upper(),
+        level=None if match.rank is None else standard_name(match.rank),
         time_ms=matched.time_ms,
     )
 
@@ -143,21 +150,52 @@ def _unknown_levels(matched: Sequence[_MatchedLine]) -> Iterator[str]:
         )
 
 
-def _lost_levels(rule: ParserRule, matched: Sequence[_MatchedLine]) -> Iterator[str]:
-    """A parser replaces the built-in format, so a loose one can hide errors."""
-    parsers = ParserSet([replace(rule, alternatives=((),))])
-    texts = []
-    for line, match, _ in matched:
-        if match.fields.get("level") or LEVEL.read(line).rank is None:
-            continue
-        parsed = ParsedLine(line.topic, line.key, line.value, line.headers, parsers)
-        if LEVEL.read(parsed).rank is None:
-            texts.append(match.text)
-    if texts:
+def _other_levels(matched: Sequence[_MatchedLine]) -> Iterator[str]:
+    examples = []
+    for _, match, _ in matched:
+        built_in = LEVEL.read(ParsedLine("", None, match.text.encode(errors="replace"), ())).rank
+        if match.rank is not None and built_in is not None and match.rank != built_in:
+            examples.append((match.text, standard_name(match.rank), standard_name(built_in)))
+    yield from _differences("level", examples)
+
+
+def _other_times(rule: ParserRule, matched: Sequence[_MatchedLine]) -> Iterator[str]:
+    zone = zone_named(rule.time_zone) if rule.time_zone else UTC
+    examples = []
+    for _, match, time_ms in matched:
+        built_in_ns = time_ms and line_time_ns(match.text, zone, time_ms * _NS_PER_MS)
+        if time_ms and built_in_ns and built_in_ns // SECOND_NS != time_ms // 1000:
+            built_in = format_timestamp(built_in_ns // _NS_PER_MS)
+            examples.append((match.text, format_timestamp(time_ms), built_in))
+    yield from _differences("time", examples)
+
+
+def _differences(field: str, examples: Sequence[tuple[str, str, str]]) -> Iterator[str]:
+    """Each example has a text, its value with the parser, and its value without it."""
+    for text, parsed, built_in in examples[:1]:
         yield (
-            f"The parser removes the level of {counted(len(texts), 'line')} in a built-in format, "
-            f"for example {_quoted(texts[0])}. Searches and alerts by level miss such lines. "
-            "Add the field level, or a condition that selects only your own lines."
+            f"The parser changes the {field} that the built-in formats give "
+            f"{counted(len(examples), 'line')}. For example, {_quoted(text)} gets {parsed} "
+            f"instead of {built_in}."
+        )
+
+
+def _joined_lines(rule: ParserRule, unmatched: Sequence[ParsedLine]) -> Iterator[str]:
+    """Report the lines that would continue the message of a matching line before them."""
+    names = {name for _, name in rule.groups}
+    if MESSAGE not in names or rule.has_status_level or names.isdisjoint(("time", "level")):
+        return
+    texts = [matching.unwrapped_text(rule, line) for line in unmatched]
+    loose = [
+        text
+        for text in texts
+        if text[:1].strip() and not stands_alone(text, line_time_ns(text, UTC, None) is not None)
+    ]
+    if loose:
+        yield (
+            f"The format does not match {counted(len(loose), 'line')} without a time or a level, "
+            f"for example {_quoted(loose[0])}. `millstream ship` adds such a line to the message "
+            "of a matching line before it."
         )
 
 

@@ -63,13 +63,18 @@ def test_samples_are_unwrapped_short_and_valid_text():
     assert matched.text.endswith("x…")
 
 
-def test_a_loose_parser_that_hides_the_levels_of_a_built_in_format_gets_a_warning():
-    def warnings(pattern):
-        parser = pb.Parser(name="loose", syntax=pb.PARSER_SYNTAX_PATTERN, format=pattern)
-        lines = [TrialLine("logs", text, NOON_MS) for text in (b"12:00:00 ERROR no tea", b"a b")]
-        return report_of(TrialTask(rule_of(parser), lines, {"logs": ()})).warnings
+def test_a_level_that_differs_from_that_of_the_built_in_formats_gets_a_warning():
+    [warning] = report("2025-01-31T12:00:00Z|ERROR|no tea", levels={"ERROR": "info"}).warnings
+    assert warning.endswith("gets INFO instead of ERROR.")
 
-    [warning] = warnings("<who> <what>")
-    assert "removes the level of 1 line" in warning
-    assert "'12:00:00 ERROR no tea'" in warning
-    assert not warnings("<who> <message>")
+
+def test_a_time_that_differs_from_that_of_the_built_in_formats_gets_a_warning():
+    options = {"time_layout": "%d/%m/%Y %T", "time_zone": "UTC"}
+    [warning] = report("02/01/2025 12:00:00|INFO|paid", **options).warnings
+    assert "gets 2025-01-02" in warning
+    assert "instead of 2025-02-01" in warning
+
+
+def test_a_line_that_would_no_longer_start_a_record_gets_a_warning():
+    [warning] = report("2025-01-31T12:00:00Z|INFO|paid", "tea", "ERROR no tea").warnings
+    assert "1 line without a time or a level, for example 'tea'" in warning

@@ -10,10 +10,13 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from millstream_server.logs.fields.json_object import parse_object
 from millstream_server.logs.fields.layers import ABSENT_VALUES, MESSAGE, Layer
+from millstream_server.logs.fields.names import EXCEPTION
 from millstream_server.logs.formats.folding import fold
 from millstream_server.logs.formats.level_names import RANKS, rank_of
 from millstream_server.logs.formats.parsers.expression_parts import parts_of
+from millstream_server.logs.formats.parsers.expressions import describes_object
 from millstream_server.logs.formats.parsers.rule import ANY_REST, ParserRule
 from millstream_server.logs.formats.rows import ParserFormat
 from millstream_server.logs.formats.table import TEXT_FORMATS
@@ -30,13 +33,21 @@ STATUS_RANKS = {
 }
 _ABSENT_BYTES = [value.encode() for value in ABSENT_VALUES if value is not None]
 _REQUEST_FIELDS = ("path", "request", "uri", "url")
+_INTERPRETED_FIELDS = ("level", "status", MESSAGE)
+# `%(levelname)-5.5s` writes WARNI. Each of these contains a level's name, which a search requires.
+_TRUNCATED_RANKS = {
+    name[:length]: RANKS[name] for name in ("warning", "critical") for length in range(5, len(name))
+}
 
 
 class CompiledRule:
     """A rule that is ready for matching."""
 
-    def __init__(self, rule: ParserRule) -> None:
+    def __init__(self, rule: ParserRule, *, is_for_objects: bool = False) -> None:
         self.rule = rule
+        #: The texts are valid JSON, so their values have its escapes.
+        self.is_for_objects = is_for_objects
+        self.writes_json = describes_object(rule.expression)
         self.format = ParserFormat(
             name=f"parser:{rule.name}",
             title=rule.name,
@@ -45,6 +56,8 @@ class CompiledRule:
         )
         #: The fields of the rule's layers. The message is their inner text instead.
         self.field_names = frozenset(name for _, name in rule.groups) - {MESSAGE}
+        if self.writes_json:
+            self.field_names |= {EXCEPTION}
         #: The rank for each of the program's own level names, which are folded.
         self.ranks = {name: RANKS[level] for name, level in rule.levels}
 
@@ -68,6 +81,9 @@ class CompiledRule:
         if found is None:
             return None
         spans = {}
+        if is_continued and self.writes_json:  # Python writes a traceback after the closing brace.
+            spans[EXCEPTION] = (len(first_line) + 1, len(data))
+            is_continued = False
         for number, name in self._numbered_groups:
             start, end = found.span(number)
             if name == MESSAGE and is_continued and start < end:
@@ -81,16 +97,33 @@ class CompiledRule:
         fields: dict[str, Any] | None = self.fields_in(text)
         if fields is None:
             return None
+        if self.is_for_objects:
+            fields = {name: _unescaped(value) for name, value in fields.items()}
         for name in self.rule.list_fields:
             if name in fields:
                 fields[name] = list_values(fields[name])
         message = fields.pop(MESSAGE, text)
         rank = self.implied_rank(fields.get("level", ""), fields.get("status", ""))
-        return Layer(self.format, fields, message, None, rank)
+        return Layer(self.format, fields, message, None, rank, divides_object=self.is_for_objects)
+
+    def for_text(self, is_object: bool) -> "CompiledRule":
+        """Return the rule for a whole JSON object, or else this rule."""
+        return self._for_objects if is_object else self
+
+    @cached_property
+    def _for_objects(self) -> "CompiledRule":
+        """A member keeps its own value, so most groups with the name of a member are omitted."""
+        rule = self.rule
+        groups = tuple(
+            (group, name)
+            for group, name in rule.groups
+            if name in _INTERPRETED_FIELDS or f'"{name}"' not in rule.expression
+        )
+        return CompiledRule(replace(rule, groups=groups), is_for_objects=True)
 
     def implied_rank(self, level: str, status: str) -> int | None:
         """Return ``Layer.rank``, given these two fields. A missing field is empty."""
-        rank = self.ranks.get(fold(level)) if level else None
+        rank = self.ranks.get(fold(level), _TRUNCATED_RANKS.get(fold(level))) if level else None
         if rank is None and self.rule.has_status_level and rank_of(level) is None:
             return STATUS_RANKS.get(status)
         return rank
@@ -135,6 +168,11 @@ def list_values(text: str) -> str | list[str]:
 def compiled_rule(rule: ParserRule) -> CompiledRule:
     """Return the compiled form of a rule, which all sets with the rule share."""
     return CompiledRule(rule)
+
+
+def _unescaped(value: str) -> str:
+    members = parse_object(f'{{"":"{value}"}}') if "\\" in value else None
+    return members[""] if members and len(members) == 1 else value
 
 
 def _describes_access_line(rule: ParserRule) -> bool:

@@ -7,7 +7,7 @@ from millstream_server.logs.fields.layers import Layer
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.compiled_rule import compiled_rule
 from millstream_server.logs.fields.parsers.conditions import condition_texts, is_selected
-from millstream_server.logs.fields.parsers.own_texts import own_texts
+from millstream_server.logs.fields.parsers.own_texts import texts_for
 from millstream_server.logs.formats.parsers.rule import ParserRule
 
 
@@ -25,7 +25,7 @@ class RuleMatch(NamedTuple):
 def match_line(rule: ParserRule, line: ParsedLine) -> RuleMatch | None:
     """Apply the format of a rule to a line, and ignore its condition."""
     compiled = compiled_rule(rule)
-    for _, text in own_texts(line.text, line.without_parsers().layers):
+    for _, text, _ in texts_for(compiled, line.text, line.without_parsers().layers):
         fields = compiled.fields_in(text)
         if fields is not None:
             rank = compiled.implied_rank(fields.get("level", ""), fields.get("status", ""))
@@ -33,9 +33,9 @@ def match_line(rule: ParserRule, line: ParsedLine) -> RuleMatch | None:
     return None
 
 
-def unwrapped_text(line: ParsedLine) -> str:
+def unwrapped_text(rule: ParserRule, line: ParsedLine) -> str:
     """Return the text that a format should describe, or the whole line if it has no such text."""
-    texts = own_texts(line.text, line.without_parsers().layers)
+    texts = texts_for(compiled_rule(rule), line.text, line.without_parsers().layers)
     return texts[0].text if texts else line.text
 
 

@@ -2,6 +2,9 @@
 
 Some wrappers are only guessed. ``ERROR | 17 | no stock`` looks like a line of Docker Compose, so
 a parser that does not match the text within such a wrapper is also tried on the text around it.
+
+A parser for a format that writes JSON is tried on the whole text of an object. Its layer then lies
+within that of the object, so the members remain fields.
 """
 
 from collections.abc import Sequence
@@ -9,6 +12,7 @@ from typing import NamedTuple
 
 from millstream_server.logs.fields.layers import JSON, LAYERS_MAX, Layer, unwrap
 from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsers.compiled_rule import CompiledRule
 from millstream_server.logs.formats.rows import Format, TextFormat
 from millstream_server.logs.formats.text import visible_text
 
@@ -22,6 +26,8 @@ class OwnText(NamedTuple):
     #: The number of layers around it.
     depth: int
     text: str
+    #: The text is that of the JSON object around it, and not its message.
+    is_object: bool = False
 
 
 def is_carrier(row: Format) -> bool:
@@ -45,6 +51,19 @@ def own_texts(text: str, layers: Sequence[Layer]) -> list[OwnText]:
             found.clear()
         found.append(OwnText(depth, visible_text(layer.inner or "")))
     return [own for own in reversed(found) if own.text]
+
+
+def texts_for(rule: CompiledRule, text: str, layers: Sequence[Layer]) -> list[OwnText]:
+    """Return the objects that a rule may describe, and then ``own_texts``. Any rule may describe
+    an object that is not valid JSON."""
+    found = own_texts(text, layers)
+    for depth, layer in enumerate(layers[: LAYERS_MAX - 1], 1):
+        if not is_carrier(layer.format):
+            break
+        if layer.format is JSON and (rule.writes_json or layer.is_repaired):
+            found.insert(0, OwnText(depth, text, is_object=True))
+        text = visible_text(layer.inner or "")
+    return found
 
 
 def source_layers(plain: ParsedLine) -> Sequence[Layer]:

@@ -20,7 +20,9 @@ from millstream_server.logs.fields.parsers.conditions import (
     condition_texts,
     is_selected,
 )
-from millstream_server.logs.fields.parsers.own_texts import carried_layers, own_texts
+from millstream_server.logs.fields.parsers.inherited_levels import inherited_levels
+from millstream_server.logs.fields.parsers.own_texts import carried_layers, texts_for
+from millstream_server.logs.fields.places import Occurrence
 from millstream_server.logs.formats.folding import fold
 from millstream_server.logs.formats.parsers.rule import ParserRule
 
@@ -76,12 +78,16 @@ class ParserSet:
         """Return the layers of a line, given the same line without any parser."""
         for number in self.selecting(condition_texts(plain, self.tested_fields)):
             built_in = carried_layers(plain)
-            for own in own_texts(plain.text, built_in):
-                layer = self.compiled[number].layer_of(own.text)
+            for own in texts_for(self.compiled[number], plain.text, built_in):
+                layer = self.compiled[number].for_text(own.is_object).layer_of(own.text)
                 if layer is not None:
                     inner = [layer] if layer.inner == own.text else layers_from(layer)
                     return [*built_in[: own.depth], *inner][:LAYERS_MAX]
         return plain.layers
+
+    def inherited_levels(self, line: ParsedLine) -> list[Occurrence]:
+        """Return the level that the layer of a parser takes from the built-in formats."""
+        return inherited_levels(line)
 
 
 NO_PARSERS = ParserSet()

@@ -15,9 +15,6 @@ from millstream_server.logs.formats.parsers.rule import ParserRule
 from millstream_server.logs.formats.time_zones import zone_named
 
 _NAME = re.compile(r"[A-Za-z0-9._-]{0,100}")
-_JSON_START = re.compile(r'\\A\\\{\s*"')
-# The end of a directive of nginx, or the %n of Logback.
-_CLOSING = " \r\n'\";%n"
 _LEVELS_MAX = 64
 _LEVEL_LENGTH_MAX = 64
 _SYNTAXES: dict[int, Syntax] = {
@@ -39,10 +36,6 @@ def rule_of(parser: parser_service_pb2.Parser) -> ParserRule:
     if parser.syntax not in _SYNTAXES:
         raise FormatError(f"a parser needs one of the syntaxes {', '.join(_SYNTAXES.values())}")
     rule = compile_format(_SYNTAXES[parser.syntax], parser.format, time_layout=parser.time_layout)
-    if _JSON_START.match(rule.expression) and parser.format.rstrip(_CLOSING).endswith("}"):
-        raise FormatError(
-            "this format writes JSON, which needs no parser: its members are fields already"
-        )
     fields = {field for _, field in rule.groups}
     if (parser.time_layout or parser.time_zone) and "time" not in fields:
         raise FormatError("a time layout or zone needs a field named time in the format")

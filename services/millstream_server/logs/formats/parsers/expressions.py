@@ -34,6 +34,7 @@ _TIME = (
     rf"|(?:{_WEEKDAY},? )?(?:{_DATE})?{_CLOCK}{_ZONE}"
     r"|(?:[A-Za-z]+,? ){0,2}\d.*?"
 )
+_OBJECT_START = re.compile(r'\\A\\\{\s*"')
 _ESCAPED = re.compile(r"\\.")
 _SPECIAL = re.compile(r"[\\.+*?()|\[\]{}^$]")
 
@@ -41,6 +42,12 @@ _SPECIAL = re.compile(r"[\\.+*?()|\[\]{}^$]")
 def literal(text: str) -> str:
     """Return the expression for exactly this text."""
     return _SPECIAL.sub(r"\\\g<0>", text).replace("\n", r"\r?\n")
+
+
+def describes_object(expression: str) -> bool:
+    """True for the expression of a format that writes a JSON object."""
+    is_closed = expression.removesuffix(_LINE_END).endswith(r"\}")
+    return is_closed and _OBJECT_START.match(expression) is not None
 
 
 def padded(expression: str, alignment: str, fill: str = " ") -> str:

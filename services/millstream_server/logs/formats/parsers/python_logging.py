@@ -51,7 +51,7 @@ _SHAPES = {
 #: colorlog's attributes print only control sequences, which a parser never sees.
 _COLOUR = re.compile(r"(?:\w+_)?log_color|reset|(?:\w+_)?(?:red|green|yellow|blue|purple|cyan)")
 _LEVELS = {10: "debug", 20: "info", 30: "warning", 40: "error", 50: "critical"}
-_INITIAL = re.compile(r"\.1[s}]")
+_SHORT_PRECISION = re.compile(r"\.([1-3])[s}]")
 
 
 def python_rule(text: str, builder: RuleBuilder) -> ParserRule:
@@ -84,8 +84,8 @@ def python_rule(text: str, builder: RuleBuilder) -> ParserRule:
         elif not _COLOUR.fullmatch(name):
             group = builder.field(fields.get(name, name), _SHAPES.get(name, ANY))
             expression += _padded(group, token)
-            if name == "levelname" and _INITIAL.search(token[0]):
-                builder.levels |= {level[0]: level for level in _LEVELS.values()}
+            if name == "levelname" and (precision := _SHORT_PRECISION.search(token[0])):
+                builder.levels |= {level[: int(precision[1])]: level for level in _LEVELS.values()}
     return builder.line_rule(expression)
 
 

@@ -9,12 +9,12 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
-from functools import lru_cache
+from functools import cache, lru_cache
 from itertools import pairwise
 
 from millstream_server.logs.formats.parsers.rule import ParserRule
 from millstream_server.logs.formats.time_zones import zone_named
-from millstream_server.logs.formats.times import SECOND_NS, parse_time_ns
+from millstream_server.logs.formats.times import SECOND_NS, TIME_SYNTAX, parse_time_ns
 
 MILLISECONDS_FIELD = "msecs"
 _MILLISECONDS = re.compile(r"(\d{1,3})(?:\.\d+)?", re.ASCII)
@@ -50,6 +50,12 @@ _SHORTHANDS = {
     **dict.fromkeys("Dx", "%m/%d/%y"),
 }
 _TOKEN = re.compile(r"%[-_:\d]?(.?)|[^%]+", re.DOTALL)
+_NUMERIC_DATE = re.compile(r"(?:%d[-/.]%m|%m[-/.]%d)[-/.]%[yY]|%[yY][-/.]%m[-/.]%d")
+#: These test the texts after and before a part of a time.
+may_continue_time = re.compile(
+    r"[.:]\d|,\d{3}|Z| ?[-+]\d\d| (?:\d|[AP]M|UTC|MSK|WIB|[A-Z]{2,3}T\b|[A-Z][a-z]+/)"
+).match
+may_precede_time = re.compile(r"(?:\d,?[ T_:-]{1,3}|\A\[[A-Z]{2,3}[TC] )\Z").search
 _LEAP_YEAR_GAP_MAX = 8
 #: A time without a year or a date may be this far after the reference.
 _YEARLESS_LEAD_S = 2 * 86_400
@@ -68,9 +74,33 @@ def rule_time_ns(rule: ParserRule, text: str, zone: tzinfo, reference_ns: int | 
         if not rule.time_layout:
             return parse_time_ns(text.strip(), zone, reference_ns)
         found = layout_pattern(rule.time_layout).fullmatch(text)
-        return _time_ns(found.groupdict(), zone, reference_ns) if found else None
+        if found:
+            return _time_ns(found.groupdict(), zone, reference_ns)
+        # A ``whole_time`` has more parts than the layout, but the same order of day and month.
+        order = _NUMERIC_DATE.search(rule.time_layout)
+        return parse_time_ns(
+            text, zone, reference_ns, (order[0].replace("%", ""),) if order else ()
+        )
     except (ValueError, OverflowError):
         return None
+
+
+def whole_time(line: str, time: str) -> str:
+    """Return a line's field ``time``, with any date, fraction or zone that the format has left
+    beside it."""
+    before, _, after = line.partition(time)
+    if may_continue_time(after) or may_precede_time(before):
+        for found in any_time().finditer(line):
+            if found.start() <= len(before) and found.end() >= len(before) + len(time):
+                zoned = f"{found[0]} {line[1 : found.start()].strip()}"  # Monit's zone comes first.
+                return zoned if any_time().fullmatch(zoned) else found[0]
+    return time
+
+
+@cache
+def any_time() -> re.Pattern[str]:
+    """Return a pattern for the times that need no layout."""
+    return re.compile(TIME_SYNTAX, re.ASCII)
 
 
 def counts_milliseconds(rule: ParserRule) -> bool:

@@ -10,6 +10,7 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import Objects, identical_to
+from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.layers.groups import (
     LayerGroup,
@@ -29,6 +30,8 @@ class OwnTexts(NamedTuple):
     texts: Objects
     #: The lines in which parsers are tried on this text.
     is_tried: Mask
+    #: The rows in which the layer around the text is a JSON object other than a wrapper.
+    object_rows: Integers
 
 
 class Carriers:
@@ -55,7 +58,7 @@ class Carriers:
     def own_texts(self, is_wanted: Mask) -> list[OwnTexts]:
         """Return the texts of some lines, the innermost first."""
         texts = self._texts[0]
-        found = [OwnTexts(0, texts, is_wanted & texts.astype(bool))]
+        found = [OwnTexts(0, texts, is_wanted & texts.astype(bool), rows_in([]))]
         in_messages: list[LayerGroup] = []
         for depth in range(1, LAYERS_MAX):
             is_known = depth <= len(self.sources)
@@ -71,7 +74,8 @@ class Carriers:
             wrapped = rows_in([group for group in sources if group.format.is_wrapper])
             if len(wrapped):
                 texts[wrapped] = self._texts[depth][wrapped]
-            found.append(OwnTexts(depth, texts, texts.astype(bool)))
+            objects = rows_in([group for group in unexamined if group.format is JSON])
+            found.append(OwnTexts(depth, texts, texts.astype(bool), objects))
         return found[::-1]
 
 

@@ -6,10 +6,11 @@ each distinct service. Each expression then runs once, on the texts of its own s
 
 from collections import defaultdict
 from collections.abc import Mapping
-from itertools import chain
+from itertools import chain, pairwise
 
 import numpy as np
 
+from millstream_server.logs.columns.buffers import listed, taken
 from millstream_server.logs.columns.cells import (
     IRREGULAR,
     Cell,
@@ -19,7 +20,9 @@ from millstream_server.logs.columns.cells import (
     as_readings,
     fits_cell,
 )
-from millstream_server.logs.columns.table import Cells, group_rows
+from millstream_server.logs.columns.lists import Objects
+from millstream_server.logs.columns.table import Cells, Integers, group_rows
+from millstream_server.logs.columns.texts import visible
 from millstream_server.logs.fields.bulk.layers.chains import ParserLayers
 from millstream_server.logs.fields.bulk.occurrences import in_headers, in_layers, shapes_of
 from millstream_server.logs.fields.bulk.parsers.carriers import Carriers
@@ -47,12 +50,30 @@ def parser_layers(
     own_texts = carriers.own_texts(is_left)
     found = {own.depth: ParserLayers([], own.texts) for own in own_texts}
     for number in sorted(selected):
-        for depth, texts, is_tried in own_texts:
+        rule = parsers.compiled[number]
+        for own, outer in pairwise(own_texts) if rule.writes_json else ():
+            rows = own.object_rows[(selected[number] & is_left)[own.object_rows]]
+            objects = _object_texts(lines, outer.texts, rows)
+            for group in rule_groups(rule.for_text(is_object=True), rows, objects[rows]):
+                found[own.depth].groups.append(group)
+                own.texts[group.rows] = objects[group.rows]
+                is_left[group.rows] = False
+        for depth, texts, is_tried, _ in own_texts:
             rows = np.flatnonzero(selected[number] & is_tried & is_left)
-            for group in rule_groups(parsers.compiled[number], rows, texts[rows]):
+            for group in rule_groups(rule, rows, texts[rows]):
                 found[depth].groups.append(group)
                 is_left[group.rows] = False
     return found
+
+
+def _object_texts(lines: RawLines, texts: Objects, rows: Integers) -> Objects:
+    """Return the texts, including those of some rows whose JSON was decoded from its bytes."""
+    missing = rows[texts[rows] == ""]
+    texts = texts.copy()
+    if len(missing):
+        decoded, _ = visible(map(bytes.decode, listed(taken(lines.values, missing), b"")))
+        texts[missing] = decoded.objects
+    return texts
 
 
 def source_cells(field: LineField, lines: RawLines, carriers: Carriers) -> Cells:

@@ -40,10 +40,12 @@ def rule_groups(rule: CompiledRule, rows: Integers, texts: Objects) -> Iterator[
         is_one_line = ~containing(texts.tolist(), "\n")
         first_lines, further_lines = _divided_lines(rule, texts, ~is_one_line)
         is_tried = is_one_line | further_lines.astype(bool)
+        if rule.is_for_objects:
+            is_tried &= ~containing(texts.tolist(), "\\")
         # Arrow has its own version of RE2, and takes no lone surrogates.
         with suppress(pa.ArrowInvalid, UnicodeEncodeError):
             groups = _extracted(rule, np.flatnonzero(is_tried), first_lines[is_tried])
-            is_left = ~is_one_line
+            is_left = ~(is_one_line & is_tried)
             for group in groups:
                 is_left[group.rows] = False
                 inner = group.inner + further_lines[group.rows]

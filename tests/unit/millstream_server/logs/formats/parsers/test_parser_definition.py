@@ -71,13 +71,6 @@ def test_the_names_of_levels_are_normalized():
     ("options", "problem"),
     [
         ({"name": "a b"}, "name has up to"),
-        (
-            {
-                "syntax": pb.PARSER_SYNTAX_NGINX,
-                "format": """log_format a escape=json '{ "s": $status' '}';""",
-            },
-            "needs no parser",
-        ),
         ({"syntax": 0}, "one of the syntaxes"),
         ({"where": "a=1 timeout"}, "column 5: expected a term"),
         ({"where": "a===1"}, "expected a term"),
