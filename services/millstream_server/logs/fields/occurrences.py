@@ -22,6 +22,7 @@ def occurrences_of(field: FieldName, line: ParsedLine) -> list[Occurrence]:
                 found += field.occurrences_in(pairs, source)
     if field.name == LEVEL_NAME.name:
         found += _layer_levels(line)
+        found += line.parsers.inherited_levels(line) if line.parsers else ()
     elif field.name == MESSAGE:
         found += _messages(line)
     elif field.name == EXCEPTION:
@@ -65,7 +66,8 @@ def _layer_levels(line: ParsedLine) -> list[Occurrence]:
 
 def _messages(line: ParsedLine) -> list[Occurrence]:
     """The levels of several layers determine which text is the message."""
-    texts = enumerate(reversed(line.messages()), 1 if line.json else 0)
+    depths = [depth for depth, layer in enumerate(line.layers, 1) if layer.inner is not None]
+    texts = zip(depths if line.json else [0, *depths], reversed(line.messages()), strict=True)
     found = [(Place(Source.TEXT, depth), text) for depth, text in texts]
     found += [(Place(Source.HEADING), text) for text in line.message_and_trace()[:1]]
     return found + _layer_levels(line) if len(line.layers) > 1 else found

@@ -41,6 +41,7 @@ from millstream_server.logs.fields.bulk.origins import (
     with_labels,
 )
 from millstream_server.logs.fields.bulk.parsers.carriers import Carriers
+from millstream_server.logs.fields.bulk.parsers.inherited_levels import with_inherited_levels
 from millstream_server.logs.fields.bulk.parsers.parser_layers import parser_layers, source_cells
 from millstream_server.logs.fields.bulk.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.table import FieldOccurrences, LineShapes, PlacedValues
@@ -230,7 +231,11 @@ class ParsedLines:
         yield from in_headers(field, self.raw.headers)
         yield from in_pairs(field, pairs)
         if field.name == LEVEL.name:
-            yield from self._layer_levels(~self.layers.is_unsure)
+            yield from with_inherited_levels(
+                list(self._layer_levels(~self.layers.is_unsure)),
+                self.layers.parser_depths,
+                lambda rows: ParsedLines(self._plain.take(rows)).column(LEVEL.name),
+            )
         elif field.name == MESSAGE:
             for depth, (rows, texts) in enumerate(self.messages.depths):
                 yield PlacedValues(Place(Source.TEXT, depth), rows, texts)
