@@ -63,7 +63,10 @@ class DistinctHeaders:
     def named(self, wanted: Collection[str]) -> Iterator[NamedHeaders]:
         """Yield the headers that have one of these names. Those of each set keep their order."""
         codes, names = self.names
-        items = np.flatnonzero(np.array([name in wanted for name in names], bool).take(codes))
+        is_wanted = [name in wanted for name in names]
+        if not any(is_wanted):
+            return
+        items = np.flatnonzero(np.array(is_wanted).take(codes))
         sets = self._bounds.searchsorted(items, "right") - 1
         groups, examples = group_rows(len(items), [occurrence_numbers(sets), codes[items]])
         for group, example in enumerate(examples.tolist()):

@@ -1,9 +1,11 @@
 """Moves between Python's lists and NumPy's arrays, with loops that run in C."""
 
-from collections.abc import Iterable, Sequence
+import itertools
+from collections import defaultdict
+from collections.abc import Hashable, Iterable, Sequence
 from itertools import compress, repeat
 from operator import contains, is_, truth
-from typing import Any
+from typing import Any, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -13,6 +15,7 @@ from millstream_server.logs.columns.table import Integers
 
 #: An array of Python objects. Selecting from it is much faster than selecting from a list.
 Objects = NDArray[np.object_]
+_Item = TypeVar("_Item", bound=Hashable)
 
 
 def objects_of(items: Iterable[Any], count: int) -> Objects:
@@ -23,6 +26,12 @@ def objects_of(items: Iterable[Any], count: int) -> Objects:
 def integers_of(items: Iterable[int], count: int) -> Integers:
     """Return integers as an array."""
     return np.fromiter(items, np.intp, count)
+
+
+def numbered(items: Iterable[_Item], item_count: int) -> tuple[Integers, list[_Item]]:
+    """Return the index of each item among the distinct items, and those items."""
+    numbers: dict[_Item, int] = defaultdict(itertools.count().__next__)
+    return integers_of(map(numbers.__getitem__, items), item_count), list(numbers)
 
 
 def mask_of(items: Iterable[object]) -> Mask:

@@ -6,8 +6,8 @@ from millstream_server.logs.formats.table import ALIASES
 
 NAME_LENGTH_MAX = 200
 HEADERS_PREFIX = "headers."
-#: A member is listed without such a prefix, although a query also accepts its whole name.
-OPTIONAL_PREFIXES = tuple(f"{key}." for key in ROOT_KEYS)
+#: A member or a header is listed without such a prefix, but a query also accepts it.
+OPTIONAL_PREFIXES = (*(f"{key}." for key in ROOT_KEYS), HEADERS_PREFIX)
 #: A record can have these fields without spelling their names.
 IMPLICIT_NAMES = (*ALIASES, KEY)
 #: The core field of each alias.

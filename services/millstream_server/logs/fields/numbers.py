@@ -31,6 +31,13 @@ def in_plain_notation(folded: str) -> str:
     return folded
 
 
+def plain_number(text: str) -> str:
+    """Like ``in_plain_notation``, for a text in any letter case."""
+    lower = text.lower()
+    plain = in_plain_notation(lower)
+    return str(text) if plain == lower else plain
+
+
 def scientific_parts(plain: str) -> list[str]:
     """Return texts of which every scientific notation of a plain number contains one."""
     if "e" in plain or not _NUMBER.fullmatch(plain):

@@ -1,5 +1,5 @@
 """Lists every name under which a line may have a value, for readers that select fields by a pattern
-of their names. ``bulk.possible_names`` does so for many lines."""
+of their names. ``bulk.names`` does so for many lines."""
 
 from collections.abc import Iterable
 from typing import Any

@@ -19,7 +19,7 @@ from millstream_server.logs.fields.bulk.members.flat import Members
 from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
 from millstream_server.logs.fields.bulk.members.pair_tokens import PairNames
 from millstream_server.logs.fields.bulk.members.pairs import TextPairs
-from millstream_server.logs.fields.bulk.members.tree import MemberTree, MemberValues
+from millstream_server.logs.fields.bulk.members.tree import MemberTree
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.json_object import RepeatedValues
 from millstream_server.logs.fields.listed_names import HEADERS_PREFIX, NAME_LENGTH_MAX
@@ -35,7 +35,7 @@ class LineNames:
     def __init__(
         self, lines: ParsedLines, is_usable: Callable[[str], bool], *, with_prefixes: bool
     ) -> None:
-        """``with_prefixes`` adds names such as ``attributes.user`` to ``prefixed``."""
+        """``with_prefixes`` fills ``prefixed``."""
         self._is_usable = is_usable
         self._with_prefixes = with_prefixes
         #: For each usable name, an upper bound for the number of its values.
@@ -51,16 +51,17 @@ class LineNames:
             self._add_layers(members, groups)
         self._add_pairs(lines.pairs)
         self._add_headers(lines.raw.headers)
-        for row in np.flatnonzero(lines.layers.is_unsure).tolist():
+        for row in np.flatnonzero(lines.layers.is_unsure & ~lines.is_unread).tolist():
             line = lines.line(row)
-            objects = [*(layer.fields for layer in line.layers), *line.pairs()]
+            objects = [*(layer.all_fields for layer in line.layers), *line.pairs()]
             self._add_objects(JsonObjects(objects), np.full(len(objects), row))
             self.is_unnamed[row] |= line.is_too_deep
 
     def _add_layers(self, members: Members, groups: list[LayerGroup]) -> None:
         if isinstance(members, JsonObjects):
             rows = _rows_of(groups, len(members.objects))
-            self._add_objects(members, rows)
+            for objects in filter(None, (members, members.implied)):
+                self._add_objects(objects, rows)
         elif isinstance(members, ExactPairs):
             self._add_signs(members.names, _rows_of(groups, len(members.names.texts)))
         else:
@@ -69,8 +70,7 @@ class LineNames:
                     if not self._add(key, len(group.rows)):
                         self._mark(group.rows[group.having(key)])
 
-    def _add_objects(self, layers: JsonObjects, rows: Integers) -> None:
-        objects = MemberTree(MemberValues.of(layers.objects))
+    def _add_objects(self, objects: MemberTree, rows: Integers) -> None:
         pending = [(objects, "", self.counts)]
         while pending:
             tree, prefix, counts = pending.pop()
@@ -128,7 +128,8 @@ class LineNames:
             if not count or name == STREAM_HEADER:
                 continue
             if not name.startswith(HEADERS_PREFIX) and self._add(name, count):
-                self.prefixed[prefixed] += count
+                if self._with_prefixes:
+                    self.prefixed[prefixed] += count
             elif not self._add(prefixed, count):
                 unusable.append(code)
         self._mark(bounds.searchsorted(np.flatnonzero(np.isin(codes, unusable)), "right") - 1)

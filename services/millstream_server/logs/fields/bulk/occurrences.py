@@ -8,10 +8,15 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.columns.lists import Objects, identical_to, mask_of, objects_of
+from millstream_server.logs.columns.lists import (
+    Objects,
+    identical_to,
+    mask_of,
+    numbered,
+    objects_of,
+)
 from millstream_server.logs.columns.table import Integers, group_rows
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup
-from millstream_server.logs.fields.bulk.members.entries import numbered
 from millstream_server.logs.fields.bulk.members.pairs import TextPairs
 from millstream_server.logs.fields.bulk.table import LineShapes, PlacedValues
 from millstream_server.logs.fields.layer_levels import (

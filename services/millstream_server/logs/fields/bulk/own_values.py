@@ -11,18 +11,18 @@ from types import NoneType
 import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.lists import Objects, are_texts, mask_of, objects_of
+from millstream_server.logs.columns.lists import Objects, are_texts, mask_of, numbered, objects_of
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.text_column import accepted_texts
 from millstream_server.logs.columns.text_tests import NumberBound, TextTest
-from millstream_server.logs.fields.bulk.members.entries import numbered
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.bulk.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.table import FieldOccurrences
+from millstream_server.logs.fields.counted_texts import counted_text, counted_texts
 from millstream_server.logs.fields.json_object import JsonNumber
 from millstream_server.logs.fields.layers import KEYED_ROWS, MESSAGE, MESSAGE_KEYS
 from millstream_server.logs.fields.levels import LEVEL, usual_name
-from millstream_server.logs.fields.members import Path, as_text
+from millstream_server.logs.fields.members import Path
 from millstream_server.logs.fields.names import EXCEPTION
 from millstream_server.logs.fields.numbers import number_in
 from millstream_server.logs.fields.places import Kind, Place, Position, Role, Source
@@ -56,16 +56,23 @@ class OwnValues:
         self._column = column
         self._chosen: Integers = np.flatnonzero(column.where(_is_own_value))
         self.rows = column.rows[self._chosen]
-        self._values = column.values[self._chosen]
+        self._values = column.values
+        if len(self.rows) < len(column.rows):
+            self._values = column.values[self._chosen]
         for rank in {place.rank for place in column.places}:
             if rank is not None:
-                self._values[self._where(partial(_has_rank, rank))] = standard_name(rank)
+                name_of_rank = objects_of([standard_name(rank)], 1)
+                has_rank = self._where(partial(_has_rank, rank))
+                self._values = np.where(has_rank, name_of_rank, self._values)
         listed = self._values.tolist()
         self._classes = set(map(type, listed))
-        self.texts = self._values
-        if self._classes != {str}:
-            texts = map(str, listed) if self._classes == {int} else map(as_text, listed)
-            self.texts = objects_of(texts, len(listed))
+        #: ``counted_text`` for each value.
+        self.texts: list[str] = listed
+        if len(self._classes) > 1:
+            self.texts = list(map(counted_text, listed))
+        elif str not in self._classes:
+            texts = {value: counted_text(value) for value in set(listed)}
+            self.texts = [texts[value] for value in listed]
         #: The number of lines with a value other than null.
         self.line_count = int(np.count_nonzero(column.rows_with(self._chosen)))
         if self.line_count < len(self.rows):
@@ -74,37 +81,34 @@ class OwnValues:
             is_present = column.where(lambda place, role: role is Role.OWN and _is_scalar(place))
             self.line_count = int(np.count_nonzero(column.rows_with(is_present)))
 
-    def types(self) -> Counter[str]:
+    def types(self) -> dict[str, int]:
         """Count the values of each JSON type. Outside JSON, a text has the type that it spells."""
-        places = self._column.places
-        types: Counter[str] = Counter()
-        typed = self._values
-        if str in self._classes and self._name not in (MESSAGE, LEVEL.name):
-            is_untyped = ~self._in_json()
-            if len(self._classes) > 1:
-                is_untyped &= are_texts(typed)
-            if is_untyped.any():
-                types = spelled_types(Counter(typed[is_untyped].tolist()))
-                typed = typed[~is_untyped]
-        classes = dict.fromkeys(self._classes, len(typed))
+        types: dict[str, int] = {}
+        classes = dict.fromkeys(self._classes, len(self.rows))
         if len(classes) > 1:
-            classes = Counter(map(type, typed.tolist()))
+            classes = Counter(map(type, self._values.tolist()))
+        if str in classes and self._name not in (MESSAGE, LEVEL.name):
+            is_untyped = ~self._in_json()
+            if len(classes) > 1:
+                is_untyped &= are_texts(self._values)
+            untyped = self.texts if is_untyped.all() else self._values[is_untyped].tolist()
+            types = spelled_types(untyped)
+            classes[str] -= len(untyped)
         for kind, count in classes.items():
-            types[_TYPES[kind]] += count
-        if any(map(_is_element, places)):
+            types[_TYPES[kind]] = types.get(_TYPES[kind], 0) + count
+        if any(map(_is_element, self._column.places)):
             types["array"] = int(self._where(_is_element).sum())
-        return +types
+        return {name: count for name, count in types.items() if count}
 
     def is_duplicate(self, standard: "OwnValues | None") -> bool:
         """True if other fields show all these values. ``standard`` is the field of an alias."""
         is_left = np.ones(len(self.rows), bool)
         if standard is not None:
             is_left = self._where(_is_scalar)
+            texts = objects_of(self.texts, len(self.rows))
             shown = standard._row_texts[self.rows]
-            is_left[is_left] = self.texts[is_left] != shown[is_left]
-            is_left[is_left] = ~mask_of(
-                map(standard._includes, shown[is_left], self.texts[is_left])
-            )
+            is_left[is_left] = texts[is_left] != shown[is_left]
+            is_left[is_left] = ~mask_of(map(standard._includes, shown[is_left], texts[is_left]))
         candidates = [place for place in self._column.places if _may_be_moved(place)]
         if not candidates or (is_left & ~self._where(candidates.__contains__)).any():
             return not is_left.any()
@@ -118,10 +122,9 @@ class OwnValues:
         is_moved = np.zeros(len(self._lines), bool)
         depths = self._lines.layers.depths
         key = place.path[0]
-        if len(place.path) == 1 and place.depth < len(depths):
-            for group in depths[place.depth]:
-                is_moved[group.rows] = group.values(key) == group.inner
         lifting = _lifting_keys(place.path)
+        for group in depths[place.depth] if place.depth < len(depths) else ():
+            is_moved[group.rows] = group.lifted_keys in lifting or group.values(key) == group.inner
         layers = (
             self._lines.line(row).layers[place.depth] for row in rows[~is_moved[rows]].tolist()
         )
@@ -130,7 +133,7 @@ class OwnValues:
     @cached_property
     def _row_texts(self) -> Objects:
         texts: Objects = np.full(len(self._lines), None, object)
-        texts[self.rows] = self.texts
+        texts[self.rows] = objects_of(self.texts, len(self.rows))
         return texts
 
     def _includes(self, shown: str | None, text: str) -> bool:
@@ -150,35 +153,41 @@ class OwnValues:
 
     def _keep_distinct(self, identities: Callable[[Sequence[str]], list[str]]) -> None:
         several = np.flatnonzero(np.bincount(self.rows)[self.rows] > 1)
-        codes, texts = numbered(self.texts[several].tolist(), len(several))
+        codes, texts = numbered((self.texts[index] for index in several.tolist()), len(several))
         codes = numbered(identities(texts), len(texts))[0][codes]
         firsts = several[np.unique(self.rows[several] * len(texts) + codes, return_index=True)[1]]
         is_kept = np.ones(len(self.rows), bool)
         is_kept[several] = False
         is_kept[firsts] = True
-        # A header may be a copy of another value, even if their texts differ.
-        headers = firsts[self._where(lambda place: place.source is Source.HEADER)[firsts]]
-        headers = headers[np.bincount(self.rows[firsts])[self.rows[headers]] > 1]
-        rows = np.unique(self.rows[headers])
-        values = dict(zip(rows.tolist(), self._column.values_of(rows), strict=True))
-        for index in headers.tolist():
-            is_kept[index] = self.texts[index] in values[self.rows.item(index)].own_texts
+        # Outside arrays, a value may be a copy of another, even if their texts differ.
+        doubtful = firsts[~self._where(_is_element)[firsts]]
+        doubtful = doubtful[np.bincount(self.rows[firsts])[self.rows[doubtful]] > 1]
+        rows = np.unique(self.rows[doubtful])
+        values = zip(rows.tolist(), self._column.values_of(rows), strict=True)
+        own = {row: counted_texts(each) for row, each in values}
+        for index in doubtful.tolist():
+            is_kept[index] = self.texts[index] in own[self.rows.item(index)]
         self._chosen = self._chosen[is_kept]
         self._values = self._values[is_kept]
         self.rows = self.rows[is_kept]
-        self.texts = self.texts[is_kept]
+        self.texts = list(compress(self.texts, is_kept.tolist()))
 
     def _where(self, accepts: Callable[[Place], bool]) -> Mask:
         return self._column.where(lambda place, _: accepts(place))[self._chosen]
 
 
-def spelled_types(counts: Counter[str]) -> Counter[str]:
-    """Count the types that texts spell, given the count of each text."""
-    candidates = [text for text in counts if not text.lstrip(_NUMBER_SIGNS)]
-    is_number = accepted_texts(_ANY_NUMBER, candidates).tolist()
-    numbers = sum(map(counts.__getitem__, compress(candidates, is_number)))
-    booleans = counts["true"] + counts["false"]
-    return +Counter(number=numbers, boolean=booleans, string=counts.total() - numbers - booleans)
+def spelled_types(texts: list[str]) -> dict[str, int]:
+    """Count the types that some texts spell."""
+    distinct = set(texts)
+    numbers = [text for text in distinct if not text.lstrip(_NUMBER_SIGNS)]
+    if numbers:
+        numbers = list(compress(numbers, accepted_texts(_ANY_NUMBER, numbers).tolist()))
+    types = {}
+    for name, own in (("number", set(numbers)), ("boolean", distinct & {"true", "false"})):
+        if own:
+            types[name] = len(texts) if own == distinct else sum(map(own.__contains__, texts))
+    strings = len(texts) - sum(types.values())
+    return {**types, "string": strings} if strings else types
 
 
 def with_all_lines(lines: ParsedLines) -> ParsedLines:

@@ -19,11 +19,11 @@ from millstream_server.logs.columns.lists import (
     containing,
     identical_to,
     mask_of,
+    numbered,
 )
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.layers.groups import is_json, selected_layers
-from millstream_server.logs.fields.bulk.members.entries import numbered
 from millstream_server.logs.fields.bulk.members.pairs import TextPairs, may_name
 from millstream_server.logs.fields.bulk.messages import LineMessages
 from millstream_server.logs.fields.bulk.occurrences import (

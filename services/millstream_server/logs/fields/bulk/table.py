@@ -26,11 +26,11 @@ from millstream_server.logs.columns.lists import (
     integers_of,
     lengths_of,
     mask_of,
+    numbered,
 )
 from millstream_server.logs.columns.table import Cells, Integers, group_rows, occurrence_numbers
 from millstream_server.logs.columns.text_column import accepted_texts
 from millstream_server.logs.columns.text_tests import TextTest
-from millstream_server.logs.fields.bulk.members.entries import numbered
 from millstream_server.logs.fields.cells import cell_of, counted_cell
 from millstream_server.logs.fields.members import as_text
 from millstream_server.logs.fields.places import Kind, LineShape, Place, Position, Role

@@ -17,10 +17,10 @@ from millstream_server.logs.columns.lists import (
     Objects,
     containing,
     mask_of,
+    numbered,
     objects_of,
 )
 from millstream_server.logs.columns.table import Cells, Integers, group_rows
-from millstream_server.logs.fields.bulk.members.entries import numbered
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.formats.level_names import rank_of

@@ -13,11 +13,12 @@ from millstream_server.logs.columns.lists import (
     are_texts,
     identical_to,
     mask_of,
+    numbered,
     objects_of,
 )
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup
-from millstream_server.logs.fields.bulk.members.entries import ObjectEntries, numbered
+from millstream_server.logs.fields.bulk.members.entries import ObjectEntries
 from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
 from millstream_server.logs.fields.layers import MESSAGE
 from millstream_server.logs.patterns.signatures import (

@@ -24,13 +24,13 @@ from millstream_server.logs.columns.lists import (
     containing,
     identical_to,
     mask_of,
+    numbered,
     objects_of,
 )
 from millstream_server.logs.columns.table import Integers, group_rows
 from millstream_server.logs.columns.texts import visible_texts
 from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup, is_json, rows_in
-from millstream_server.logs.fields.bulk.members.entries import numbered
 from millstream_server.logs.fields.bulk.members.flat import MISSING
 from millstream_server.logs.fields.bulk.occurrences import level_keys
 from millstream_server.logs.fields.bulk.raw_lines import RawLines

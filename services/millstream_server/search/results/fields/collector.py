@@ -7,8 +7,7 @@ from itertools import compress, islice, repeat
 import numpy as np
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.columns.lists import lengths_of, mask_of
-from millstream_server.logs.fields.bulk.members.entries import numbered
+from millstream_server.logs.columns.lists import lengths_of, mask_of, numbered
 from millstream_server.logs.fields.bulk.names import LineNames
 from millstream_server.logs.fields.bulk.own_values import OwnValues, spelled_types, with_all_lines
 from millstream_server.logs.fields.listed_names import (
@@ -37,7 +36,7 @@ from millstream_server.search.terms.values import ABBREVIATION_LENGTH
 
 # The values of a portion take about twenty times its size in memory.
 _PORTION_LINES = 16_384
-_PORTION_BYTES = 2 << 20
+_PORTION_BYTES = 4 << 20
 _ALWAYS_COUNTED = (*IMPLICIT_NAMES, TOPIC)
 # A scan stops at these sizes.
 _COUNTED_FIELDS_MAX = 3 * FIELDS_MAX
@@ -66,9 +65,11 @@ class _Tally:
         self.lines += found.line_count
         self.types.update(found.types())
         if with_values:
-            self._count(found.texts.tolist())
+            self._count(found.texts)
 
-    def add_computed(self, counts: Counter[str], types: Counter[str], *, with_values: bool) -> None:
+    def add_computed(
+        self, counts: Counter[str], types: Mapping[str, int], *, with_values: bool
+    ) -> None:
         self.lines += counts.total()
         self.types.update(types)
         self.is_duplicate = False
@@ -121,10 +122,12 @@ class FieldCollector(PortionCollector):
             names = {*_ALWAYS_COUNTED, *self._chosen_names(listed.counts)}
         with_values = self._asked.top > 0
         for name, counts in derived_values(lines, self._derived.values()).items():
-            self._tallies[name].add_computed(counts, spelled_types(counts), with_values=with_values)
+            self._tallies[name].add_computed(
+                counts, spelled_types(list(counts.elements())), with_values=with_values
+            )
         if TOPIC in names:
             topics = Counter({self._topic: len(lines)})
-            types = Counter(string=len(lines))
+            types = {"string": len(lines)}
             self._tallies[TOPIC].add_computed(topics, types, with_values=with_values)
         core: dict[str | None, OwnValues] = {}
         # An alias comes after its core field, with which it is compared.

@@ -109,7 +109,8 @@ class FieldTotals:
         ``extra.id``, and a query for that name also finds the ``id`` within other lines' ``extra``.
         This is rare, and always tallying both names would be slow."""
         return not self._with_prefixes and any(
-            name.startswith(OPTIONAL_PREFIXES) for name in self._fields
+            name.startswith(OPTIONAL_PREFIXES) and name.partition(".")[2] in self._fields
+            for name in self._fields
         )
 
     def ask(self, request: pb.SearchSpanRequest) -> None:

@@ -8,9 +8,8 @@ import numpy as np
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
-from millstream_server.logs.columns.lists import Objects, integers_of, mask_of
+from millstream_server.logs.columns.lists import Objects, integers_of, mask_of, numbered
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.fields.bulk.members.entries import numbered
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.fields.line_field import LineField

@@ -26,8 +26,8 @@ from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.columns.texts import visible_texts
 from millstream_server.logs.fields.bulk.messages import RowTexts
+from millstream_server.logs.fields.bulk.names import LineNames
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.bulk.possible_names import possible_names_in
 from millstream_server.logs.fields.levels import usual_name
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.places import Role
@@ -161,7 +161,8 @@ class _Derivation:
             yield RowTexts(rows, visible_texts(objects_of(whole, len(rows)))[0])
 
     def _durations(self, field: DurationField) -> Objects:
-        sources = field.sources_among(possible_names_in(self._lines))
+        names = LineNames(self._lines, bool, with_prefixes=True)
+        sources = field.sources_among([*names.counts, *names.prefixed])
         if len(sources) > _SOURCES_MAX:
             return np.full(len(self._lines), IRREGULAR, object)
         values = self._first_in(field, sources, self._all_rows())

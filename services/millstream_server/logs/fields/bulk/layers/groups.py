@@ -32,6 +32,8 @@ class LayerGroup(NamedTuple):
     inner: Objects
     #: ``Layer.rank``, or ``MISSING``. None if the format has no codes.
     ranks: Objects | None = None
+    #: ``Layer.lifted_keys`` of all these layers.
+    lifted_keys: tuple[str, ...] = ()
 
     def only(self, is_kept: Mask) -> "LayerGroup":
         """Return some of the layers."""
@@ -52,10 +54,13 @@ class LayerGroup(NamedTuple):
     def columns_named(self, name: str) -> Iterator[MemberColumn]:
         """Yield all values with a name. Their owners are indexes of the layers in this group."""
         for column in columns_named(name, self.members) if len(self.rows) else ():
-            places = np.full(max(self.indexes.max(), column.owners.max(initial=0)) + 1, -1)
-            places[self.indexes] = np.arange(len(self.rows))
-            owners = places[column.owners]
-            is_own = owners >= 0
+            # The indexes and the owners are ascending. Most groups have all their members.
+            last = len(self.rows) - 1
+            if len(column.owners) and self.indexes[last] == last >= column.owners[-1]:
+                yield column
+                continue
+            owners = self.indexes.searchsorted(column.owners)
+            is_own = self.indexes.take(owners, mode="clip") == column.owners
             if is_own.any():
                 yield column._replace(owners=owners[is_own], values=column.values[is_own])
 
@@ -69,7 +74,7 @@ def groups_of(rows: Integers, layers: Sequence[Layer | None]) -> Iterator[LayerG
     by_format = defaultdict(list)
     for row, layer in zip(rows.tolist(), layers, strict=True):
         if layer is not None:
-            by_format[layer.format.name].append((row, layer))
+            by_format[layer.format.name, layer.lifted_keys].append((row, layer))
     for found in by_format.values():
         own_rows, own = zip(*found, strict=True)
         ranks = (MISSING if layer.rank is None else layer.rank for layer in own)
@@ -80,6 +85,7 @@ def groups_of(rows: Integers, layers: Sequence[Layer | None]) -> Iterator[LayerG
             np.arange(len(own)),
             objects_of(map(attrgetter("inner"), own), len(own)),
             objects_of(ranks, len(own)),
+            own[0].lifted_keys,
         )
 
 

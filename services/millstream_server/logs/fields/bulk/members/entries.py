@@ -1,17 +1,14 @@
 """Lists all members of many objects, whatever their keys are."""
 
-from collections import defaultdict
-from collections.abc import Hashable, Iterable, Sequence
-from itertools import chain, count
-from typing import NamedTuple, TypeVar
+from collections.abc import Sequence
+from itertools import chain
+from typing import NamedTuple
 
 import numpy as np
 
-from millstream_server.logs.columns.lists import Objects, integers_of, lengths_of, objects_of
+from millstream_server.logs.columns.lists import Objects, lengths_of, numbered, objects_of
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.members import Fields
-
-_Item = TypeVar("_Item", bound=Hashable)
 
 
 class ObjectEntries(NamedTuple):
@@ -31,9 +28,3 @@ class ObjectEntries(NamedTuple):
         key_codes, keys = numbered(chain.from_iterable(objects), len(owners))
         values = objects_of(chain.from_iterable(map(dict.values, objects)), len(owners))
         return cls(owners, key_codes, values, keys)
-
-
-def numbered(items: Iterable[_Item], item_count: int) -> tuple[Integers, list[_Item]]:
-    """Return the index of each item among the distinct items, and those items."""
-    numbers: dict[_Item, int] = defaultdict(count().__next__)
-    return integers_of(map(numbers.__getitem__, items), item_count), list(numbers)

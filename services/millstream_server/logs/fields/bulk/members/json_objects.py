@@ -1,42 +1,34 @@
 """Reads the same members from many objects, without running Python code for each object."""
 
 from collections.abc import Sequence
-from functools import cached_property
-from itertools import repeat
 from typing import Any
 
 import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import mask_of, objects_of
-from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.fields.bulk.members.flat import MISSING
+from millstream_server.logs.fields.bulk.members.tree import MemberTree, MemberValues
 from millstream_server.logs.fields.json_object import RepeatedValues
 from millstream_server.logs.fields.members import Fields
 
 _NO_FIELDS: Fields = {}
 
 
-class JsonObjects:
+class JsonObjects(MemberTree):
     """One object from each of some lines."""
 
     def __init__(self, objects: Sequence[Fields]) -> None:
-        self.objects = objects
+        super().__init__(MemberValues.of(objects))
         #: ``Layer.implied`` for each object, if any of them is an access line.
         self.implied: JsonObjects | None = None
         self._members: dict[str, list[Any]] = {}
         self._types: dict[str, set[type]] = {}
         self._inner: dict[str, JsonObjects] = {}
 
-    @cached_property
-    def keys(self) -> set[str]:
-        """The keys that the objects may have."""
-        return set().union(*self.objects)
-
     def values(self, key: str) -> list[Any]:
         """Return one member of each object, or ``MISSING``."""
         if key not in self._members:
-            self._members[key] = list(map(dict.get, self.objects, repeat(key), repeat(MISSING)))
+            self._members[key] = super().values(key)
         return self._members[key]
 
     def inner(self, key: str) -> "JsonObjects | None":
@@ -47,12 +39,6 @@ class JsonObjects:
             inner[~self._having_type(key, {dict})] = _NO_FIELDS
             self._inner[key] = JsonObjects(inner.tolist())
         return self._inner.get(key)
-
-    def lists(self, key: str) -> tuple[Integers, list[Any]]:
-        """Return the indexes of the objects with an array or a repeated key, and those lists."""
-        indexes = np.flatnonzero(self._having_type(key, {list, RepeatedValues}))
-        values = self.values(key)
-        return indexes, [values[index] for index in indexes.tolist()]
 
     def containers(self, key: str) -> Mask:
         """Return the objects in which a member is an object or an array."""

@@ -1,20 +1,16 @@
 """Finds the members with a name in many layers, as ``members_named`` does in one."""
 
-from collections import defaultdict
 from collections.abc import Iterator
-from typing import Any, NamedTuple
+from functools import lru_cache
+from typing import NamedTuple
 
-import numpy as np
-
-from millstream_server.logs.columns.lists import Objects, identical_to, mask_of, objects_of
+from millstream_server.logs.columns.lists import Objects, objects_of
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.fields.bulk.members.flat import MISSING, Members
+from millstream_server.logs.fields.bulk.members.flat import Members
 from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
-from millstream_server.logs.fields.json_object import RepeatedValues
-from millstream_server.logs.fields.members import NESTED, ROOT_KEYS, Path, first_keys, members_named
+from millstream_server.logs.fields.bulk.members.tree import MemberTree, MemberValues
+from millstream_server.logs.fields.members import NESTED, ROOT_KEYS, Path, first_keys
 from millstream_server.logs.fields.places import Position
-
-_LISTS = frozenset((list, RepeatedValues))
 
 
 class MemberColumn(NamedTuple):
@@ -29,49 +25,35 @@ class MemberColumn(NamedTuple):
 
 def columns_named(name: str, members: Members) -> Iterator[MemberColumn]:
     """Yield all values with a name."""
-    pending: list[tuple[Members, Path, str]] = [(members, (), name)]
-    if isinstance(members, JsonObjects) and members.implied:
+    if not isinstance(members, JsonObjects):
+        if name in members.keys:
+            yield from _columns((name,), MemberValues.of(members.values(name)).flattened()[0])
+        return
+    pending: list[tuple[MemberTree, Path, str]] = [(members, (), name)]
+    if members.implied:
         pending.append((members.implied, (), name))
     while pending:
-        holders, path, rest = pending.pop()
-        if rest in holders.keys:
-            yield from _member(holders, (*path, rest))
-        if not isinstance(holders, JsonObjects):
-            continue
-        steps = [(key, rest[len(key) + 1 :], True) for key in first_keys(rest)[:-1]]
-        if not path:
-            steps += [(key, rest, key in NESTED) for key in ROOT_KEYS]
-        for key, inner_name, enters_arrays in steps:
-            if key not in holders.keys:
-                continue
-            if enters_arrays:
-                yield from _within_lists(inner_name, (*path, key), *holders.lists(key))
-            inner = holders.inner(key)
-            if inner is not None:
+        tree, path, rest = pending.pop()
+        if rest in tree.keys:
+            yield from _columns((*path, rest), tree.member(rest)[0])
+        for key, inner_name, enters_arrays in _steps(rest, not path):
+            if key in tree.keys and (inner := tree.subtree(key, enters_arrays=enters_arrays)):
                 pending.append((inner, (*path, key), inner_name))
 
 
-def _member(holders: Members, path: Path) -> Iterator[MemberColumn]:
-    listed = holders.values(path[-1])
-    values = objects_of(listed, len(listed))
-    types = set(map(type, listed))
-    is_kept = (
-        ~identical_to(listed, MISSING) if type(MISSING) in types else np.ones(len(listed), bool)
-    )
-    if types & _LISTS:
-        lists = np.flatnonzero(mask_of(map(_LISTS.__contains__, map(type, listed))))
-        yield from _within_lists(None, path, lists, values[lists].tolist())
-        is_kept[lists] = False
-    yield MemberColumn(path, Position.FIRST, np.flatnonzero(is_kept), values[is_kept])
+@lru_cache(maxsize=64)  # The size is arbitrary. All groups of layers ask for the same name in turn.
+def _steps(name: str, is_root: bool) -> list[tuple[str, str, bool]]:
+    """Return each key that may lead to a name, the rest of the name, and whether arrays count."""
+    steps = [(key, name[len(key) + 1 :], True) for key in first_keys(name)[:-1]]
+    return steps + [(key, name, key in NESTED) for key in ROOT_KEYS if is_root]
 
 
-def _within_lists(
-    name: str | None, path: Path, owners: Integers, lists: list[Any]
-) -> Iterator[MemberColumn]:
-    found = defaultdict(list)
-    for owner, elements in zip(owners.tolist(), lists, strict=True):
-        for own_path, position, value in members_named(name, elements, path):
-            found[own_path, position].append((owner, value))
-    for (own_path, position), items in found.items():
-        indexes, values = zip(*items, strict=True)
-        yield MemberColumn(own_path, position, np.array(indexes), objects_of(values, len(values)))
+def _columns(path: Path, found: MemberValues) -> Iterator[MemberColumn]:
+    values = objects_of(found.values, len(found.values))
+    if found.positions is None:
+        yield MemberColumn(path, Position.FIRST, found.owners, values)
+        return
+    for position in Position:
+        is_own = found.positions == position
+        if is_own.any():
+            yield MemberColumn(path, position, found.owners[is_own], values[is_own])

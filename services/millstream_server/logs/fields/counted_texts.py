@@ -1,0 +1,27 @@
+"""The texts under which values are counted.
+
+The JSON numbers ``1``, ``1.0`` and ``1e0`` all count as ``1``. Any other value counts as it is
+written, because the versions ``"2.1"`` and ``"2.10"`` differ.
+"""
+
+from typing import Any
+
+from millstream_server.logs.fields.json_object import JsonNumber
+from millstream_server.logs.fields.members import as_text
+from millstream_server.logs.fields.numbers import plain_number
+from millstream_server.logs.fields.values import LineValues
+
+
+def is_json_number(value: Any) -> bool:
+    """True if a value is a number by its type, and not only by its text."""
+    return type(value) in (int, JsonNumber)
+
+
+def counted_text(value: Any) -> str:
+    """Return the text for a value other than a known level or an object."""
+    return plain_number(value) if type(value) is JsonNumber else as_text(value)
+
+
+def counted_texts(values: LineValues) -> list[str]:
+    """Return the text for each own value of a line."""
+    return list(map(counted_text, values.own_texts))
