@@ -6,9 +6,12 @@ from itertools import chain
 from typing import Literal
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_server.alerts.decisions.rule import EvaluatedRule
-from millstream_server.search.standing.windows.model import Key, LineRef
+from millstream_server.logs.fields.numbers import plain_number
+from millstream_server.search.standing.windows.model import Key, LineRef, StandingQuery
+from millstream_server.search.terms.values import digest
 
 Status = Literal["firing", "resolved"]
 
@@ -98,6 +101,18 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
         before = self.missing_fields
         self.missing_fields = tuple(sorted({*before, *reported} & unseen))
         return self.missing_fields != before
+
+    def with_stored_keys(self, query: StandingQuery) -> StandingQuery:
+        """Return a query whose groups have the keys in this state. Version 0.5.0 has stored a group
+        such as 2.10 under the key of 2.1. With another key, that group would seem to be silent."""
+        alerts = chain(self.pending.items(), self.alerts.items())
+        groups = {**{key: alert.labels for key, alert in alerts}, **(self.expected or {})}
+        merges_notations = any(
+            plain_number(label) != label and digest(plain_number(label)) == part
+            for key, labels in groups.items()
+            for part, label in zip(key, labels, strict=False)
+        )
+        return replace(query, merges_notations=merges_notations)
 
     def active(self) -> dict[Key, Alert]:
         """Return the pending and firing groups whose condition held in the last window."""

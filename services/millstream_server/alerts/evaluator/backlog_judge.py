@@ -108,6 +108,7 @@ class BacklogJudge:
     ) -> tuple[dict[Key, Alert], dict[Key, Signature]]:
         """Return the alerts that a rule has missed, and their patterns."""
         replay = BacklogReplay(live.rule, backlog.lines, self._context.config.interval_ms)
+        replay.query = live.with_stored_keys(replay.query)
         with_backlog = await self._replay(replay, access, backlog, is_included=True)
         if not replay.missed(with_backlog, ReplayOutcome(), live):
             return {}, {}

@@ -126,7 +126,8 @@ class RuleRunner:
             self.readable = {name for name in names if caller.access.permits(TOPIC, name)}
             self._image = image
         self.machine.check_topics(self.readable, image.topic_ids)
-        return self._queries.put(rule.rule_id, rule.standing_query(self.machine.step_ms), caller)
+        query = self.machine.state.with_stored_keys(rule.standing_query(self.machine.step_ms))
+        return self._queries.put(rule.rule_id, query, caller)
 
     async def _evaluate(self, series: StandingSeries, now_ms: int) -> None:
         # Preferring a rule splits the shared scans, which pays only if they take long.

@@ -231,10 +231,12 @@ def json_field(name: str) -> str:
 def derived_label(line: ParsedLine, name: str) -> str:
     """Return one of ``DERIVED_FROM`` as the line's fields determine it."""
     field = DERIVED_FROM[name]
-    if field is LEVEL:
-        return level_label(LEVEL.read(line).rank, _level_texts(line))
-    texts = field.read(line).own_texts
-    return source_label(name, texts[0] if texts else None)
+    values = field.read(line)
+    if field is not LEVEL:
+        return source_label(name, values.main_text)
+    # A format that only implies its level leaves the spelling to other places.
+    texts = values.texts(with_mentions=False) or values.texts(with_mentions=True)
+    return level_label(values.rank, texts)
 
 
 def level_label(rank: int | None, texts: Iterable[str]) -> str:
@@ -319,11 +321,6 @@ def _parse_stream_header(headers: Headers) -> tuple[int, int, int] | None:
         return None
     labels, added, nanos = map(int, found.groups())
     return (labels, labels + added, nanos) if labels + added < len(headers) else None
-
-
-def _level_texts(line: ParsedLine) -> Iterable[str]:
-    """Look the texts up only when they are needed, which few levels do."""
-    yield from LEVEL.read(line).texts(with_mentions=True)
 
 
 def _header_labels(headers: Headers) -> tuple[Labels, Collection[str]]:

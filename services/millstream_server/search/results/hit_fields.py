@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from millstream_server.logs.fields.core_fields import CORE_NAMES
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.formats.level_names import LEVELS
 from millstream_server.logs.formats.text import without_surrogates
 from millstream_server.search.derived_fields.extractions import Extraction, extracted_names
 from millstream_server.search.derived_fields.fields import field_for
@@ -30,11 +29,7 @@ def values_of(
 
 
 def _value_of(field: LineField, line: ParsedLine) -> str | None:
-    rank = field.read(line).rank if field.is_level else None
-    if rank is not None:
-        return LEVELS[rank][0].upper()
-    texts = field.read(line).own_texts
-    is_null = texts == ["null"] and not field.read(line).exists(with_mentions=True)
-    if not texts or is_null:
-        return None
-    return texts[0] if field.name in CORE_NAMES else ", ".join(texts)
+    values = field.read(line)
+    if len(values.own) <= 1 or field.name in CORE_NAMES:
+        return values.main_text
+    return ", ".join(values.own_texts) if values.exists(with_mentions=False) else None

@@ -10,12 +10,11 @@ from functools import lru_cache
 
 import numpy as np
 
-from millstream_server.logs.columns.buffers import binary_array
-from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.cells import IRREGULAR
 from millstream_server.logs.columns.table import Cells, Integers, group_rows
-from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines, counted_field
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.bulk.unparsed import in_envelopes, partial_table
 from millstream_server.logs.fields.line_field import LineField
+from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.filtering.line_block import is_most
 from millstream_server.search.scan.literal_rows import has_literal_in_value
 from millstream_server.search.scan.messages import ScanFilter
@@ -26,11 +25,14 @@ from millstream_server.search.terms.exists import Exists
 _HEADERS = "headers"
 
 
-def counted_header_cells(rows: SelectedRows, field: LineField) -> Cells | None:
-    """Return ``counted_cell`` for each row, for a field that ``has_cells``. Returns None if the
-    field is not a header, or if most lines must be parsed anyway."""
+def header_cells(rows: SelectedRows, name: str) -> Cells | None:
+    """Return ``counted_cell`` for the rows whose value cannot have a field. The others are
+    irregular. Returns None if the field is not a header, or if most lines must be parsed anyway."""
     block = rows.block
-    if field.is_level or not block.has_headers:  # A number under another name may be a level.
+    if len(rows) <= selected_rows.HANDFUL or not block.has_headers:
+        return None
+    field = LineField(name)
+    if field.is_level or not field.is_only_found_by_name:  # Any number may stand for a level.
         return None
     if not any(block.headers.distinct.named(field.header_names)):
         return None
@@ -39,11 +41,12 @@ def counted_header_cells(rows: SelectedRows, field: LineField) -> Cells | None:
     naming = _naming_lines(rows, field.name)
     if is_most(len(naming), len(rows)):
         return None
-    cells = _cells_of_empty_lines(rows.headers, field.name)
-    if not len(naming):
-        return cells
-    counted = counted_field(field.name)
-    return cells.replaced(naming, rows.take(naming).table([counted]).cells(counted))
+    sets, examples = group_rows(len(rows), [rows.headers.codes])
+    placed = in_envelopes(field, rows.headers.take(examples), lambda: rows.keys)
+    codes, distinct = partial_table(field, placed, len(examples)).counted_cells
+    codes = codes[sets]
+    codes[naming] = len(distinct)
+    return Cells(codes, [*distinct, IRREGULAR])
 
 
 def _naming_lines(rows: SelectedRows, name: str) -> Integers:
@@ -64,10 +67,3 @@ def _prefilter_for(name: str) -> Prefilter:
 
 def _has_prefix(name: str) -> bool:
     return name.startswith(f"{_HEADERS}.")
-
-
-def _cells_of_empty_lines(headers: HeaderSets, name: str) -> Cells:
-    sets, examples = group_rows(len(headers.codes), [headers.codes])
-    empty = RawLines(binary_array([b""] * len(examples)), headers.take(examples))
-    codes, distinct = ParsedLines(empty).column(name).counted_cells
-    return Cells(codes[sets], distinct)

@@ -8,7 +8,6 @@ the rows up to the 25,000th distinct address, and the scan then sees whether the
 """
 
 from abc import abstractmethod
-from typing import NamedTuple
 
 import numpy as np
 
@@ -16,7 +15,7 @@ from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_server.logs.columns.table import Integers
 from millstream_server.search.scan.collectors import PerLineCollector
 from millstream_server.search.scan.counted_cells import counted_table
-from millstream_server.search.scan.counting.columns import GroupedRows, at_borders
+from millstream_server.search.scan.counting.columns import GroupedRows, at_borders, counted_fields
 from millstream_server.search.scan.counting.counter import FineBorders, GroupCounts
 from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.search.statistics.partial import plan_for
@@ -26,21 +25,6 @@ from millstream_server.search.terms.values import ABBREVIATION_LENGTH
 _GROUPS_MAX = 2500
 _LABELS_MAX = 10_000
 _MEASURED_VALUES_MAX = 500_000
-
-
-class CountedFields(NamedTuple):
-    """The fields that a count reads."""
-
-    names: list[str]
-    #: Those of which it only needs numbers.
-    as_numbers: set[str]
-
-
-def counted_fields(count: SearchCounting) -> CountedFields:
-    """Return the fields of a count and of its statistics."""
-    plan = plan_for(*count.statistics)
-    as_cells = {*count.fields, *(each.field.name for each in plan.inputs if each.is_distinct)}
-    return CountedFields([*count.fields, *plan.fields], set(plan.fields) - as_cells)
 
 
 class GroupCollector(PerLineCollector):

@@ -7,14 +7,13 @@ from msgspec import Struct
 
 from millstream.v1.search_service_pb2 import SearchStatistic
 from millstream_server.logs.columns.cells import CellReadings
+from millstream_server.logs.fields.counted_texts import counted_texts
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.numbers import number_in
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.search.statistics.distinct import DistinctValues, hash_of
 from millstream_server.search.statistics.names import Statistic
 from millstream_server.search.statistics.percentiles import Distribution
-from millstream_server.search.terms.groups import labels_of
-from millstream_server.search.terms.values import normalized
 
 #: Has enough digits for any sum of doubles, so it never rounds one.
 EXACT = Context(prec=800)
@@ -27,15 +26,13 @@ _BASE_BYTES = 600
 _ENTRY_BYTES = 70
 
 
-def texts_in_line(field: LineField, line: ParsedLine) -> list[str]:
-    """Return the distinct values of a field. As in SQL, null is not a value."""
-    texts = field.read(line).own_texts
-    if field.is_level and (labels := labels_of(field, line)) != [""]:
-        texts = labels
+def texts_in_line(field: LineField, line: ParsedLine, *, is_distinct: bool) -> list[str]:
+    """Return the own values of a field, including an array's equal elements. As in SQL, null is not
+    a value."""
+    values = field.read(line)
+    texts = counted_texts(values) if is_distinct else values.own_texts
     if not texts:
-        return [OBJECT] if field.read(line).exists(with_mentions=True) else []
-    if len(texts) > 1:
-        texts = list({normalized(text): text for text in texts}.values())
+        return [OBJECT] if values.exists(with_mentions=False) else []
     return [text for text in texts if text != "null"]
 
 

@@ -93,7 +93,10 @@ class StatisticsPlan:
 
     def texts(self, line: ParsedLine) -> list[list[str]]:
         """Return a line's values for each input."""
-        return [texts_in_line(source.field, line) for source in self.inputs]
+        return [
+            texts_in_line(source.field, line, is_distinct=source.is_distinct)
+            for source in self.inputs
+        ]
 
     def results(self, partial: PartialStatistics) -> list[SearchStatistic]:
         """Return the result of each statistic."""

@@ -4,10 +4,13 @@
 it, or a time in another notation. A count cannot list all of these, so it has a stricter term.
 """
 
-from millstream_server.logs.columns.cells import CellReadings
+from collections.abc import Container
+
+from millstream_server.logs.fields.counted_texts import counted_texts
 from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.numbers import plain_number
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.formats.level_names import LEVELS, rank_of
+from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.logs.formats.text import without_surrogates
 from millstream_server.search.derived_fields.fields import PATTERN
 from millstream_server.search.terms.values import (
@@ -22,28 +25,27 @@ from millstream_server.search.terms.values import (
 
 def labels_of(field: LineField, line: ParsedLine) -> list[str]:
     """Return the distinct values under which a line counts. A missing field counts as empty."""
-    if field.is_level:
-        rank = field.read(line).rank
-        if rank is not None:
-            return [LEVELS[rank][0].upper()]
-    texts = field.read(line).own_texts
+    texts = counted_texts(field.read(line))
     if len(texts) <= 1:
         return [label_for(texts[0]) if texts else ""]
     return [label_for(text) for text in {digest(text): text for text in texts}.values()]
 
 
-def label_of(cell: CellReadings) -> str:
-    """Return the only result of ``labels_of`` for a line with this cell."""
-    return label_for(cell.value or "")
-
-
-def condition_for(field: LineField, label: str) -> str:
-    """Return the term that finds exactly the lines that count under a label."""
-    if field.name == PATTERN and not is_abbreviated(label):
-        # A group has every letter case of its label, but ``@pattern===text`` finds only one.
+def condition_for(field: LineField, label: str, is_ambiguous: bool = False) -> str:
+    """Return the term that finds exactly the lines that count under a label. ``is_ambiguous`` is
+    the result of ``may_find_numbers``."""
+    # A group has every letter case of its label, but ``@pattern===text`` finds only one.
+    if (is_ambiguous or field.name == PATTERN) and not is_abbreviated(label):
         label = abbreviated(label)
     sign = "=" if field.is_level and rank_of(label) is not None else "==="
     return f"{quoted_name(field.name)}{sign}{quoted_value(label)}"
+
+
+def may_find_numbers(label: str, labels: Container[str] | None) -> bool:
+    """True if ``===`` may also find the JSON numbers in another group, as ``===1.50`` does in the
+    group 1.5. ``labels`` are those of all groups, if they are known."""
+    plain = plain_number(label)
+    return plain != label and (labels is None or label_for(plain) in labels)
 
 
 def label_for(text: str) -> str:

@@ -35,8 +35,9 @@ def pattern_of_equals(value: str) -> TextPattern:
 
 
 def digest(text: str) -> str:
-    """Return a short text that equal values and their abbreviations have in common."""
-    text = normalized(text)
+    """Return a short text that the values of a group and their abbreviations have in common. It
+    ignores letter case, but not the notation of a number."""
+    text = fold(text)
     if found := _digest_in(text):
         return found
     return blake2b(text.encode("utf-8", "surrogatepass"), digest_size=_DIGEST_BYTES).hexdigest()
@@ -44,7 +45,7 @@ def digest(text: str) -> str:
 
 def is_abbreviated(text: str) -> bool:
     """True if the text is an abbreviation."""
-    return _digest_in(normalized(text)) is not None
+    return _digest_in(fold(text)) is not None
 
 
 def abbreviated(text: str) -> str:

@@ -197,7 +197,10 @@ def _derived_cell(name: str, cell: Cell) -> Cell:
         return cell
     readings = as_readings(cell)
     if name == streams.DETECTED_LEVEL:
-        return streams.level_label(rank_of(readings.value or ""), readings.texts)
+        # A cell does not show which of its texts are mentions, so they must agree.
+        rank = rank_of(readings.value or "")
+        labels = {streams.level_label(rank, [text]) for text in readings.texts or [""]}
+        return labels.pop() if len(labels) == 1 else IRREGULAR
     return streams.source_label(name, readings.value) or None
 
 

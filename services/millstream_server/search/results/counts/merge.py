@@ -32,10 +32,10 @@ from millstream_server.search.results.counts.steps import (
     sorted_in_steps,
 )
 from millstream_server.search.results.counts.table import GroupTable
-from millstream_server.search.scan.counting.bulk import add_counts
+from millstream_server.search.scan.counting.bulk import add_counts, other_notations
 from millstream_server.search.statistics.partial import plan_for
 from millstream_server.search.statistics.usage import total_usage, usage_warnings
-from millstream_server.search.terms.groups import condition_for
+from millstream_server.search.terms.groups import condition_for, may_find_numbers
 
 _GROUPS_MAX = 50_000
 _GROUPS_PER_RESPONSE = 1000
@@ -72,6 +72,7 @@ class CountTotals:
         self._favourites: set[str] = set()
         # The series of the second scan with their highest possible scores, best first.
         self._candidates: dict[str, float] = {}
+        self._has_other_notations = False
         self._omitted_max = NO_SCORE
         self._total_series: int | None = None
         #: Set by ``pieces`` if the result omits series.
@@ -81,7 +82,8 @@ class CountTotals:
         """Ask a scan for the groups and statistics that are still needed."""
         asked = request.counts
         asked.counting.CopyFrom(self._counting)
-        asked.series.extend(self._candidates)
+        if not self._has_other_notations:  # A leader of 0.5.0 has other names for such series.
+            asked.series.extend(self._candidates)
         asked.groups_max = (
             _LABELS_PER_SCAN // len(self._fields) if self._fields else _BUCKETS_PER_SCAN
         )
@@ -112,6 +114,7 @@ class CountTotals:
         return self._ranking is None or bool(self._favourites)
 
     def _add_groups(self, groups: ScannedGroups) -> Steps[None]:
+        self._has_other_notations |= any(map(other_notations, groups.spellings))
         if self._ranking is not None:
             yield from self._ranking.add(groups.series, groups.counts, groups.partials)
         if not self._has_table:
@@ -154,7 +157,9 @@ class CountTotals:
 
     def pieces(self) -> Iterator[list[pb.SearchCount] | None]:
         """Yield the sorted groups in lists that each fit into a response, and None after a step."""
-        if self._counting.top or self._candidates or self._favourites:
+        is_ranked = self._candidates or self._favourites
+        all_labels = [None if is_ranked else each for each in self._table.spellings()]
+        if self._counting.top or is_ranked:
             yield from self._keep_top()
         table = self._table
         scoring = self._scoring
@@ -170,11 +175,12 @@ class CountTotals:
         piece = []
         size_bytes = 0
         for bucket_ms, _, labels, count, partial in (yield from sorted_in_steps(groups)):
+            ambiguous = map(may_find_numbers, labels, all_labels)
             group = pb.SearchCount(
                 values=labels,
                 bucket_start_ms=bucket_ms if self._counting.interval_ms else None,
                 count=count,
-                condition=" ".join(map(self._condition_for, self._fields, labels)),
+                condition=" ".join(map(self._condition_for, self._fields, labels, ambiguous)),
                 bucket_total=self._bucket_totals[bucket_ms],
                 statistics=self._plan.results(self._plan.decode(partial)) if partial else None,
             )

@@ -66,6 +66,10 @@ class GroupTable:
         values = zip(self._columns, digests_in(series), strict=True)
         return [column.labels[value] for column, value in values]
 
+    def spellings(self) -> list[Collection[str]]:
+        """Return all spellings of each field's values. ``keep`` does not change the result."""
+        return [column.spellings for column in self._columns]
+
     def keep(self, kept: Collection[str]) -> Steps[None]:
         """Remove all other series."""
         kept_keys: list[Key] = []

@@ -7,7 +7,7 @@ from itertools import compress, islice, repeat
 import numpy as np
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.columns.lists import lengths_of, mask_of, numbered
+from millstream_server.logs.columns.lists import numbered
 from millstream_server.logs.fields.bulk.names import LineNames
 from millstream_server.logs.fields.bulk.own_values import OwnValues, spelled_types, with_all_lines
 from millstream_server.logs.fields.listed_names import (
@@ -30,7 +30,7 @@ from millstream_server.search.results.fields.pruning import (
 )
 from millstream_server.search.results.fields.spellings import identities
 from millstream_server.search.results.portions import Portion, PortionCollector
-from millstream_server.search.terms.groups import label_for
+from millstream_server.search.scan.counting.bulk import labels_for
 from millstream_server.search.terms.term import Term
 from millstream_server.search.terms.values import ABBREVIATION_LENGTH
 
@@ -200,7 +200,7 @@ class FieldCollector(PortionCollector):
         if part:
             counts = {text: count for text, count in counts.items() if part in fold(text)}
         if max(map(len, counts), default=0) > ABBREVIATION_LENGTH or not "".join(counts).isascii():
-            counts = _regrouped(counts, _fitting(list(counts)))
+            counts = _regrouped(counts, labels_for(list(counts)))
         return counts
 
     def _write_values(self, field: pb.ScannedField, labels: dict[str, int], limit: int) -> None:
@@ -237,14 +237,6 @@ def _regrouped(counts: dict[str, int], keys: Iterable[str]) -> dict[str, int]:
     codes, distinct = numbered(keys, len(counts))
     sums = np.bincount(codes, list(counts.values()), len(distinct)).astype(np.int64)
     return dict(zip(distinct, sums.tolist(), strict=True))
-
-
-def _fitting(texts: list[str]) -> list[str]:
-    """Return ``label_for`` for each text."""
-    may_change = (lengths_of(texts) > ABBREVIATION_LENGTH) | ~mask_of(map(str.isascii, texts))
-    for index in np.flatnonzero(may_change).tolist():
-        texts[index] = label_for(texts[index])
-    return texts
 
 
 def _by_value(labels: dict[str, int]) -> tuple[dict[str, int], dict[str, list[str]]]:

@@ -19,7 +19,7 @@ from millstream_server.search.results.fields.pruning import (
     surplus_fields,
     values_per_field,
 )
-from millstream_server.search.terms.groups import condition_for
+from millstream_server.search.terms.groups import condition_for, may_find_numbers
 from millstream_server.search.terms.values import quoted_name
 
 _TOP_DEFAULT = 5
@@ -167,16 +167,18 @@ class FieldTotals:
         """Add the most frequent values, and return their size."""
         values = field.values
         named = LineField(summary.name)
+        labels = None if summary.count_error or self._asked.value_contains else values
         size_bytes = 0
         for key in heapq.nsmallest(self._asked.top, values, lambda key: (-values[key].count, key)):
             value = values[key]
             name = summary.query_name
+            condition = condition_for(named, value.label, may_find_numbers(value.label, labels))
             entry = fields_pb.FieldValue(
                 value=value.label,
                 count=value.count,
                 count_error=summary.count_error - value.spared,
                 # The empty group of a count also has the lines without the field.
-                condition=condition_for(named, value.label) if key else f'({name}="" {name}==="")',
+                condition=condition if key else f'({name}="" {name}==="")',
             )
             if size_bytes + entry.ByteSize() > bytes_max:
                 break

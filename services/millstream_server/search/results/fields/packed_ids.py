@@ -1,15 +1,12 @@
 """Counts IDs and timestamps without keeping a Python object for each of them."""
 
-import re
 from collections import Counter
 from collections.abc import Sequence
-from typing import Any
 
 import numpy as np
 
-# At these lengths, two notations of a number need a decimal point, and nothing is abbreviated.
+# At these lengths, a text fills a word of 64 bits, and is not abbreviated.
 _LENGTHS = range(8, 65)
-_DECIMAL = re.compile(r"\n-?[0-9]++\.[-+eE0-9]++\n")
 _CASE_BITS = np.uint64(0x2020202020202020)
 _HASH_FACTOR = np.uint64(0x9E3779B97F4A7C15)
 
@@ -22,12 +19,9 @@ class PackedIds:
         self._length = 0
         self.count = 0
 
-    def add(self, column: Sequence[Any]) -> bool:
+    def add(self, column: Sequence[str]) -> bool:
         """Add one or more values. Returns False, and adds nothing, unless all of them fit."""
-        try:
-            piece = "\n".join(column) + "\n"
-        except TypeError:
-            return False
+        piece = "\n".join(column) + "\n"
         length = self._length or len(column[0])
         if not (
             length in _LENGTHS
@@ -51,7 +45,7 @@ class PackedIds:
         joined = "".join(self._pieces)
         length = self._length
         step = self._length + 1
-        if self.count <= limit or ("." in joined and _DECIMAL.search(f"\n{joined}")):
+        if self.count <= limit:
             return self.counts(), 0
         # Each array has eight characters of every text. The last two arrays may overlap.
         data = joined.encode()

@@ -4,7 +4,8 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
-from millstream_server.search.terms.values import digest, normalized
+from millstream_server.logs.formats.folding import fold
+from millstream_server.search.terms.values import digest
 
 FIELDS_MAX = 1000
 #: A value keeps this many of its spellings, from which its label is chosen.
@@ -50,4 +51,4 @@ def values_per_field(sizes: Iterable[int], total: int) -> int:
 
 def identity(label: str) -> str:
     """Return a text that the spellings of a value have in common."""
-    return f"…{digest(label)}" if "…" in label else normalized(label)
+    return f"…{digest(label)}" if "…" in label else fold(label)

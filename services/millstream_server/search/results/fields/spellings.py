@@ -1,6 +1,5 @@
-"""Recognizes the spellings of one value, such as ``Kim`` and ``kim``, or ``1.50`` and ``1.5``."""
+"""Recognizes the spellings of one value, such as ``Kim`` and ``kim``."""
 
-import re
 from collections.abc import Sequence
 
 import numpy as np
@@ -8,9 +7,6 @@ import numpy as np
 from millstream_server.logs.columns.lists import containing, objects_of
 from millstream_server.logs.formats.folding import fold
 from millstream_server.search.results.fields.pruning import identity
-
-# Finds the lines that may be numbers with another notation.
-_UNUSUAL_NUMBER = re.compile(r"\n(-?[0-9](?:[0-9]*+\.|e)[-+e0-9]++)(?=\n)")
 
 
 def identities(labels: Sequence[str]) -> list[str]:
@@ -20,9 +16,6 @@ def identities(labels: Sequence[str]) -> list[str]:
     plain[special] = ""
     folded = fold("\n".join(["", *plain.tolist(), ""]))
     results = folded.split("\n")[1:-1]
-    numbers = {number: identity(number) for number in _UNUSUAL_NUMBER.findall(folded)}
-    if numbers:
-        results = list(map(numbers.get, results, results))
     for index in special.tolist():
         results[index] = identity(labels[index])
     return results

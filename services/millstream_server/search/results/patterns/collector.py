@@ -161,10 +161,10 @@ def _examples(portion: Portion, indexes: Integers, messages: Objects) -> Iterato
         if message is None:
             text = example_of(lines.line(row))
         elif is_request(message):
-            text = short_example(message, _first_text(STATUS, status_cell, lines, row))
+            text = short_example(message, _main_text(STATUS, status_cell, lines, row))
         else:
             text = short_example(message, None)
-        service = _first_text(_SERVICE, service_cell, lines, row) or ""
+        service = _main_text(_SERVICE, service_cell, lines, row) or ""
         yield _Example(
             portion.sort_ms.item(row),
             portion.times_ms.item(row),
@@ -192,8 +192,8 @@ def _examples_for_loki(
         )
 
 
-def _first_text(field: LineField, cell: Cell, lines: ParsedLines, row: int) -> str | None:
-    """Return ``LineField.first_text`` for a row with this cell."""
+def _main_text(field: LineField, cell: Cell, lines: ParsedLines, row: int) -> str | None:
+    """Return ``LineValues.main_text`` for a row with this cell."""
     if cell is not IRREGULAR:
         text = as_readings(cell).value
         if text != "null":  # A cell does not show whether this is a text.

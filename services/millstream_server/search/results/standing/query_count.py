@@ -31,12 +31,12 @@ from millstream_server.search.results.portions import stored_cells
 from millstream_server.search.results.standing.old_lines import AGE_MINUTES_MAX, OldLines
 from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.compiled import compiled
-from millstream_server.search.scan.counting.columns import GroupedRows
+from millstream_server.search.scan.counted_cells import counted_table
+from millstream_server.search.scan.counting.columns import GroupedRows, counted_fields
 from millstream_server.search.scan.counting.counter import Group, GroupCounter, LineLimits
 from millstream_server.search.scan.counting.internal_names import with_internal_names
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.record_block import fields_named_by
-from millstream_server.search.scan.row_counts import counted_fields
 from millstream_server.search.scan.row_filter import RowFilter
 from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.search.standing.arrivals.ranges import ArrivalRange
@@ -157,7 +157,7 @@ class QueryCount:
 
     def _count(self, hits: SelectedRows, shared: SharedWork) -> None:
         """Count the hits of a block, and add their tallies to the result."""
-        table = hits.table(self.counted_names, self.number_names)
+        table = counted_table(hits, self.counted_names, self.number_names)
         has_signatures = self._by_signature and len(hits) > selected_rows.HANDFUL
         if has_signatures:
             table = _with_signatures(table, hits)

@@ -3,7 +3,6 @@
 A count by client address may have a group for nearly every line, so these loops run in C.
 """
 
-import re
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from functools import partial
 from hashlib import blake2b
@@ -11,28 +10,32 @@ from itertools import compress, count, repeat
 from operator import add, not_
 from typing import TypeVar
 
+from millstream_server.logs.fields.numbers import plain_number
 from millstream_server.search.terms.groups import label_for
 from millstream_server.search.terms.values import ABBREVIATION_LENGTH, digest
 
 _Key = TypeVar("_Key", bound=Hashable)
 _hash = partial(blake2b, digest_size=len(digest("")) // 2)
-# Within ASCII, only such a number has another normalized form than its lower case.
-_UNUSUAL_NUMBER = re.compile(r"-?[0-9]++(?:(?:\.[0-9]++)?[eE].*|\.[0-9]++(?<=0))", re.DOTALL)
-# One of these remains of such a number on a line of its own, without its digits and its sign.
+# Without its digits and its sign, a number with a fraction or an exponent begins with one of these.
 _NUMBER_REMAINS = (b"\n.\n", b"\ne", b"\n.e")
 
 
 def digests_of(texts: Sequence[str]) -> list[str]:
     """Return ``digest`` for each text."""
-    encoded = list(map(str.encode, map(str.lower, texts), repeat("utf-8"), repeat("replace")))
+    encoded = map(str.encode, map(str.lower, texts), repeat("utf-8"), repeat("replace"))
     digests = list(map(blake2b.hexdigest, map(_hash, encoded)))
-    unusual = list(_outside_ascii(texts))
-    remains = b"\n".join([b"", *encoded, b""]).translate(None, b"-0123456789")
-    if any(map(remains.__contains__, _NUMBER_REMAINS)):
-        unusual += compress(count(), map(_UNUSUAL_NUMBER.fullmatch, texts))
-    for index in unusual:
+    for index in _outside_ascii(texts):
         digests[index] = digest(texts[index])
     return digests
+
+
+def other_notations(texts: Sequence[str]) -> list[int]:
+    """Return the indexes of the numbers that are not in plain notation, such as 2.10 and 1e3."""
+    joined = "\n".join(["", *texts, ""]).encode("utf-8", "replace")
+    remains = joined.lower().translate(None, b"-0123456789")
+    if not any(start in remains for start in _NUMBER_REMAINS):
+        return []
+    return [index for index, text in enumerate(texts) if plain_number(text) != text]
 
 
 def labels_for(texts: Sequence[str]) -> list[str]:

@@ -1,18 +1,20 @@
 """Counts lines by their columns or summaries, with the same results as ``GroupCounter``. No I/O."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import cached_property
 from itertools import compress, repeat
-from typing import Any
+from typing import NamedTuple
 
 import numpy as np
 
 from millstream.v1.search_service_pb2 import SearchCounting
-from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.cells import Cell, CellReadings, Mask
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
+from millstream_server.logs.fields.bulk.origins import label_fields
 from millstream_server.logs.fields.streams import LABEL_OR_METADATA_PREFIX, PUSHED_FIELD
 from millstream_server.sealing.columns.summaries import CountSummaries
-from millstream_server.search.scan.counting.bulk import add_counts, labels_for
+from millstream_server.search.derived_fields.fields import derived_field
+from millstream_server.search.scan.counting.bulk import add_counts, labels_for, other_notations
 from millstream_server.search.scan.counting.counter import (
     FineBorders,
     Group,
@@ -22,6 +24,35 @@ from millstream_server.search.scan.counting.counter import (
 from millstream_server.search.statistics.columns import partials_of
 from millstream_server.search.statistics.partial import PartialStatistics, plan_for
 from millstream_server.search.terms.term import Term
+
+
+class CountedFields(NamedTuple):
+    """The fields that a count reads."""
+
+    names: list[str]
+    #: Those of which it only needs numbers.
+    as_numbers: set[str]
+
+
+def counted_fields(count: SearchCounting) -> CountedFields:
+    """Return the fields of a count and of its statistics."""
+    plan = plan_for(*count.statistics)
+    as_cells = {*count.fields, *(each.field.name for each in plan.inputs if each.is_distinct)}
+    return CountedFields([*count.fields, *plan.fields], set(plan.fields) - as_cells)
+
+
+def needs_occurrences(name: str, cells: Cells, as_numbers: Collection[str]) -> Mask:
+    """Return the rows that a count cannot take from their cells. The group of 2.10 depends on
+    whether that is a JSON number, which a cell does not show."""
+    is_open = cells.irregular()
+    if name not in as_numbers and has_occurrences(name):
+        is_open |= np.isin(cells.codes, other_notations(_values_in(cells.distinct)))
+    return is_open
+
+
+def has_occurrences(name: str) -> bool:
+    """False for a label or a derived field, whose value is always a text."""
+    return not label_fields([name]) and derived_field(name) is None
 
 
 def count_summaries(
@@ -59,8 +90,9 @@ def countable_rows(
     """Return the wanted rows that match and whose labels are known, and those that may match."""
     certain, possible = (wanted, wanted) if query is None else query.decide(table)
     countable = wanted & certain
-    for field in (*count.fields, *plan_for(*count.statistics).fields):
-        countable &= ~table.cells(field).irregular()
+    names, as_numbers = counted_fields(count)
+    for name in names:
+        countable &= ~needs_occurrences(name, table.cells(name), as_numbers)
     return countable, wanted & possible
 
 
@@ -161,11 +193,16 @@ class GroupedRows:
 
 def _labels_at(cells: Cells, rows: Integers, *, exact: bool) -> list[str]:
     """Return the labels of some regular rows. Long ones are abbreviated, unless ``exact``."""
-    found: list[Any] = cells.at(rows)
-    if not set(map(type, found)) <= {str}:
-        values = list(map(getattr, found, repeat("value"), found))  # Only ``CellReadings`` has one.
-        found = list(map({None: ""}.get, values, values))
+    found = _values_in(cells.at(rows))
     return found if exact else labels_for(found)
+
+
+def _values_in(cells: Sequence[Cell]) -> list[str]:
+    """Return the own value of each cell, or an empty text."""
+    return [
+        cell if isinstance(cell, str) else (type(cell) is CellReadings and cell.value) or ""
+        for cell in cells
+    ]
 
 
 def at_borders(times_ms: Integers, count: SearchCounting) -> Mask:

@@ -15,7 +15,12 @@ from typing import NamedTuple
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.search.language.series import series_of
-from millstream_server.search.scan.counting.bulk import add_counts, digests_of, series_names
+from millstream_server.search.scan.counting.bulk import (
+    add_counts,
+    digests_of,
+    other_notations,
+    series_names,
+)
 from millstream_server.search.statistics.partial import PartialStatistics, StatisticsPlan
 from millstream_server.search.terms.groups import labels_of
 
@@ -66,7 +71,8 @@ class GroupCounter:
         limits: LineLimits,
         series: Collection[str] = (),
     ) -> None:
-        """If there are any ``series``, the groups of other series only add to ``excluded``."""
+        """If there are any ``series``, the groups of other series only add to ``excluded``. A group
+        such as 2.10 always remains, because a broker of 0.5.0 asks for it as the series of 2.1."""
         self._fields = fields
         self._plan = plan
         self._limits = limits
@@ -109,7 +115,11 @@ class GroupCounter:
             self.overlaps[bucket_ms or 0] += group_count - 1
         counted: list[Group] = []
         for values in product(*labels):
-            if self._series and series_of(values) not in self._series:
+            if (
+                self._series
+                and series_of(values) not in self._series
+                and not other_notations(values)
+            ):
                 self.excluded[bucket_ms or 0] += 1
                 continue
             group = bucket_ms, values + last_labels
@@ -142,9 +152,11 @@ class GroupCounter:
 
     def _without_excluded(self, groups: GroupCounts) -> dict[Group, int]:
         """Add the groups of other series to ``excluded``, and return the rest."""
-        columns = zip(*map(itemgetter(1), groups), strict=True)
+        columns = list(zip(*map(itemgetter(1), groups), strict=True))
         series = series_names(list(map(digests_of, columns)), len(groups))
         is_wanted = list(map(self._series.__contains__, series))
+        for index in chain.from_iterable(map(other_notations, columns)):
+            is_wanted[index] = True
         is_excluded = list(map(not_, is_wanted))
         buckets = list(map(itemgetter(0), compress(groups, is_excluded)))
         counts = compress(groups.values(), is_excluded)

@@ -15,10 +15,10 @@ from millstream_server.search.derived_fields.fields import SIZE_FIELD
 from millstream_server.search.logql.columns.stored_labels import rows_needing_lines
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.compiled import compiled
+from millstream_server.search.scan.counting.columns import counted_fields, needs_occurrences
 from millstream_server.search.scan.counting.counter import GroupCounts
 from millstream_server.search.scan.filtering.derived_cells import stored_sources
 from millstream_server.search.scan.record_block import fields_named_by, within
-from millstream_server.search.scan.row_counts import counted_fields
 from millstream_server.search.scan.sealed.block import SealedBlock, is_in_offsets, is_in_times
 from millstream_server.search.scan.sealed.segment import SearchedSegment
 from millstream_server.search.scan.sealed.summary_counts import SummaryCounter
@@ -211,7 +211,7 @@ class SealedRecordSource:
         table = block.stored_fields({*filtered, *names}, as_numbers.difference(filtered))
         is_regular = np.ones(block.row_count, bool)
         for name in names:
-            is_regular &= ~table.cells(name).irregular()
+            is_regular &= ~needs_occurrences(name, table.cells(name), as_numbers)
         if term is None:
             return bool(is_regular.all())
         certain, possible = block.verdict(term)

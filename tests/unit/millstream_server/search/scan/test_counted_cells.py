@@ -109,19 +109,3 @@ def test_a_count_by_a_header_parses_only_the_lines_that_may_name_it(field, monke
     found = results_in(counted_in_bulk(counting, records), counting)
     assert found == results_in(counted_singly(counting, records), counting)
     assert sum(sizes) < 200
-
-
-def test_a_count_by_level_skips_the_inner_layers_of_lines_that_state_it(monkeypatch):
-    monkeypatch.delattr(LayerChains, "depths")
-    values = [b'{"level":"warn","msg":"ERROR level=info"}', b"12:00:00 ERROR level=info"] * 50
-    records = [(None, value, []) for value in values]
-    groups = counted_in_bulk(SearchCounting(fields=["level"]), records).groups
-    assert {group.values[0]: group.count for group in groups} == {"WARNING": 50, "ERROR": 50}
-
-
-def test_a_count_by_level_stops_at_a_message_that_states_it(monkeypatch):
-    monkeypatch.delattr(LayerChains, "depths")
-    values = [b'{"message":"12:00:00 ERROR level=info"}', b'{"level":"warn","msg":"ERROR"}'] * 50
-    records = [(None, value, []) for value in values]
-    groups = counted_in_bulk(SearchCounting(fields=["level"]), records).groups
-    assert {group.values[0]: group.count for group in groups} == {"WARNING": 50, "ERROR": 50}

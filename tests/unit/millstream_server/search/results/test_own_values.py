@@ -1,0 +1,117 @@
+"""Counts, statistics, ``===``, lists of fields and exports agree about a line's own values."""
+
+import pytest
+
+from millstream.v1.search_fields_pb2 import FieldList, ListFieldsRequest
+from millstream_server.logs.columns.cells import IRREGULAR
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.streams import derived_label, label_field
+from millstream_server.search.language.series import series_of
+from millstream_server.search.results.fields.merge import FieldTotals
+from millstream_server.search.results.hit_fields import values_of
+from millstream_server.search.scan.counting.counter import GroupCounter, GroupCounts, LineLimits
+from millstream_server.search.statistics.partial import plan_for
+from tests.fakes.kafka_batches import NOW_MS
+from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
+from tests.fakes.stored_batches import stored_batch
+
+pytestmark = pytest.mark.slow
+
+ACCESS = '203.0.113.7 - - [31/Jan/2026:12:00:00 +0000] "GET {} HTTP/1.1" 200 9 "{}" "curl"'
+URLS = [("/s?v=tea&page=2", "-"), ("/s?v=tea", "-"), ("/s?v=tea", "https://shop.example/s?v=tea")]
+NUMBERS = ['{"v":1}', '{"v":1.0}', '{"v":1E0}']
+VERSIONS = ['{"v":"2.1"}', '{"v":"2.10"}', "running v=2.10", '{"v":["2.1","2.10"]}']
+
+
+@pytest.fixture(
+    params=[(UnsealedLog, 1), (UnsealedLog, 60), (SealedLog, 60), (ArchivedLog, 60)],
+    ids=["few", "many", "sealed", "archived"],
+)
+def log_of(request, tmp_path):
+    """Stores several copies of some lines, and returns the log and the number of copies."""
+    kind, copies = request.param
+
+    def store(texts):
+        records = [
+            (row, NOW_MS, None, text.encode(), []) for row, text in enumerate(texts * copies)
+        ]
+        batches = [stored_batch(records)]
+        return UnsealedLog(batches) if kind is UnsealedLog else kind(tmp_path, batches), copies
+
+    return store
+
+
+async def count(log, query):
+    return sum(group.count for group in (await log.search(query, count={})).counts)
+
+
+async def statistic(log, text):
+    [group] = (await log.search("", count={"statistics": [text]})).counts
+    return group.statistics[0].value
+
+
+def line_of(text, headers=()):
+    return ParsedLine("logs", None, text.encode(), headers)
+
+
+@pytest.mark.parametrize(
+    ("texts", "expected"),
+    [
+        (NUMBERS, {"1": 3}),
+        (VERSIONS, {"2.1": 2, "2.10": 3}),
+        ([*NUMBERS, '{"v":"1.0"}', '{"v":"1"}'], {"1": 4, "1.0": 1}),
+        (['{"v":[5,5.0,7]}'], {"5": 1, "7": 1}),
+        ([ACCESS.format(*urls) for urls in URLS], {"tea": 3}),
+        (['{"v":503,"msg":"expected v=200"}', "got v=200"], {"503": 1, "200": 1}),
+    ],
+    ids=["numbers", "versions", "numbers and texts", "array", "parameters", "mention"],
+)
+async def test_counts_conditions_and_the_list_of_fields_have_the_same_groups(
+    log_of, texts, expected
+):
+    log, copies = log_of(texts)
+    groups = (await log.search("", count={"fields": ["v"]})).counts
+    assert {group.values[0]: group.count / copies for group in groups} == expected
+    totals, listed = FieldTotals(ListFieldsRequest(fields=["v"])), FieldList()
+    await log.search("", totals, count={})
+    list(totals.write(listed))
+    assert {each.value: each.count / copies for each in listed.fields[0].values} == expected
+    for group in (*groups, *listed.fields[0].values):
+        assert await count(log, group.condition) == group.count, group
+    assert await statistic(log, "distinct(v)") == len(expected)
+
+
+async def test_only_three_equals_signs_distinguish_the_notations_of_a_text(log_of):
+    log, copies = log_of(NUMBERS + VERSIONS)
+    expected = {"v===1": 3, 'v==="1.00"': 3, "v===2.1": 2, "v===2.10": 3, "v=2.1": 4, "v=2.10": 4}
+    assert {query: await count(log, query) / copies for query in expected} == expected
+
+
+async def test_a_sum_includes_the_equal_elements_of_an_array(log_of):
+    log, copies = log_of(['{"v":[5,5,7]}', '{"v":[60.000,60.000]}', '{"v":1.50,"msg":"not v=9"}'])
+    assert await statistic(log, "sum(v)") == 138.5 * copies
+
+
+def test_an_export_has_the_own_values_as_they_are_written():
+    texts = [ACCESS.format(*URLS[0]), '{"v":[5,5]}', '{"v":1.50,"msg":"v=9"}', '{"v":null}']
+    exported = [values_of(line_of(text), ["v"], ()).get("v") for text in texts]
+    assert exported == ["tea", "5, 5", "1.50", None]
+
+
+def test_a_second_scan_keeps_a_group_that_an_older_broker_names_by_its_number():
+    counter = GroupCounter([LineField("v")], plan_for(), LineLimits(9), [series_of(["2.1"])])
+    counter.add_line(None, 0, line_of("v=2.10"))
+    counter.add_groups(GroupCounts({(None, ("2.10",)): 2, (None, ("3",)): 5}))
+    assert (counter.counts, counter.excluded) == ({(None, ("2.10",)): 3}, {0: 5})
+
+
+def test_a_mention_does_not_change_the_derived_labels_of_logql():
+    text = '{"level":"critical","service":"shop","msg":"saw level=fatal service=pay"}'
+    lines = ParsedLines(RawLines.of([text.encode()]))
+    for name, label in (("detected_level", "critical"), ("service_name", "shop")):
+        assert derived_label(line_of(text), name) == label
+        [code], distinct = lines.table([label_field(name)]).cells(label_field(name))
+        assert distinct[code] in (label, IRREGULAR)
