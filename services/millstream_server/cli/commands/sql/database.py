@@ -72,6 +72,10 @@ class Database:
         tree: dict[str, Any] = json.loads(self._value("SELECT json_serialize_sql(?)", text))
         return None if tree["error"] or len(kinds) > 1 else tree
 
+    def text_of(self, tree: dict[str, Any]) -> str:
+        """Return the SQL for a syntax tree. Raises duckdb.Error."""
+        return str(self._value("SELECT json_deserialize_sql(?)", json.dumps(tree)))
+
     def create_empty_table(self, selection: Selection) -> None:
         """Create the table without rows, and with the estimated types."""
         self._write(selection, ())

@@ -14,6 +14,7 @@ from millstream_server.cli.commands.logs.session import SearchSession
 from millstream_server.cli.commands.sql.catalog import Catalog, Selection
 from millstream_server.cli.commands.sql.columns import CORE_COLUMNS, TEXT_SUFFIX, folded, quoted
 from millstream_server.cli.commands.sql.database import MISSING_CATALOG, Database
+from millstream_server.cli.commands.sql.level_order import with_level_order
 from millstream_server.cli.commands.sql.levels import with_level_conditions
 from millstream_server.cli.commands.sql.statement import needs_of, with_quoted_names
 from millstream_server.cli.invocation.failures import UsageError
@@ -192,6 +193,7 @@ class Execution:
         if "level" in selection.fixed:
             is_own = "level" in self._needs.aliases
             text = with_level_conditions(text, self._level_warnings.append, has_own_level=is_own)
+            text = with_level_order(text, self._database, self._level_warnings.append)
         return self._database.query(text)
 
     def _warn_of_misfits(self) -> None:

@@ -18,7 +18,8 @@ from millstream_server.logs.formats.level_names import LEVELS, rank_of
 _NAMES = [names[0].upper() for names in LEVELS]
 _ORDERS = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
 _SIGN = r"<>|[<>!=]=?|is\s+(?:not\s+)?distinct\s+from"
-_COLUMN = r'(?:\w+\.)?(?:level\b|"level")'
+_NAME = r'(?:\w+\.)?(?:level\b|"level")'
+_COLUMN = rf"(?:{_NAME}|(?:min|max)\s*\(\s*{_NAME}\s*\))"
 _LEVEL = rf"(?P<call>(?:lower|upper)\s*\(\s*)?(?P<column>{_COLUMN})(?(call)\s*\))"
 # A string that is not the start of a longer expression.
 _TEXT = r"'[^']*'(?!'|\s*(?:\|\||::|\.))"

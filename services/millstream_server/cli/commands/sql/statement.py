@@ -51,7 +51,7 @@ class Needs:
 def needs_of(text: str, syntax_tree: dict[str, Any] | None) -> Needs:
     """Return the needs of SQL. DuckDB supplies a syntax tree only for plain queries, so any word
     of another statement may be a column."""
-    nodes = list(_nodes(syntax_tree))
+    nodes = list(nodes_of(syntax_tree))
     references = [tuple(node["column_names"]) for node in nodes if "column_names" in node]
     references += [(name,) for node in nodes for name in node.get("using_columns", ())]
     all_columns = syntax_tree is None or _reads_unnamed_columns(nodes, references)
@@ -94,7 +94,8 @@ def _parts(name: str) -> Reference:
     return tuple(part[1:-1].replace('""', '"') if part[0] == '"' else part for part in parts)
 
 
-def _nodes(tree: Any, *, with_subqueries: bool = True) -> Iterator[dict[str, Any]]:
+def nodes_of(tree: Any, *, with_subqueries: bool = True) -> Iterator[dict[str, Any]]:
+    """Yield the nodes of a syntax tree, each before those within it."""
     pending = [tree]
     while pending:
         node = pending.pop()
@@ -127,7 +128,7 @@ def _reads_unnamed_columns(nodes: list[dict[str, Any]], references: list[Referen
     if any(node.get("function_name") in _FUNCTIONS_OF_SQL_TEXT for node in nodes):
         return True
     # A star over a subquery needs only the columns that the subquery names.
-    queries = (list(_nodes(query, with_subqueries=False)) for query in filter(_is_query, nodes))
+    queries = (list(nodes_of(query, with_subqueries=False)) for query in filter(_is_query, nodes))
     return any(any(map(_is_logs, own)) and any(map(_implies_columns, own)) for own in queries)
 
 

@@ -13,6 +13,7 @@ import sys
 import tempfile
 from datetime import UTC, datetime
 
+import duckdb
 import pyarrow.parquet
 import pytest
 
@@ -230,6 +231,34 @@ def test_a_condition_on_an_alias_named_level_finds_its_values(rows, name, other,
 )
 def test_a_condition_that_may_miss_the_intended_levels_is_reported(run, condition, message):
     assert run(f"select count(*) from logs where {condition}")[2].count(message) == 1
+
+
+@pytest.mark.parametrize(
+    ("sql", "expected"),
+    [
+        ("select MAX(level) from logs having max(level) > 'warn'", ["ERROR"]),
+        ("select distinct min(l.level) over () from logs l", ["INFO"]),
+        ("select distinct level from logs order by level desc", ["ERROR", "WARNING", "INFO", None]),
+        ("select level, count(*) from logs group by all order by 1 limit 2", ["INFO", "WARNING"]),
+        ("select level, count(*) from logs group by 1 order by all limit 2", ["INFO", "WARNING"]),
+        ("select max(level) m from logs group by service order by m", ["WARNING", "ERROR", None]),
+        ("select level from logs group by level order by level limit 1", ["INFO"]),
+        ("select first(level order by level) from logs", ["INFO"]),
+        ("select max(level) from (select 2 * length(level) as level from logs)", [14]),
+    ],
+)
+def test_levels_are_ordered_by_severity(rows, sql, expected):
+    assert [row[0] for row in rows(sql)] == expected
+
+
+def test_the_worst_level_keeps_the_name_of_its_column(run):
+    [name] = duckdb.sql("select max(level) from (select 1 as level)").columns
+    assert json.loads(run("select max(level) from logs")[1]) == {name: "ERROR"}
+
+
+@pytest.mark.parametrize("start", ["select 1;", "select 'x' as level union"])
+def test_an_alphabetical_order_of_levels_is_reported(run, start):
+    assert "ordered alphabetically" in run(f"{start} select level from logs order by level")[2]
 
 
 def test_a_level_name_that_plain_text_matches_causes_no_warning(run):
