@@ -1,16 +1,23 @@
 """Encodes records as JSON lines for a pipe."""
 
+import json
+import re
 from collections.abc import Iterable
 
 import msgspec
 
 from millstream_server.cli.records.record_format import ReadRecord, record_object
+from millstream_server.logs.formats.text import without_surrogates
 from millstream_server.runtime.text.control_characters import visible_json
 
 _ENCODER = msgspec.json.Encoder()
 _VALIDATOR = msgspec.json.Decoder(msgspec.Raw)
 # In valid JSON, these can only be white space between tokens.
 _ON_ONE_LINE = bytes.maketrans(b"\n\r\t", b"   ")
+# The parts in which a search accepts more than standard JSON.
+_TOKEN = re.compile(
+    r'"(?:[^"\\]++|\\.)*+"?|(?P<constant>NaN|-?Infinity)|(?P<comma>,)(?=\s*+[]}])', re.DOTALL
+)
 
 
 def hit_object(record: ReadRecord) -> dict[str, object]:
@@ -19,12 +26,29 @@ def hit_object(record: ReadRecord) -> dict[str, object]:
     out = record_object(record)
     text = out.get("value")
     if isinstance(text, str) and record.value and text.lstrip()[:1] == "{":
-        try:
-            _VALIDATOR.decode(record.value)
-        except (msgspec.DecodeError, RecursionError):
-            return out
-        out["value"] = msgspec.Raw(record.value.translate(_ON_ONE_LINE).strip())
+        data = record.value
+        if _is_valid(data) or _is_valid(data := _TOKEN.sub(_as_standard, text).encode()):
+            out["value"] = msgspec.Raw(data.translate(_ON_ONE_LINE).strip())
     return out
+
+
+def _is_valid(data: bytes) -> bool:
+    try:
+        _VALIDATOR.decode(data)
+    except (msgspec.DecodeError, RecursionError):
+        return False
+    return True
+
+
+def _as_standard(token: re.Match[str]) -> str:
+    """Return a token in a form that every reader accepts. NaN becomes a string, as in a search."""
+    if token["comma"]:
+        return ""
+    try:
+        text = token["constant"] or json.loads(token[0], strict=False)
+    except ValueError:
+        return token[0]
+    return json.dumps(without_surrogates(text), ensure_ascii=False)
 
 
 def json_lines(objects: Iterable[object]) -> bytes:

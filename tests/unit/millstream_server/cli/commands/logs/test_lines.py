@@ -185,12 +185,18 @@ def test_a_key_or_a_header_is_shown_only_if_it_matches_or_in_the_wide_form():
 
 
 def test_json_lines_keep_objects_and_fall_back_to_text_or_base64():
-    values = (b'{\n"n": 1.50}\n', b'{"n": NaN}', b"[1]", b'{"a":"\xff"}', None)
+    values = (b'{\n"n": 1.50}\n', b'{"n": nan}', b"[1]", b'{"a":"\xff"}', None)
     lines = json_lines(hit_object(hit(value)) for value in values).splitlines()
     assert b"1.50" in lines[0]
     objects = [json.loads(line) for line in lines]
-    assert [one.get("value") for one in objects] == [{"n": 1.5}, '{"n": NaN}', "[1]", None, None]
+    assert [one.get("value") for one in objects] == [{"n": 1.5}, '{"n": nan}', "[1]", None, None]
     assert "valueBase64" in objects[3]
+
+
+def test_json_lines_turn_the_objects_that_a_search_accepts_into_standard_json():
+    value = b'{"a":NaN,"b":[-Infinity,],"c":"caf\\udce9\tNaN,}","d":%d}' % 10**30
+    written = json.loads(json_lines([hit_object(hit(value))]))["value"]
+    assert written == {"a": "NaN", "b": ["-Infinity"], "c": "caf?\tNaN,}", "d": 10**30}
 
 
 def test_context_windows_merge_when_they_touch_and_keep_the_order_of_the_hits():
