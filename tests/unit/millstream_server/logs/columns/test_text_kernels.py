@@ -13,7 +13,7 @@ from millstream_server.logs.columns.text_tests import CellTest
 from millstream_server.logs.formats.folding import fold
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.terms.in_group import InGroup
-from millstream_server.search.terms.values import abbreviated
+from millstream_server.search.terms.values import abbreviated, normalized
 
 PARTS = (
     "",
@@ -57,7 +57,10 @@ def test_a_condition_on_many_distinct_cells_agrees_with_its_function(condition):
     expected = [cell is not IRREGULAR and accepts(as_readings(cell)) for cell in cells.distinct]
     certain, possible = term.decide(FieldTable(len(expected), {"n": cells}))
     assert certain.tolist() == expected
-    assert (possible & ~certain).tolist() == cells.irregular().tolist()
+    undecided = set(cells.at((possible & ~certain).nonzero()[0]))
+    # These belong to the group 50 only if they are JSON numbers.
+    numbers = {cell for cell in cells.distinct if type(cell) is str and normalized(cell) == "50"}
+    assert undecided == {IRREGULAR, *(numbers - {"50"} if condition == "===50" else ())}
 
 
 @pytest.mark.parametrize("condition", [">1000", "=10.*", "=17", "~7$", "===17"])
