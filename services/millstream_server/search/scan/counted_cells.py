@@ -23,13 +23,12 @@ def counted_table(
     """Like ``SelectedRows.table``, but with the values of ``counted_cell``."""
     own_names = set(filter(has_occurrences, names))
     unstored = own_names.difference(rows.stored_table(names, as_numbers).columns)
-    from_headers = {name: cells for name in unstored if (cells := header_cells(rows, name))}
+    from_headers = {name: known for name in unstored if (known := header_cells(rows, name))}
     table = rows.table([name for name in names if name not in from_headers], as_numbers)
     columns = dict(table.columns)
     for name in own_names:
         if name in from_headers:
-            cells = from_headers[name]
-            others = np.flatnonzero(cells.irregular())
+            cells, others = from_headers[name]
         else:
             cells = table.cells(name)
             others = np.flatnonzero(needs_occurrences(name, cells, as_numbers))

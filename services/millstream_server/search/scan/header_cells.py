@@ -10,7 +10,6 @@ from functools import lru_cache
 
 import numpy as np
 
-from millstream_server.logs.columns.cells import IRREGULAR
 from millstream_server.logs.columns.table import Cells, Integers, group_rows
 from millstream_server.logs.fields.bulk.unparsed import in_envelopes, partial_table
 from millstream_server.logs.fields.line_field import LineField
@@ -25,9 +24,9 @@ from millstream_server.search.terms.exists import Exists
 _HEADERS = "headers"
 
 
-def header_cells(rows: SelectedRows, name: str) -> Cells | None:
-    """Return ``counted_cell`` for the rows whose value cannot have a field. The others are
-    irregular. Returns None if the field is not a header, or if most lines must be parsed anyway."""
+def header_cells(rows: SelectedRows, name: str) -> tuple[Cells, Integers] | None:
+    """Return ``counted_cell`` as the headers determine it, and the rows whose value may change
+    it. Returns None if the field is not a header, or if most lines must be parsed anyway."""
     block = rows.block
     if len(rows) <= selected_rows.HANDFUL or not block.has_headers:
         return None
@@ -44,9 +43,7 @@ def header_cells(rows: SelectedRows, name: str) -> Cells | None:
     sets, examples = group_rows(len(rows), [rows.headers.codes])
     placed = in_envelopes(field, rows.headers.take(examples), lambda: rows.keys)
     codes, distinct = partial_table(field, placed, len(examples)).counted_cells
-    codes = codes[sets]
-    codes[naming] = len(distinct)
-    return Cells(codes, [*distinct, IRREGULAR])
+    return Cells(codes[sets], distinct), naming
 
 
 def _naming_lines(rows: SelectedRows, name: str) -> Integers:

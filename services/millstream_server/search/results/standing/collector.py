@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_protocol.v1.standing_scan_pb2 import StandingResults
-from millstream_server.logs.fields.layers import compiled_formats
+from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.sealing.format.cached import NotCachedError
 from millstream_server.search.derived_fields.fields import derived_field
@@ -94,7 +94,7 @@ class StandingCollector(LineCollector):
             names = extractable([*self._filtered_names, *self._counted_names])
             block.extracted_fields(block.all_rows(), names, rows.context.parsers)
         else:  # Compiling the formats must not make the first query seem slow.
-            compiled_formats(only_wrappers=False)
+            _ = ParsedLine("", None, b"12:00:00 INFO ready", ()).layers
         end_offset = rows.offsets.item(-1) + 1
         size_bytes = self._results.ByteSize()
         deadline_s = time.process_time() + _STEP_S

@@ -256,9 +256,11 @@ def test_the_worst_level_keeps_the_name_of_its_column(run):
     assert json.loads(run("select max(level) from logs")[1]) == {name: "ERROR"}
 
 
-@pytest.mark.parametrize("start", ["select 1;", "select 'x' as level union"])
-def test_an_alphabetical_order_of_levels_is_reported(run, start):
-    assert "ordered alphabetically" in run(f"{start} select level from logs order by level")[2]
+@pytest.mark.parametrize(
+    "sql", ["select 1; select max(level)", "select list(distinct level order by level)"]
+)
+def test_an_alphabetical_order_of_levels_is_reported(run, sql):
+    assert "ordered alphabetically" in run(f"{sql} from logs")[2]
 
 
 def test_a_level_name_that_plain_text_matches_causes_no_warning(run):
