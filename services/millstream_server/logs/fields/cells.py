@@ -1,6 +1,7 @@
 """Reduces the values of a field in a line to a cell."""
 
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, CellReadings, as_cell, fits_cell
+from millstream_server.logs.fields.counted_texts import counted_texts
 from millstream_server.logs.fields.values import LineValues
 
 _TEXTS_MAX = 8
@@ -22,7 +23,7 @@ def cell_of(values: LineValues) -> Cell:
 def counted_cell(values: LineValues) -> Cell:
     """Return a cell with only the parts that counts and statistics read: the own value, which may
     have any length, and whether a field without one is an object."""
-    own = values.own_texts
+    own = counted_texts(values)
     if not own:
         return CellReadings(None, (), True) if values.exists(with_mentions=False) else None
     return IRREGULAR if len(own) > 1 else str(own[0])

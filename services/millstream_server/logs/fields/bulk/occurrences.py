@@ -28,6 +28,7 @@ from millstream_server.logs.fields.layer_levels import (
 from millstream_server.logs.fields.names import FieldName
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.places import (
+    ZERO_IDS,
     LayerTraits,
     LineShape,
     Occurrence,
@@ -135,7 +136,8 @@ def classified(
     field: FieldName, place: Place, rows: Integers, values: Objects
 ) -> Iterator[PlacedValues]:
     """Divide some values by their kinds and ranks, which complete their place."""
-    if field.classifies_texts:
+    lacks_zero_id = field.name in ZERO_IDS and ZERO_IDS[field.name] not in values.tolist()
+    if field.classifies_texts and not lacks_zero_id:
         codes = _codes_of(values)
     elif set(map(type, values.tolist())).isdisjoint((dict, type(None))):
         yield PlacedValues(place, rows, values)

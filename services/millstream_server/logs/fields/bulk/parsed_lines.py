@@ -6,7 +6,7 @@ field's names in the layers, the pairs and the headers. ``table`` gives each its
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from functools import cached_property
+from functools import cached_property, lru_cache
 from itertools import chain
 
 import numpy as np
@@ -57,7 +57,8 @@ from millstream_server.logs.fields.priorities import starts_with_pair
 
 # Each dot in a name doubles the number of places that may hold the field.
 _DOTS_MAX = 7
-_COUNTED_PREFIX = "\0counted:"
+# A list of fields asks each block for up to a few thousand names.
+_field_named = lru_cache(maxsize=4096)(LineField)
 
 
 class ParsedLines:
@@ -90,7 +91,7 @@ class ParsedLines:
     def column(self, name: str) -> FieldOccurrences:
         """Return the occurrences of a field other than ``@topic``, without the records' keys."""
         if name not in self._columns:
-            self._columns[name] = self._extract(LineField(name), self.pairs)
+            self._columns[name] = self._extract(_field_named(name), self.pairs)
         return self._columns[name]
 
     def key_column(self, keys: pa.Array) -> FieldOccurrences:
@@ -102,9 +103,7 @@ class ParsedLines:
         return self._extract(LineField(KEY), self.pairs, placed)
 
     def cells(self, name: str) -> Cells:
-        """Return the cells of a field that ``has_cells``, or of a ``counted_field``."""
-        if name.startswith(_COUNTED_PREFIX):
-            return self.column(name.removeprefix(_COUNTED_PREFIX)).counted_cells
+        """Return the cells of a field that ``has_cells``."""
         return self.column(name).cells
 
     def line(self, row: int) -> ParsedLine:
@@ -249,11 +248,6 @@ class ParsedLines:
         for depth, groups in enumerate(self.layers.depths):
             for group in selected_layers(groups, is_wanted):
                 yield from layer_levels(depth, group, self.line)
-
-
-def counted_field(name: str) -> str:
-    """Return the name of a column that has ``counted_cell`` for a field that ``has_cells``."""
-    return _COUNTED_PREFIX + name
 
 
 def has_cells(name: str) -> bool:

@@ -32,6 +32,8 @@ from millstream_server.logs.columns.table import Cells, Integers, group_rows, oc
 from millstream_server.logs.columns.text_column import accepted_texts
 from millstream_server.logs.columns.text_tests import TextTest
 from millstream_server.logs.fields.cells import cell_of, counted_cell
+from millstream_server.logs.fields.counted_texts import counted_text
+from millstream_server.logs.fields.json_object import JsonNumber
 from millstream_server.logs.fields.members import as_text
 from millstream_server.logs.fields.places import Kind, LineShape, Place, Position, Role
 from millstream_server.logs.fields.precedence import Roles, roles_of
@@ -78,22 +80,25 @@ class FieldOccurrences:
         self.rows: Integers = np.concatenate([np.zeros(0, np.intp), *(part.rows for part in parts)])
         #: The values as JSON has them.
         self.values: Objects = np.concatenate([np.zeros(0, object), *(p.values for p in parts)])
-        bits = np.zeros((1 + len(self.places) // _BITS, len(is_unread)), np.int64)
-        for part, code in zip(parts, part_places.tolist(), strict=True):
-            bits[code // _BITS, part.rows] |= 1 << code % _BITS
-        self._patterns, examples = group_rows(len(is_unread), [shapes.codes, *bits])
+        # The pattern of each occurrence's line. With only one place, the shape determines it.
+        self._patterns = shapes.codes[self.rows]
+        if len(self.places) > 1:
+            bits = np.zeros((1 + len(self.places) // _BITS, len(is_unread)), np.int64)
+            for part, code in zip(parts, part_places.tolist(), strict=True):
+                bits[code // _BITS, part.rows] |= 1 << code % _BITS
+            self._patterns, _ = group_rows(len(self.rows), [self._patterns, *bits[:, self.rows]])
         # Occurrences at the same place in lines of the same pattern form a *case*.
-        patterns = self._patterns[self.rows]
-        self._case_codes, firsts = group_rows(len(self.rows), [patterns, self._place_codes])
-        case_patterns = patterns[firsts].tolist()
+        self._case_codes, firsts = group_rows(len(self.rows), [self._patterns, self._place_codes])
+        case_patterns = self._patterns[firsts].tolist()
         case_places = [self.places[code] for code in self._place_codes[firsts].tolist()]
         places_by_pattern = defaultdict(list)
         for pattern, place in zip(case_patterns, case_places, strict=True):
             places_by_pattern[pattern].append(place)
+        shape_codes = dict(
+            zip(case_patterns, shapes.codes[self.rows[firsts]].tolist(), strict=True)
+        )
         self._roles: dict[int, Roles] = {
-            pattern: roles_of(
-                name, shapes.distinct[shapes.codes[examples[pattern]]], frozenset(own)
-            )
+            pattern: roles_of(name, shapes.distinct[shape_codes[pattern]], frozenset(own))
             for pattern, own in places_by_pattern.items()
         }
         self._cases = [
@@ -146,7 +151,12 @@ class FieldOccurrences:
     def counted_cells(self) -> Cells:
         """``counted_cell`` for each line."""
         chosen = np.flatnonzero(self.where(lambda _, role: role is Role.OWN))
-        codes, texts = self.texts_at(chosen)
+        values = self.values[chosen].tolist()
+        if JsonNumber in set(map(type, values)):
+            counted = ("" if type(value) is dict else counted_text(value) for value in values)
+            codes, texts = numbered(counted, len(values))
+        else:
+            codes, texts = self.texts_at(chosen)
         return self._reduced(counted_cell, chosen, codes, texts, np.ones(len(texts), bool))
 
     def reduced(self, read: Callable[[LineValues], Cell]) -> Cells:
@@ -165,10 +175,12 @@ class FieldOccurrences:
         columns = (self.rows, self._place_codes, self.values)
         for row, code, value in zip(*(each[chosen].tolist() for each in columns), strict=True):
             found[row].append((self.places[code], value))
-        patterns = self._patterns[rows].tolist()
+        patterns = dict(
+            zip(self.rows[chosen].tolist(), self._patterns[chosen].tolist(), strict=True)
+        )
         return [
-            LineValues(occurrences, self._roles.get(pattern, {}))
-            for occurrences, pattern in zip(found.values(), patterns, strict=True)
+            LineValues(occurrences, self._roles[patterns[row]] if occurrences else {})
+            for row, occurrences in found.items()
         ]
 
     def _seen(self, *, with_mentions: bool) -> Mask:

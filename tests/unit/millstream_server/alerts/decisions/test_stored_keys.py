@@ -1,0 +1,17 @@
+"""A rule finds its stored groups again after an upgrade."""
+
+import pytest
+
+from millstream_server.alerts.decisions.machine import initial_state
+from millstream_server.search.standing.reading.reader import _identified
+from millstream_server.search.terms.values import digest
+from tests.fakes.alert_world import World
+
+
+@pytest.mark.parametrize("stored_as", ["2.1", "2.10"], ids=["by 0.5.0", "by a later version"])
+def test_an_expected_version_keeps_the_key_under_which_it_was_stored(stored_as):
+    state = initial_state(World("silence", group_by=("version",)).rule)
+    state.expected = {(digest(stored_as),): ("2.10",)}
+    query = state.with_stored_keys(state.rule.standing_query(1000))
+    labels, key = _identified(("2.10",), query.by_signature, query.merges_notations)
+    assert {key: labels} == state.expected
