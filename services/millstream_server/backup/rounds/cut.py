@@ -56,7 +56,8 @@ class Cut(Struct, frozen=True, kw_only=True):
     erasure_ids: tuple[bytes, ...] | None = None
     # The ids of all deleted topics. None: the broker does not know all of them.
     former_topic_ids: tuple[bytes, ...] | None = None
-    # The jumps of the cluster's clock before ``cut_ms``, and whether some may be missing.
+    # The jumps of the cluster's clock before ``cut_ms``, and whether some may be missing. They
+    # are not one ``Timeline``, because other releases read and send ``cut_ms`` in this JSON.
     clock_jumps: tuple[ClockJump, ...] = ()
     is_clock_stale: bool = False
 
@@ -77,3 +78,7 @@ class Cut(Struct, frozen=True, kw_only=True):
             for topic in self.topics
             for number, partition in enumerate(topic.partitions)
         }
+
+    def problems(self) -> dict[LogKey, str]:
+        """Return the reason for each log that is not captured."""
+        return {key: each.problem for key, (_, each) in self.partitions().items() if each.problem}

@@ -62,6 +62,8 @@ class CopyTask(Struct, frozen=True):
     checkpointed: PartitionBackup | None = None
     # True if the continuous backup may discard records that the log has lost.
     force: bool = False
+    # False if the continuous backup must add no references to the archive's segments.
+    may_share: bool = True
 
     def plan(self, common: CopyPlan) -> CopyPlan:
         """Return the plan for this partition."""
@@ -134,6 +136,8 @@ class BackupRound:
         async with self._cut(is_final=False) as cut:
             await self._copy_logs(cut)
         async with self._cut(is_final=True) as cut:
+            # Copying a cut that cannot become a point would only delay the next attempt.
+            self._progress.check_skippable(cut, cut.problems(), is_last=is_last)
             problems = await self._copy_logs(cut)
         self._progress.check_skippable(cut, problems, is_last=is_last)
         partitions = cut.partitions()
@@ -149,7 +153,7 @@ class BackupRound:
         progress = self._progress
         progress.note_cut(cut)
         partitions = cut.partitions()
-        problems = {key: each.problem for key, (_, each) in partitions.items() if each.problem}
+        problems = cut.problems()
         waiting = deque(
             key
             for key, (_, each) in partitions.items()

@@ -76,6 +76,7 @@ class BackupDriver:
 
     def _resign(self) -> None:
         self._next: NextPoint | None = None
+        self._is_new_driver = True
         self._published: BackupCommit | None = None
         self._round_backoff = Backoff(_RETRY_MS)
         self._erasure_backoff = Backoff(_RETRY_MS)
@@ -222,13 +223,20 @@ class BackupDriver:
                     await check_new_start(self._context, previous)
                 _log.warning("the continuous backup is lost, so all records are copied again")
             self._next = NextPoint(
-                self._context, self._cuts, self._leaders, previous, self._note_retry
+                self._context,
+                self._cuts,
+                self._leaders,
+                previous,
+                self._note_retry,
+                # Without an interval, no later round would free the additional objects.
+                follows_failover=self._is_new_driver and self._interval_ms > 0,
             )
         try:
             problems = (await self._next.take(lost_keys, force=force)).problems
         finally:
             self._retried = ""
         self._next = None
+        self._is_new_driver = False
         self._skipped = ""
         if problems:
             (topic, number), problem = min(problems.items())

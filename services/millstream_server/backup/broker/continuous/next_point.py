@@ -10,7 +10,6 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.continuous_backup_service_pb2 import CopyPartitionsRequest
 from millstream_server.archive.broker.state.context import ArchiverContext
@@ -22,15 +21,13 @@ from millstream_server.backup.broker.rules.commits import (
     changed_keys,
     commit_of,
     erasure_obstacle,
-    is_unpinned,
 )
-from millstream_server.backup.format.point import backups_by_key
+from millstream_server.backup.broker.rules.drafts import RoundDrafts
 from millstream_server.backup.points import write_point
 from millstream_server.backup.rounds.checkpoints import CheckpointStore
 from millstream_server.backup.rounds.cut import Cut
 from millstream_server.backup.rounds.round import BackupRound, CopyTask, CutSource, RoundResult
 from millstream_server.cluster.backup_calls import commit_backup
-from millstream_server.storage.model.log_key import LogKey
 
 _ATTEMPTS = 3
 _CHANGED = "the backup has changed during this round"
@@ -41,11 +38,7 @@ class _SupersededError(Exception):
 
 
 class NextPoint:
-    """A retry continues from the manifests of the failed attempts.
-
-    Until the commit, only the leader that wrote a manifest pins its objects in the archive. After
-    an election, a tiered partition is therefore copied again.
-    """
+    """A retry continues from those manifests of the failed attempts that are still pinned."""
 
     def __init__(
         self,
@@ -54,6 +47,8 @@ class NextPoint:
         leaders: LeaderCalls,
         previous: PublishedPoint,
         on_retry: Callable[[str], None],
+        *,
+        follows_failover: bool,
     ) -> None:
         self._context = context
         self._cluster = context.broker.cluster
@@ -69,12 +64,11 @@ class NextPoint:
             sequence=previous.sequence + 1,
             retention_ms=context.config.backup_retention_ms,
             checkpoints=None if previous.sequence else checkpoints,  # Later rounds are short.
-            on_retry=on_retry,
+            on_retry=self._before_retry,
         )
-        self._committed = backups_by_key(previous.point)
+        self._on_retry = on_retry
+        self._drafts = RoundDrafts(previous, follows_failover=follows_failover)
         self._force = False
-        # The leader epoch at the start of each partition's last successful copy.
-        self._epochs: dict[LogKey, int | None] = {}
 
     def follows(self, published: PublishedPoint) -> bool:
         """Return True if this is the successor of a point."""
@@ -101,9 +95,10 @@ class NextPoint:
             published = await retries.run(partial(ensure_published, context))
             if not self.follows(published):
                 raise ServiceError(Reason.UNAVAILABLE, _CHANGED)
-            if not any(self._is_unpinned(published.image, key) for key in changed):
+            if not any(self._drafts.is_unpinned(published.image, key) for key in changed):
                 await commit_backup(self._cluster, commit_of(self._previous, result, ref))
                 return result
+            self._before_retry("the leader of a tiered partition has changed")
         raise ServiceError(Reason.UNAVAILABLE, "the leaders of tiered partitions keep changing")
 
     async def _copy(self, cut: Cut, tasks: Sequence[CopyTask]) -> CopyResults:
@@ -118,19 +113,24 @@ class NextPoint:
             sequence=self._previous.sequence + 1,
             retention_ms=self._context.config.backup_retention_ms,
         )
-        tasks = [self._prepared(image, task) for task in tasks]
-        results = await self._leaders.copy(common, tasks)
+        self._drafts.note_elections(image)
+        partitions = cut.partitions()
+        prepared = []
         for task in tasks:
-            if task.leader_id is not None and not isinstance(results[task.key], str):
-                state = image.partition(*task.key)
-                is_led = state and state.leader_id == task.leader_id
-                self._epochs[task.key] = state.leader_epoch if state and is_led else None
+            own = replace(task, force=self._force)
+            if task.leader_id is not None:
+                _, captured = partitions[task.key]
+                own = self._drafts.prepared(image, own, captured)
+            prepared.append(own)
+        results = await self._leaders.copy(common, prepared)
+        for task in prepared:
+            if task.leader_id is not None:
+                self._drafts.note_copy(image, task, has_failed=isinstance(results[task.key], str))
         return results
 
-    def _prepared(self, image: Image, task: CopyTask) -> CopyTask:
-        if self._is_unpinned(image, task.key):
-            task = replace(task, previous=self._committed.get(task.key), checkpointed=None)
-        return replace(task, force=self._force)
-
-    def _is_unpinned(self, image: Image, key: LogKey) -> bool:
-        return is_unpinned(self._previous.image, image, key, self._epochs.get(key))
+    def _before_retry(self, reason: str) -> None:
+        """A former driver stops, because its attempts would slow down those of its successor."""
+        driver_id = self._context.maintainer_id
+        if driver_id not in (None, self._context.broker.node_id):
+            raise ServiceError(Reason.UNAVAILABLE, f"broker {driver_id} has taken over: {reason}")
+        self._on_retry(reason)

@@ -121,7 +121,7 @@ class PartitionCopier:
         if task.previous and not task.force and has_lost_records(task.previous, source.state):
             raise ServiceError(Reason.VERSION_CONFLICT, lost_records_problem(task.topic))
         status = self._context.broker.archiving.partitions.get(task.key)
-        if not (status and status.conflict):
+        if task.may_share and not (status and status.conflict):
             plan = replace(plan, archive=self._cluster.image.archive.pointer(*task.key))
         with pins.copying(folder, plan.archive):
             resumed = await self._comparison.resumable(folder, task.checkpointed, source)

@@ -3,16 +3,24 @@
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
+from millstream_metadata.archive import ArchiveState
+from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import continuous_backup_service_pb2 as pb
 from millstream_server.archive.store.errors import StoreError, StoreErrorCause
 from millstream_server.backup.broker.continuous.leader_calls import LeaderCalls
+from millstream_server.backup.broker.continuous.next_point import NextPoint
 from millstream_server.backup.broker.continuous.store_retries import StoreRetries
+from millstream_server.backup.broker.rules.commits import PublishedPoint
 from millstream_server.backup.broker.rules.time_limits import AdaptiveLimit
+from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.rounds.round import BackupRound, CopyTask
 from millstream_server.storage.model.log_key import LogKey
+from tests.fakes.backup_points import LED, backup_to, cut_of
 from tests.fakes.manual_clock import ManualClock
+from tests.fakes.memory_store import MemoryStore
 
 
 def test_a_time_limit_grows_at_once_and_shrinks_slowly_within_its_bounds():
@@ -90,3 +98,43 @@ async def test_a_copy_survives_one_broken_connection_to_its_leader(resets, resul
     task = CopyTask(LogKey(bytes(16), 0), "logs", None, leader_id=2)
     results = await LeaderCalls(context, peers, None).copy(pb.CopyPartitionsRequest(), [task])
     assert results == {task.key: result}
+
+
+class ElectionCuts:
+    """The leader of one partition is not ready for the first final cut."""
+
+    def __init__(self):
+        self._problems = ["not ready"]
+
+    async def take(self, *, is_final):
+        problem = self._problems.pop() if is_final and self._problems else ""
+        cut = cut_of({"steady": LED, "elected": replace(LED, problem=problem)})
+        return replace(cut, is_final=is_final)
+
+    async def renew(self, cut_id, *, release):
+        pass
+
+
+async def test_a_cut_that_cannot_become_a_point_is_not_copied():
+    copied = []
+
+    async def copy(cut, tasks):
+        copied.extend(task.topic for task in tasks)
+        return {task.key: backup_to(10) for task in tasks}
+
+    await BackupRound(ElectionCuts(), copy, None, sequence=1, retention_ms=0).run()
+    assert copied == ["steady", "elected"]
+
+
+async def test_a_former_driver_does_not_retry_its_round():
+    context = SimpleNamespace(
+        maintainer_id=1,
+        broker=SimpleNamespace(node_id=2, cluster=None),
+        pins=SimpleNamespace(loader=BackupLoader(MemoryStore())),
+        config=SimpleNamespace(backup_retention_ms=0),
+        random=None,
+    )
+    previous = PublishedPoint(Image(cluster_id="c", archive=ArchiveState(archive_id="a")), None)
+    point = NextPoint(context, ElectionCuts(), None, previous, None, follows_failover=False)
+    with pytest.raises(ServiceError, match="broker 1 has taken over: not ready"):
+        await point.take((), force=False)
