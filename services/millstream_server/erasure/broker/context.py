@@ -20,6 +20,8 @@ from millstream_server.runtime.rpc.forwarding import forward
 _TIMEOUT_S = 30.0
 _DESCRIBE_S = 5.0
 _RETRY_S = 0.2
+# Limits the retries if the leader never stops changing. The number is arbitrary.
+_LEADER_EPOCHS_MAX = 8
 _FAILOVERS = frozenset(
     {
         Reason.UNAVAILABLE,
@@ -59,9 +61,11 @@ class ErasureContext(Struct, frozen=True):
     async def call_leader(
         self, topic: str, partition: int, method: str, request: Any, timeout_s: float = _TIMEOUT_S
     ) -> Any:
-        """Call a partition's leader, and wait for a failover as long as a search does."""
+        """Call a partition's leader, and wait for each failover as long as a search does. A scan
+        often meets a second one, when the preferred leader returns."""
         broker = self.replicas.context
-        deadline_ms = None
+        deadline_ms = 0
+        epochs: set[int | None] = set()
         while self.image.backups.is_importing and self.image.topic(topic) is None:
             with suppress(ServiceError):
                 await broker.cluster.wait_for_version(self.image.version + 1)
@@ -73,7 +77,11 @@ class ErasureContext(Struct, frozen=True):
                 return await self.call(leader_id, method, request, timeout_s)
             except ServiceError as error:
                 now_ms = broker.clock.monotonic_ms()
-                deadline_ms = deadline_ms or now_ms + broker.config.search_failover_ms
+                current = self.image.partition(state.topic_id, partition)
+                epoch = current.leader_epoch if current else None
+                if epoch not in epochs and len(epochs) < _LEADER_EPOCHS_MAX:
+                    epochs.add(epoch)
+                    deadline_ms = now_ms + broker.config.search_failover_ms
                 if now_ms >= deadline_ms or not (not_ready(error) or error.reason in _FAILOVERS):
                     raise
             await asyncio.sleep(_RETRY_S)
