@@ -41,4 +41,6 @@ def _parent(image: Image) -> RestoreOrigin | None:
     """Identify the backup point from which the cluster was restored."""
     if (origin := image.backups.origin) is None:
         return None
-    return RestoreOrigin(root=origin.root, cut_ms=origin.cut_ms, is_imported=True)
+    return RestoreOrigin(
+        root=origin.root, cut_ms=origin.cut_ms, sequence=origin.sequence, is_imported=True
+    )

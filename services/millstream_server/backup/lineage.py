@@ -11,7 +11,7 @@ from typing import NamedTuple
 from millstream_metadata.image import INTERNAL_TOPICS
 from millstream_metadata.image_codec import CorruptImageError, decode_image
 from millstream_metadata.metadata_version import NewerMetadataError
-from millstream_server.backup.format.point import BackupPoint
+from millstream_server.backup.format.point import BackupPoint, PointPosition
 from millstream_server.runtime.text.quantities import counted, format_size
 from millstream_server.runtime.text.time_formats import format_timestamp
 
@@ -24,14 +24,21 @@ class BackupCandidate(NamedTuple):
     size_bytes: int
     topic_count: int
     is_incomplete: bool = False
-    # The backup from which its cluster was restored, and that backup's cut at the time.
+    sequence: int = 0
+    # The backup from which its cluster was restored, and that backup's point at the time.
     parent_root: str = ""
     parent_cut_ms: int = 0
+    parent_sequence: int = 0
+
+    def continues(self, other: "BackupCandidate") -> bool:
+        """Return True if the other backup has no later point than this cluster's origin."""
+        origin = PointPosition(self.parent_sequence, self.parent_cut_ms)
+        last = PointPosition(other.sequence, other.cut_ms)
+        return self.parent_root == other.root and last.is_covered_by(origin)
 
     def supersedes(self, other: "BackupCandidate") -> bool:
         """Return True if this backup is complete, and continues the other one's last point."""
-        follows = self.parent_root == other.root and other.cut_ms <= self.parent_cut_ms
-        return follows and not self.is_incomplete
+        return self.continues(other) and not self.is_incomplete
 
     def __str__(self) -> str:
         facts = [
@@ -62,8 +69,10 @@ def summarize(root: str, point: BackupPoint) -> BackupCandidate:
         size_bytes=size_bytes,
         topic_count=count,
         is_incomplete=is_incomplete,
+        sequence=point.sequence,
         parent_root=origin.root if origin else "",
         parent_cut_ms=origin.cut_ms if origin else 0,
+        parent_sequence=origin.sequence if origin else 0,
     )
 
 
@@ -76,15 +85,19 @@ def default_choice(backups: Sequence[BackupCandidate]) -> BackupCandidate | None
 def newer_descendant(
     chosen: BackupCandidate, backups: Sequence[BackupCandidate]
 ) -> BackupCandidate | None:
-    """Return the newest backup that descends from ``chosen`` and was taken after it."""
+    """Return the newest backup that descends from ``chosen`` and was taken after it. The times
+    decide only between clusters that ran side by side."""
     family = {chosen.root}
     while True:
         children = {each.root for each in backups if each.parent_root in family}
         if children <= family:
             break
         family |= children
-    newer = [each for each in backups if each.root in family and each.cut_ms > chosen.cut_ms]
-    return max(newer, key=lambda each: each.cut_ms, default=None)
+    newer = [each for each in backups if each.root in family - {chosen.root}]
+    if not any(each.continues(chosen) for each in newer):
+        newer = [each for each in newer if each.cut_ms > chosen.cut_ms]
+    last = [old for old in newer if not any(new.continues(old) for new in newer)]
+    return max(last, key=lambda each: each.cut_ms, default=None)
 
 
 def stale_partitions(point: BackupPoint) -> list[str]:

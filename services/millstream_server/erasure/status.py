@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_metadata.backups import unreported_brokers
-from millstream_metadata.image import ALERT_STATE_TOPIC, Image
+from millstream_metadata.image import ALERT_STATE_TOPIC, ERASURES_TOPIC, Image
 from millstream_protocol.v1.backup_metadata_pb2 import Erasure
 from millstream_protocol.v1.broker_erasure_service_pb2 import DescribeErasingResponse
 from millstream_server.erasure.follow_ups import follow_up_id
@@ -54,9 +54,9 @@ def _status(parts: Sequence[Erasure], image: Image, brokers: _Brokers) -> pb.Era
             url for url, known in backups.destinations.items() if known.erasure < parts[-1].number
         ),
     )
-    if backups.origin is not None and backups.origin.cut_ms <= erasure.created_ms:
+    status.is_inherited = _is_inherited(erasure, image)
+    if backups.origin is not None and not status.is_inherited:
         status.restored_backup = f"{backups.origin.url.rstrip('/')}/{backups.origin.root}"
-    status.is_inherited = backups.origin is not None and not status.restored_backup
     unfinished = {node_id for part in parts for node_id in unreported_brokers(part, image.nodes)}
     awaits_alerts = erasure.has_alert_copies and len(parts) == 1
     querying = {
@@ -84,6 +84,19 @@ def _status(parts: Sequence[Erasure], image: Image, brokers: _Brokers) -> pb.Era
         status.is_complete = not awaits_alerts
         status.missed_alerts = awaits_alerts and is_missed
     return status
+
+
+def _is_inherited(erasure: Erasure, image: Image) -> bool:
+    """Return True if an erasure was restored from a backup. Its offset decides, because the clocks
+    of the two clusters may disagree."""
+    origin = image.backups.origin
+    topic = image.topic(ERASURES_TOPIC)
+    if origin is None or topic is None:
+        return False
+    return any(
+        ends.topic_id == topic.topic_id and erasure.log_end_offset <= ends.end_offsets[0]
+        for ends in origin.ends
+    )
 
 
 def _evaluators(image: Image) -> Sequence[int]:

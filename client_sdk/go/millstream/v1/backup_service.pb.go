@@ -187,8 +187,10 @@ type BeginBackupResponse struct {
 	SizeBytes uint64 `protobuf:"varint,6,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	// For the continuous backup, the number of partitions that could not be backed up.
 	StalePartitionCount uint32 `protobuf:"varint,7,opt,name=stale_partition_count,json=stalePartitionCount,proto3" json:"stale_partition_count,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// For the continuous backup, the sequence number of its point. Zero: it has none, or the broker is older than 0.6.0.
+	Sequence      uint64 `protobuf:"varint,8,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BeginBackupResponse) Reset() {
@@ -266,6 +268,13 @@ func (x *BeginBackupResponse) GetSizeBytes() uint64 {
 func (x *BeginBackupResponse) GetStalePartitionCount() uint32 {
 	if x != nil {
 		return x.StalePartitionCount
+	}
+	return 0
+}
+
+func (x *BeginBackupResponse) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
 	}
 	return 0
 }
@@ -869,7 +878,7 @@ const file_millstream_v1_backup_service_proto_rawDesc = "" +
 	"\tlost_keys\x18\x03 \x03(\tR\blostKeys\x12\x1f\n" +
 	"\vis_separate\x18\x04 \x01(\bR\n" +
 	"isSeparate\x12\x14\n" +
-	"\x05force\x18\x05 \x01(\bR\x05force\"\xed\x01\n" +
+	"\x05force\x18\x05 \x01(\bR\x05force\"\x89\x02\n" +
 	"\x13BeginBackupResponse\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x12\n" +
 	"\x04root\x18\x02 \x01(\tR\x04root\x12#\n" +
@@ -878,7 +887,8 @@ const file_millstream_v1_backup_service_proto_rawDesc = "" +
 	"\x06cut_ms\x18\x05 \x01(\x03R\x05cutMs\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x06 \x01(\x04R\tsizeBytes\x122\n" +
-	"\x15stale_partition_count\x18\a \x01(\rR\x13stalePartitionCount\"+\n" +
+	"\x15stale_partition_count\x18\a \x01(\rR\x13stalePartitionCount\x12\x1a\n" +
+	"\bsequence\x18\b \x01(\x04R\bsequence\"+\n" +
 	"\x0eTakeCutRequest\x12\x19\n" +
 	"\bis_final\x18\x01 \x01(\bR\aisFinal\"#\n" +
 	"\x0fTakeCutResponse\x12\x10\n" +

@@ -108,6 +108,7 @@ class BeginBackupResponse(_message.Message):
     CUT_MS_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     STALE_PARTITION_COUNT_FIELD_NUMBER: _builtins.int
+    SEQUENCE_FIELD_NUMBER: _builtins.int
     url: _builtins.str
     """URL of the store."""
     root: _builtins.str
@@ -122,6 +123,8 @@ class BeginBackupResponse(_message.Message):
     """For the continuous backup, the size of its objects."""
     stale_partition_count: _builtins.int
     """For the continuous backup, the number of partitions that could not be backed up."""
+    sequence: _builtins.int
+    """For the continuous backup, the sequence number of its point. Zero: it has none, or the broker is older than 0.6.0."""
     def __init__(
         self,
         *,
@@ -132,10 +135,11 @@ class BeginBackupResponse(_message.Message):
         cut_ms: _builtins.int = ...,
         size_bytes: _builtins.int = ...,
         stale_partition_count: _builtins.int = ...,
+        sequence: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cut_ms", b"cut_ms", "is_continuous", b"is_continuous", "retention_ms", b"retention_ms", "root", b"root", "size_bytes", b"size_bytes", "stale_partition_count", b"stale_partition_count", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cut_ms", b"cut_ms", "is_continuous", b"is_continuous", "retention_ms", b"retention_ms", "root", b"root", "sequence", b"sequence", "size_bytes", b"size_bytes", "stale_partition_count", b"stale_partition_count", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

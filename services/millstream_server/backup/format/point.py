@@ -12,6 +12,8 @@ from msgspec import Meta, Raw, Struct
 from msgspec.structs import replace
 
 from millstream_metadata.clock.timeline import Timeline
+from millstream_metadata.image_codec import CorruptImageError, decode_image
+from millstream_metadata.metadata_version import NewerMetadataError
 from millstream_server.archive.manifests.format import (
     CorruptManifestError,
     ObjectRef,
@@ -72,6 +74,25 @@ class TopicBackup(Struct, frozen=True, kw_only=True):
         return LogKey(bytes.fromhex(self.topic_id), partition)
 
 
+class PointPosition(Struct, frozen=True):
+    """Orders the points of one backup, whose times decrease if the clock jumps back."""
+
+    # Zero: there is no point, or a release up to 0.5.0 has reported only its time.
+    sequence: int
+    cut_ms: int
+
+    def precedes(self, other: "PointPosition") -> bool:
+        """Return True if this point was taken before the other one."""
+        if self.sequence and other.sequence:
+            return self.sequence < other.sequence
+        return self.cut_ms < other.cut_ms
+
+    def is_covered_by(self, other: "PointPosition") -> bool:
+        """Return True for the same point or an earlier one. A clone's point can have the same
+        sequence number, so the time identifies a point."""
+        return self.cut_ms == other.cut_ms or self.precedes(other)
+
+
 class BackupPoint(StoredDocument, frozen=True, kw_only=True):
     """Everything that a restore needs."""
 
@@ -81,6 +102,18 @@ class BackupPoint(StoredDocument, frozen=True, kw_only=True):
     # The exported metadata.
     metadata: bytes
     topics: tuple[TopicBackup, ...]
+
+    @property
+    def position(self) -> PointPosition:
+        """The position among the backup's points."""
+        return PointPosition(self.sequence, self.cut_ms)
+
+    def decode_timeline(self) -> Timeline:
+        """Return the time of the cut with the clock's jumps. Unreadable metadata has none."""
+        try:
+            return Timeline(self.cut_ms, decode_image(self.metadata).clock.jumps)
+        except (CorruptImageError, NewerMetadataError):
+            return Timeline(self.cut_ms)
 
     def partitions(self, root: str) -> Iterator[tuple[PartitionFolder, PartitionBackup]]:
         """Yield all partitions, including those of deleted topics."""

@@ -13,8 +13,6 @@ from msgspec import Struct, field
 
 from millstream.record import BatchHeader, CorruptBatchError
 from millstream_metadata.clock.timeline import Timeline
-from millstream_metadata.image_codec import CorruptImageError, decode_image
-from millstream_metadata.metadata_version import NewerMetadataError
 from millstream_server.archive.manifests.format import CorruptManifestError, ObjectRef, PageRef
 from millstream_server.archive.manifests.loader import decoding
 from millstream_server.archive.manifests.names import PartitionFolder
@@ -89,16 +87,8 @@ async def verify(
     verifier.result.problems.sort(
         key=lambda each: (each.folder.topic, each.folder.path, each.offsets.start)
     )
-    verifier.result.mixtures = sorted(verifier.seams(point))
+    verifier.result.mixtures = sorted(verifier.seams(point.decode_timeline()))
     return verifier.result
-
-
-def _is_clock_jump(point: BackupPoint, last: BatchHeader, first: BatchHeader) -> bool:
-    try:
-        timeline = Timeline(point.cut_ms, decode_image(point.metadata).clock.jumps)
-    except (CorruptImageError, NewerMetadataError):
-        return False
-    return timeline.explains(last.append_timestamp_ms, first.append_timestamp_ms)
 
 
 class _Verifier:
@@ -120,14 +110,14 @@ class _Verifier:
         self._first_batches: dict[tuple[PartitionFolder, int], BatchHeader] = {}
         self._last_batches: dict[tuple[PartitionFolder, int], BatchHeader] = {}
 
-    def seams(self, point: BackupPoint) -> Iterator[str]:
+    def seams(self, timeline: Timeline) -> Iterator[str]:
         """Describe the places at which one cluster's records follow another's."""
         for (folder, offset), last in self._last_batches.items():
             first = self._first_batches.get((folder, offset))
             if (
                 first is not None
                 and is_seam(last, first)
-                and not _is_clock_jump(point, last, first)
+                and not timeline.explains(last.append_timestamp_ms, first.append_timestamp_ms)
             ):
                 yield (
                     f"{folder.topic}:{folder.partition}: the record at offset {offset} was "

@@ -14,7 +14,7 @@ from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.comparison import LogComparison
 from millstream_server.backup.format.names import points_folder
-from millstream_server.backup.format.point import BackupPoint
+from millstream_server.backup.format.point import BackupPoint, PointPosition
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.orphans import orphaned_sequences
 from millstream_server.backup.points import published_names, read_point_at, read_published
@@ -77,16 +77,18 @@ async def _continuous_discards(
     published: Sequence[BackupPoint],
 ) -> ForcedDiscards:
     """After a lost or an unrecorded point, the backup starts over with the cluster's records."""
-    # The metadata records the time of the committed point, or 0 before the first point.
-    recorded_ms = destination.cut_ms
-    newest_ms = published[-1].cut_ms if published else 0
-    is_lost = newest_ms < recorded_ms and not await _has_original(store, destination)
+    recorded = PointPosition(destination.sequence, destination.cut_ms)
+    newest = published[-1].position if published else PointPosition(0, 0)
+    is_lost = newest.precedes(recorded) and not await _has_original(
+        store, destination.root, recorded
+    )
     if not published:
         return ForcedDiscards([], [], is_lost)
     comparison = LogComparison(BackupLoader(store), asyncio.to_thread)
-    guard = _ContinuousGuard(comparison, published, min(recorded_ms, newest_ms), force=True)
+    is_unrecorded = not newest.is_covered_by(recorded)
+    last_own = recorded if is_unrecorded else newest
+    guard = _ContinuousGuard(comparison, published, last_own.cut_ms, force=True)
     unchecked = await check_cluster(client, guard, destination.root)
-    is_unrecorded = newest_ms > recorded_ms
     deleted: set[str] = set()
     if is_lost or is_unrecorded:
         deleted = _with_deleted_records(published[-1], guard.topic_ids) - guard.discarded
@@ -95,9 +97,9 @@ async def _continuous_discards(
     )
 
 
-async def _has_original(store: ObjectStore, destination: pb.BeginBackupResponse) -> bool:
+async def _has_original(store: ObjectStore, root: str, recorded: PointPosition) -> bool:
     """Return True if the driver can publish the committed point again."""
-    keys = [listed.key async for listed in store.objects(points_folder(destination.root))]
+    keys = [listed.key async for listed in store.objects(points_folder(root))]
     for key in sorted(keys, reverse=True):
         try:
             point = await read_point_at(store, key)
@@ -105,8 +107,8 @@ async def _has_original(store: ObjectStore, destination: pb.BeginBackupResponse)
             if error.cause not in LOST:
                 raise
         else:
-            if point.cut_ms <= destination.cut_ms:
-                return point.cut_ms == destination.cut_ms
+            if point.position.is_covered_by(recorded):
+                return point.cut_ms == recorded.cut_ms
     return False
 
 

@@ -153,3 +153,17 @@ async def test_a_continuous_backup_without_a_point_has_lost_none(store):
     destination = cluster.destination
     destination.is_continuous = True
     assert await find_discards(cluster, destination, store) == ForcedDiscards([], [], False)
+
+
+@pytest.mark.parametrize(
+    ("sequence", "error_ms", "is_lost"), [(3, -(10**9), True), (1, 10**9, False)]
+)
+async def test_a_preview_distinguishes_lost_and_unrecorded_points_after_a_jump_back(
+    cluster, store, sequence, error_ms, is_lost
+):
+    recorded = cluster.destination
+    recorded.is_continuous = True
+    recorded.sequence = sequence
+    recorded.cut_ms += error_ms
+    discards = await find_discards(cluster, recorded, store)
+    assert (discards.has_orphans, discards.is_unrecorded) == (is_lost, not is_lost)

@@ -20,6 +20,7 @@ from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.archive.store.opening import open_store
 from millstream_server.backup.format.manifest import BackupGap, BackupManifest, decode_manifest
+from millstream_server.backup.format.point import BackupPoint, PartitionBackup
 from millstream_server.backup.points import newest_point
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.replica import Replica
@@ -88,15 +89,22 @@ class OpenSource:
         store = self.listing.store
         root = self.listing.folder.root
         point = await store.wait(newest_point(store.objects, root))
-        for folder, backup in point.partitions(root) if point else ():
-            # A later compaction removes values whose successors the restored log does not have.
-            is_recopied = (backup.recopied_ms or 0) > self._cut_ms
-            has_grown = backup.end_offset > listing.offsets.stop
-            if folder.path == listing.folder.path and not (is_recopied and has_grown):
+        if point is None:
+            return None
+        for folder, backup in point.partitions(root):
+            if folder.path == listing.folder.path and not self._may_lack_values(point, backup):
                 return await store.wait(
                     store.manifests.load(folder, backup.manifest, decode_manifest)
                 )
         return None
+
+    def _may_lack_values(self, point: BackupPoint, backup: PartitionBackup) -> bool:
+        """A later compaction removes values whose successors the restored log does not have."""
+        if backup.recopied_ms is None or backup.end_offset <= self.listing.offsets.stop:
+            return False
+        timeline = point.decode_timeline()
+        is_later = timeline.corrected(backup.recopied_ms) > timeline.corrected(self._cut_ms)
+        return is_later or not timeline.is_certain(self._cut_ms)
 
 
 class RestoreSources:

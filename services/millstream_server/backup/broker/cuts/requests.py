@@ -61,6 +61,7 @@ async def _back_up_to_archive(
         is_continuous=True,
         retention_ms=context.config.archive.backup_retention_ms,
         cut_ms=commit.cut_ms,
+        sequence=commit.sequence,
         size_bytes=commit.size_bytes,
         stale_partition_count=commit.stale_partition_count,
     )

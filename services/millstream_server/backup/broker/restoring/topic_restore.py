@@ -1,6 +1,7 @@
 """``RestoreTopic``: reads a backup point, and has the controller create one of its topics."""
 
 from millstream.v1 import restore_service_pb2 as pb
+from millstream_metadata.clock.timeline import Timeline
 from millstream_metadata.decisions.topics import check_restorable
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import check_backups_allowed
@@ -56,9 +57,8 @@ async def restore_topic(
         config = context.config.archive
         store = open_store(url, endpoint=config.endpoint, region=config.region)
         try:
-            return await _restore(
-                context, request, caller, store, *await _choose(image, store, request)
-            )
+            chosen = await _choose(image, store, request, context.clock.timeline())
+            return await _restore(context, request, caller, store, *chosen)
         finally:
             await store.close()
     except points.NoSingleBackupError as error:
@@ -80,7 +80,7 @@ def _url_advice(image: Image, archive_url: str = "") -> str:
 
 
 async def _choose(
-    image: Image, store: ObjectStore, request: pb.RestoreTopicRequest
+    image: Image, store: ObjectStore, request: pb.RestoreTopicRequest, now: Timeline
 ) -> tuple[points.FoundBackup, list[str]]:
     """Return a backup, and warnings about the choice. The default is the cluster's own backup, or
     the one that it was restored from if only that has the topic."""
@@ -99,7 +99,7 @@ async def _choose(
         key=lambda each: (
             single_topic.has_records(each.point, request.topic),
             each.root != parent,
-            each.point.cut_ms,
+            now.as_known().corrected(each.point.cut_ms),
         ),
     )
     if found.root == parent or not request.url:

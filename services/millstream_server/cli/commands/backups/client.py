@@ -24,7 +24,7 @@ from millstream_server.archive.store.location import parse_url
 from millstream_server.archive.store.old_versions import old_versions_advice
 from millstream_server.archive.store.opening import open_store
 from millstream_server.backup.divergence import rival_names
-from millstream_server.backup.format.point import BackupPoint
+from millstream_server.backup.format.point import BackupPoint, PointPosition
 from millstream_server.backup.integrity.defects import is_defect_problem
 from millstream_server.backup.integrity.repairs import RepairReport, repairs_in
 from millstream_server.backup.integrity.verification import (
@@ -285,7 +285,8 @@ async def _is_older_copy(url: str, updated: pb.BeginBackupResponse) -> bool:
     with suppress(CommandError):
         async with _opened(url) as store:
             point = await newest_point(store, updated.root)
-            return point is None or point.cut_ms < updated.cut_ms
+            taken = PointPosition(updated.sequence, updated.cut_ms)
+            return point is None or not taken.is_covered_by(point.position)
     return False
 
 

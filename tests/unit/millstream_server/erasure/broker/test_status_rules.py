@@ -2,12 +2,13 @@
 
 import pytest
 
-from millstream_protocol.v1.backup_metadata_pb2 import BackupDestination, Erasure
+from millstream_metadata.image import ERASURES_TOPIC
+from millstream_protocol.v1.backup_metadata_pb2 import BackupDestination, Erasure, RestoreOrigin
 from millstream_protocol.v1.broker_erasure_service_pb2 import DescribeErasingResponse
 from millstream_server.erasure.follow_ups import awaiting_follow_ups, follow_up_id, may_be_served
 from millstream_server.erasure.status import statuses_of
 from tests.fakes.erasure_images import IMAGE, LOGS, with_erasures
-from tests.fakes.metadata_images import after, fence
+from tests.fakes.metadata_images import add_topic, after, fence, topic_id
 
 ID = bytes(16)
 CLEAN = {"are_replicas_clean": True, "is_backup_clean": True}
@@ -83,3 +84,18 @@ def test_a_follow_up_waits_for_the_first_pass_of_the_running_brokers():
     assert may_be_served(erasure, IMAGE)
     assert not may_be_served(erasure, after(IMAGE, fence(IMAGE, 2)))
     assert not may_be_served(first(pass_number=2), IMAGE)
+
+
+@pytest.mark.parametrize("created_ms", [1, 9])
+@pytest.mark.parametrize(("log_end_offset", "named"), [(7, ""), (8, "file:///old/a/1")])
+def test_an_erasure_after_a_restore_names_the_backup_whatever_the_clocks_show(
+    created_ms, log_end_offset, named
+):
+    origin = RestoreOrigin(url="file:///old", root="a/1", cut_ms=5)
+    origin.ends.add(topic_id=topic_id(4), end_offsets=[7])
+    image = with_erasures(
+        first(created_ms=created_ms, log_end_offset=log_end_offset), origin=origin
+    )
+    image = after(image, add_topic(4, (1,), name=ERASURES_TOPIC, internal=True))
+    (status,) = statuses_of(image, IDLE)
+    assert (status.restored_backup, status.is_inherited) == (named, not named)

@@ -6,6 +6,10 @@ import pytest
 
 from millstream.record import parse_header
 from millstream.record.batch import frame
+from millstream_metadata.clock.state import ClockState
+from millstream_metadata.clock.timeline import ClockJump
+from millstream_metadata.export import export_metadata
+from millstream_metadata.image import Image
 from millstream_server.archive.broker.reading.frames import beginning_at, selected
 from millstream_server.archive.broker.reading.listing import EntryListing
 from millstream_server.archive.broker.reading.sources import OpenSource
@@ -26,7 +30,8 @@ from tests.fakes.sealed_files import random_batches, rows_in, unframed
 FOLDER = PartitionFolder("cluster/id", "logs", bytes(16), 0)
 NAME = "000000000002-0-00.backup.json"
 EPOCHS = (EpochStart(1, 0),)
-CUT_MS = 1_000
+HOUR_MS = 3_600_000
+CUT_MS = 10 * HOUR_MS
 
 
 def chunk(start, end):
@@ -44,7 +49,7 @@ def chunk(start, end):
     )
 
 
-async def replaced(context, interrupted=(), recopied_ms=None, **later):
+async def replaced(context, interrupted=(), recopied_ms=None, jumps=(), **later):
     """Lose the chunk of offsets 10 to 19, and return the offsets that a later point serves."""
     store, offsets = MemoryStore(), {"start_offset": 0, "log_start_offset": 0, "end_offset": 40}
     data = encode(
@@ -55,8 +60,9 @@ async def replaced(context, interrupted=(), recopied_ms=None, **later):
         partition=0, manifest=ObjectRef.of(NAME, data), recopied_ms=recopied_ms, **offsets
     )
     topic = TopicBackup(name="logs", topic_id=FOLDER.topic_id.hex(), partitions=(backup,))
+    metadata = export_metadata(Image(clock=ClockState(jumps=jumps)))
     point = BackupPoint(
-        cluster_id="cluster", sequence=2, cut_ms=2_000, metadata=b"", topics=(topic,)
+        cluster_id="cluster", sequence=2, cut_ms=2 * CUT_MS, metadata=metadata, topics=(topic,)
     )
     ref = await write_point(store, FOLDER.root, point, Random(0))
     await publish_point(store, FOLDER.root, ref, point)
@@ -93,6 +99,12 @@ async def replaced(context, interrupted=(), recopied_ms=None, **later):
 async def test_a_replacement_ends_where_the_later_point_may_differ(start_broker, later, end_offset):
     context = (await start_broker()).app.replicas.context
     assert await replaced(context, **later) == [*range(10, end_offset)]
+
+
+async def test_a_compaction_after_a_jump_back_replaces_no_records(start_broker):
+    context = (await start_broker()).app.replicas.context
+    jump = ClockJump(CUT_MS + HOUR_MS, CUT_MS - 2 * HOUR_MS, -3 * HOUR_MS)
+    assert await replaced(context, recopied_ms=CUT_MS - HOUR_MS, jumps=(jump,)) == []
 
 
 def test_batches_can_begin_at_any_offset_and_lack_erased_records():

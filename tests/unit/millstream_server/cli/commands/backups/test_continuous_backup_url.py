@@ -15,12 +15,15 @@ CUT_MS = 2_000
 
 
 class RecordingClient:
-    def __init__(self):
+    def __init__(self, sequence=0):
+        self.sequence = sequence
         self.forced = []
 
     async def begin(self, url, *, force=False):
         self.forced.append(force)
-        return BeginBackupResponse(url=url, root=ROOT, is_continuous=True, cut_ms=CUT_MS)
+        return BeginBackupResponse(
+            url=url, root=ROOT, is_continuous=True, cut_ms=CUT_MS, sequence=self.sequence
+        )
 
 
 async def url_with_point(folder, cut_ms):
@@ -31,9 +34,14 @@ async def url_with_point(folder, cut_ms):
     return store.url
 
 
-async def test_force_for_an_older_copy_of_the_archive_spares_the_continuous_backup(tmp_path):
-    client = RecordingClient()
-    url = await url_with_point(tmp_path, CUT_MS - 1)
+@pytest.mark.parametrize(
+    ("sequence", "copy_ms"), [(0, CUT_MS - 1), (2, CUT_MS + 1)], ids=["older broker", "jump back"]
+)
+async def test_force_for_an_older_copy_of_the_archive_spares_the_continuous_backup(
+    tmp_path, sequence, copy_ms
+):
+    client = RecordingClient(sequence)
+    url = await url_with_point(tmp_path, copy_ms)
     assert await update_continuous(client, url, force=True) is None
     assert client.forced == [False]
 
