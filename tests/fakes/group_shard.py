@@ -4,6 +4,7 @@ from itertools import count
 
 import pytest
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
@@ -28,7 +29,7 @@ class StoredShard:
         self.config = CoordinatorConfig(**config)
         self.observer = Observer()
         self.topics = TopicIndex([LOGS, JOBS])
-        self.now = Moment(0, 1_700_000_000_000)
+        self.now = Moment(0, Timeline(1_700_000_000_000))
         self.log = []
         # Deferred responses, by ticket.
         self.answers = {}
@@ -75,6 +76,8 @@ class StoredShard:
 
     def stall(self, duration_ms):
         """Let time pass; timers fire afterwards."""
-        self.now = Moment(self.now.monotonic_ms + duration_ms, self.now.wall_ms + duration_ms)
+        self.now = Moment(
+            self.now.monotonic_ms + duration_ms, Timeline(self.now.wall_ms + duration_ms)
+        )
         for result in self.core.fire(self.now):
             self.store(result)

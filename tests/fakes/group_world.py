@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.membership import (
@@ -103,7 +104,7 @@ class GroupWorld:
         return f"m{self._ids:03}"
 
     def moment(self) -> Moment:
-        return Moment(self.now_ms, 1_700_000_000_000 + self.now_ms)
+        return Moment(self.now_ms, Timeline(1_700_000_000_000 + self.now_ms))
 
     def index(self) -> TopicIndex:
         for name in self.topic_counts:

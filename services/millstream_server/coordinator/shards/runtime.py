@@ -320,10 +320,7 @@ class ShardRuntime(Generic[Machine]):
     # Results and timers
 
     def _now(self) -> Moment:
-        timeline = self._clock.timeline()
-        return Moment(
-            self._clock.monotonic_ms(), timeline.wall_ms, timeline.jumps, timeline.is_stale
-        )
+        return Moment(self._clock.monotonic_ms(), self._clock.timeline())
 
     def _finish(
         self, result: ShardResult[Any, Any], done: Done, error: ServiceError | None

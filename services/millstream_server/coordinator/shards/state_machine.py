@@ -9,7 +9,7 @@ from typing import Any, Generic, Protocol, TypeVar
 
 from msgspec import Struct
 
-from millstream_metadata.clock.timeline import ClockJump, Timeline
+from millstream_metadata.clock.timeline import Timeline
 
 T = TypeVar("T")
 Record = TypeVar("Record")
@@ -24,14 +24,12 @@ class Moment(Struct, frozen=True):
     timestamps that are stored (invariant 36, clocks)."""
 
     monotonic_ms: int
-    wall_ms: int
-    clock_jumps: tuple[ClockJump, ...] = ()
-    is_clock_stale: bool = False
+    timeline: Timeline
 
     @property
-    def timeline(self) -> Timeline:
-        """The wall-clock time with its jumps, which gives the age of a stored timestamp."""
-        return Timeline(self.wall_ms, self.clock_jumps, self.is_clock_stale)
+    def wall_ms(self) -> int:
+        """The wall-clock time."""
+        return self.timeline.wall_ms
 
 
 class ShardResult(Struct, Generic[T, Record], frozen=True):

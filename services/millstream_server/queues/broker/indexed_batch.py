@@ -99,11 +99,15 @@ class IndexedBatch:
         """Return the offset of a record."""
         return self.base_offset + self._offset_deltas[index]
 
+    def timestamp_ms(self, index: int) -> int:
+        """Return the timestamp of a record."""
+        deltas_ms = self._time_deltas_ms
+        return self._base_time_ms + deltas_ms[index] if deltas_ms else self._base_time_ms
+
     def content(self, index: int) -> tuple[int, bytes | None, bytes | None]:
         """Return the timestamp, the key and the value of a record."""
-        deltas_ms = self._time_deltas_ms
         return (
-            self._base_time_ms + deltas_ms[index] if deltas_ms else self._base_time_ms,
+            self.timestamp_ms(index),
             None if self._keys is None else self._keys.item(index),
             None if self._values is None else self._values.item(index),
         )

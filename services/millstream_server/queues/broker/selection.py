@@ -175,7 +175,7 @@ def _due_ms(
     text = headers.get(queue_headers.NOT_BEFORE)
     if not (text and text.isdigit() and len(text) <= _TIME_DIGITS_MAX):
         return None
-    sent_ms, _, _ = batch.content(index)
+    sent_ms = batch.timestamp_ms(index)
     return now.due_ms(int(text), sent_ms=sent_ms, appended_ms=batch.append_timestamp_ms)
 
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.sessions import GRACE, RELEASE
 from millstream_server.coordinator.groups.state.topics import TopicInfo
@@ -18,7 +19,7 @@ def fail_over(request):
     """Move a shard to a node whose monotonic clock has another origin."""
 
     def move(shard):
-        shard.now = Moment(shard.now.monotonic_ms + request.param, shard.now.wall_ms)
+        shard.now = Moment(shard.now.monotonic_ms + request.param, Timeline(shard.now.wall_ms))
         shard.take_over()
 
     return move

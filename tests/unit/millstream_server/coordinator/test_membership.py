@@ -4,6 +4,7 @@ ownership, member epochs, commit fencing, clocks and bounded resources)."""
 import pytest
 from msgspec.structs import replace
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.membership import HeartbeatRequest, JoinRequest
@@ -271,7 +272,7 @@ def test_an_instance_that_does_not_return_loses_its_partitions(world: GroupWorld
 def test_members_refused_by_a_limit_get_its_error(world: GroupWorld) -> None:
     config = replace(CONFIG, members_per_group_max=1, groups_per_shard_max=1)
     core = GroupShard(config, Observer(), lambda: "m", world.index)
-    now = Moment(0, 0)
+    now = Moment(0, Timeline(0))
     core.membership.join(join_of(), 1, now)
     with pytest.raises(ServiceError, match="GROUP_FULL"):
         core.membership.join(join_of("other"), 2, now)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.state.committed_offsets import LogBounds, OffsetCommit
 from millstream_server.coordinator.groups.state.record_codec import encode_record
@@ -84,16 +85,18 @@ def test_offsets_expire_after_the_last_member_left_not_after_the_commit(
     assert one.stream is not None
     world.core.offsets.commit_as_member(
         GROUP, one.member_id, one.epoch, "", [commit_of(world, 0, 5)], {},
-        stream=one.stream, now=Moment(world.now_ms, 1_000),
+        stream=one.stream, now=Moment(world.now_ms, Timeline(1_000)),
     )  # fmt: skip
-    late = Moment(world.now_ms, RETENTION_MS * 3)
+    late = Moment(world.now_ms, Timeline(RETENTION_MS * 3))
     assert not world.core.offsets.expire(late).records
     world.core.membership.leave(
         GROUP, one.member_id, temporary=False, instance_id="", stream=one.stream, now=late
     )
     assert not world.core.offsets.expire(late).records
-    assert not world.core.offsets.expire(Moment(0, late.wall_ms + RETENTION_MS - 1)).records
-    assert world.core.offsets.expire(Moment(0, late.wall_ms + RETENTION_MS)).records
+    assert not world.core.offsets.expire(
+        Moment(0, Timeline(late.wall_ms + RETENTION_MS - 1))
+    ).records
+    assert world.core.offsets.expire(Moment(0, Timeline(late.wall_ms + RETENTION_MS))).records
     assert GROUP not in world.core.state.groups
 
 

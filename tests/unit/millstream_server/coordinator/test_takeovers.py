@@ -4,6 +4,7 @@ import asyncio
 
 from msgspec.structs import replace
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.membership import JoinRequest
 from millstream_server.coordinator.groups.state.record_codec import decode_record, encode_record
@@ -34,15 +35,15 @@ async def test_a_lease_from_before_a_restart_does_not_count() -> None:
 def test_a_new_owner_gives_each_member_its_own_session_timeout() -> None:
     topics = TopicIndex([TopicInfo(b"t" * 16, "a", 1)])
     former, owner = (GroupShard(QUICK, Observer(), lambda: "m", lambda: topics) for _ in range(2))
-    former.loaded(Moment(0, 0))
+    former.loaded(Moment(0, Timeline(0)))
     timeout_ms = 20 * QUICK.session_timeout_ms
     metadata = MemberMetadata(topics=("a",), session_timeout_ms=timeout_ms)
-    joined = former.membership.join(JoinRequest("g", "", 0, metadata), 1, Moment(0, 0))
+    joined = former.membership.join(JoinRequest("g", "", 0, metadata), 1, Moment(0, Timeline(0)))
     for record in joined.records:
         owner.apply(decode_record(*encode_record(record)))
-    owner.loaded(Moment(0, 0))
+    owner.loaded(Moment(0, Timeline(0)))
     for now_ms in range(0, timeout_ms, 500):
-        list(owner.fire(Moment(now_ms, now_ms)))
+        list(owner.fire(Moment(now_ms, Timeline(now_ms))))
     assert "m" in owner.state.groups["g"].members
-    list(owner.fire(Moment(timeout_ms, timeout_ms)))
+    list(owner.fire(Moment(timeout_ms, Timeline(timeout_ms))))
     assert "g" not in owner.state.groups or not owner.state.groups["g"].members

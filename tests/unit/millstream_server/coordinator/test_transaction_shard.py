@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from millstream.v1 import transaction_service_pb2 as pb
+from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.shards.state_machine import Moment, UnknownRecordError
 from millstream_server.coordinator.transactions.config import TransactionConfig
@@ -32,7 +33,7 @@ class Bench:
     def __init__(self, **settings):
         self.config = replace(CONFIG, **settings)
         self.shard = TransactionShard(self.config)
-        self.now = Moment(0, 1_000_000)
+        self.now = Moment(0, Timeline(1_000_000))
         self.log, self.decided, self.outcomes = [], [], []
         self.last_id = 6
 
@@ -70,7 +71,7 @@ class Bench:
         self.take(self.shard.complete("t", self.now))
 
     def wait(self, ms):
-        self.now = Moment(self.now.monotonic_ms + ms, self.now.wall_ms + ms)
+        self.now = Moment(self.now.monotonic_ms + ms, Timeline(self.now.wall_ms + ms))
         for result in self.shard.fire(self.now):
             self.take(result)
 
@@ -82,7 +83,7 @@ class Bench:
 
     def fail_over(self, clock_ms=0):
         self.shard, self.decided = self.replayed(), []
-        self.now = Moment(77, self.now.wall_ms + clock_ms)
+        self.now = Moment(77, Timeline(self.now.wall_ms + clock_ms))
         self.take(self.shard.loaded(self.now))
 
     @property
