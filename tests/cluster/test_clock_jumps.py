@@ -27,7 +27,7 @@ YEAR_S = 365 * DAY_S
 class Server:
     """The clients keep the right time."""
 
-    def __init__(self, folder, monkeypatch, stack):
+    def __init__(self, folder, monkeypatch, stack, /, **settings):
         self.error_s = 0
         monkeypatch.setattr(
             SystemClock, "wall_ms", lambda _: int((time.time() + self.error_s) * 1000)
@@ -41,6 +41,7 @@ class Server:
                 log_seal_ms=100,
                 log_seal_niceness=0,
                 alerts_interval_ms=1000,
+                **settings,
             )
         )
         self.connect(cluster, stack)
@@ -223,3 +224,44 @@ def test_a_single_line_fires_a_rule_during_and_after_a_jump(server, error_s):
     fire("right_clock")
     server.set_clock(0)
     fire("after_jump")
+
+
+@pytest.fixture
+def held_back(tmp_path, monkeypatch):
+    """A server with a record, whose metadata version cannot store the time."""
+    settings = {"folder": tmp_path / "data", "metadata_version_max": 15}
+    (tmp_path / "archive").mkdir()
+    with ExitStack() as stack:
+        server = Server(tmp_path / "archive", monkeypatch, stack, **settings)
+        server.write("before")
+        yield server
+
+
+def test_a_broker_below_metadata_version_16_pauses_retention_and_health_names_it(held_back):
+    held_back.cluster.stop(1)
+    held_back.error_s = YEAR_S
+    held_back.cluster.restart(1)
+    assert "broker 1 deletes nothing by age" in held_back.findings()["CLOCK_JUMPED"].text
+    held_back.set_clock(0)
+    held_back.let_retention_run()
+    assert held_back.count("before") == 1
+
+
+def test_advanced_time_counts_across_a_restart_below_metadata_version_16(held_back):
+    held_back.cluster.stop(1)
+    held_back.cluster.advance(8 * DAY_S)
+    held_back.cluster.restart(1)
+    wait_until(lambda: not held_back.count("before"))
+
+
+def test_a_wrong_clock_at_the_first_start_after_an_upgrade_deletes_nothing(held_back, tmp_path):
+    held_back.cluster.close()
+    held_back.error_s = YEAR_S
+    with ExitStack() as stack:
+        upgraded = Cluster(folder=tmp_path / "data", archive_url=f"file://{tmp_path}/archive")
+        held_back.connect(stack.enter_context(upgraded), stack)
+        held_back.let_retention_run()
+        assert held_back.count("before") == 1
+        assert "`millstream cluster accept-clock`" in held_back.findings()["CLOCK_JUMPED"].text
+        held_back.admin.accept_clock()
+        wait_until(lambda: not held_back.count("before"))

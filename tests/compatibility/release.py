@@ -57,6 +57,9 @@ def unpack(name: str, folder: Path) -> None:
                 packed.extraction_filter = tarfile.data_filter
             packed.extractall(folder)
             (folder / packed.getnames()[0]).rename(folder / path.stem)
+    # Otherwise, the snapshot's age would be a downtime, and results would depend on the date.
+    for log_folder in folder.glob("*/log"):
+        log_folder.touch()
 
 
 def stored_by(name: str) -> Stored:

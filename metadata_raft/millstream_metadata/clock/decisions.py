@@ -56,6 +56,9 @@ class ClockEvidence(Struct, frozen=True, kw_only=True):
     #: True if no node is known to have been running before.
     is_restart: bool = False
     is_single_node: bool = False
+    #: The latest time that any broker can verify, if all of them distrust their own clocks. It
+    #: limits the first stored time.
+    verified_wall_ms: int | None = None
 
 
 def steady_now_ms(state: ClockState, boot_id: str, elapsed_ms: int) -> int | None:
@@ -76,6 +79,9 @@ def observe(stored: ClockState, evidence: ClockEvidence) -> ClockState | None:
         return None
     else:
         steady_ms = median_low(evidence.walls_ms.values())  # An early clock deletes nothing.
+        if evidence.verified_wall_ms is not None:
+            steady_ms = min(steady_ms, evidence.verified_wall_ms)
+            evidence = replace(evidence, is_restart=True)  # The gap may be the upgrade's downtime.
     verified_ms = steady_ms - stored.steady_ms
     checkpoint = replace(
         stored,

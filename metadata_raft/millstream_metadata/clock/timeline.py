@@ -60,7 +60,8 @@ class Timeline(Struct, frozen=True):
 
     wall_ms: int
     jumps: tuple[ClockJump, ...] = ()
-    #: True if a jump may be missing. All stored times then count as recent, so nothing expires.
+    #: True if a jump may be missing. All stored times then have the age 0. This reaches only a
+    #: limit of 0, which any real age would reach too.
     is_stale: bool = False
 
     def as_known(self) -> "Timeline":

@@ -31,12 +31,15 @@ class Timekeeper:
         self._clock = clock
         # The wall clock of each running node, minus this machine's elapsed time.
         self._wall_bases_ms: dict[int, int] = {}
+        # For the first stored time: how far each broker's clock is ahead by its own check.
+        self._brokers_ahead_ms: dict[int, int] = {}
         self._storing = asyncio.Lock()
         self._elected_ms = 0
         controller.on_activity(self._activity_changed)
 
     def _activity_changed(self, is_active: bool) -> None:
         self._wall_bases_ms.clear()
+        self._brokers_ahead_ms.clear()
         self._elected_ms = self._clock.monotonic_ms()
 
     async def note(self, node_id: int, report: ClockReport) -> None:
@@ -51,6 +54,8 @@ class Timekeeper:
         async with self._storing:
             stored = self._controller.image.clock
             self._remember(node_id, report)
+            if not stored.has_time and self._controller.image.topics and not self._brokers_ahead_ms:
+                return  # Only a broker knows when the existing records were stored.
             state = observe(stored, self._evidence(node_id, report))
             if state is None:
                 return
@@ -84,6 +89,9 @@ class Timekeeper:
             is_timely = not self._controller.image.clock.has_time
         if is_timely:
             self._wall_bases_ms[node_id] = report.wall_ms - self._clock.elapsed_ms()
+        node = self._controller.image.nodes.get(node_id)
+        if node is not None and "broker" in node.roles:
+            self._brokers_ahead_ms[node_id] = report.ahead_ms
 
     async def _await_running_nodes(self, node_id: int, report: ClockReport) -> None:
         """To a new controller, a failover looks like a restart of the whole cluster until a running
@@ -118,7 +126,18 @@ class Timekeeper:
             silent_count=0 if is_restart else len(running_ids - walls_ms.keys()),
             is_restart=is_restart,
             is_single_node=nodes.keys() == {self._node_id},
+            verified_wall_ms=self._verified_wall_ms(elapsed_ms),
         )
+
+    def _verified_wall_ms(self, elapsed_ms: int) -> int | None:
+        """Return the latest time that a broker can verify, or None if a broker trusts its clock."""
+        if self._controller.image.clock.has_time or not all(self._brokers_ahead_ms.values()):
+            return None
+        verified_ms = (
+            self._wall_bases_ms[node_id] + elapsed_ms - ahead_ms
+            for node_id, ahead_ms in self._brokers_ahead_ms.items()
+        )
+        return max(verified_ms, default=None)
 
 
 def _log_new_findings(before: ClockState, after: ClockState) -> None:

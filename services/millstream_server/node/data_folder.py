@@ -49,6 +49,14 @@ class DataFolder:
         """The log directory."""
         return os.path.join(self.path, LOG_FOLDER)
 
+    def last_active_ms(self) -> int | None:
+        """Return when a broker last changed its log directory, as it does with each checkpoint and
+        clean shutdown. Unlike the newest record, this also dates an idle broker."""
+        try:
+            return os.stat(self.log_path).st_mtime_ns // 1_000_000
+        except OSError:  # The folder is new, or opening it reports the error.
+            return None
+
     def lock(self) -> None:
         """Create the folder if needed, and lock it until this process exits. Raises
         DataFolderError."""

@@ -96,11 +96,11 @@ class Node:
         self._config = config
         # Credentials expire by the machine's clock, which runs on without a controller.
         self._clock = clock
-        self._cluster_clock = ClusterClock(clock)
         self._random = random.SystemRandom()
         self._metrics = CollectorRegistry()
         register_process_metrics(self._metrics)
         self._folder = DataFolder(config.data_dir, files)
+        self._cluster_clock = ClusterClock(clock, self._folder.last_active_ms())
         self._ballast = Ballast(self._folder.path, files)
         self._ballast_task: asyncio.Task[None] | None = None
         self._voters_file = VotersFile(self._folder.path, files)

@@ -17,6 +17,7 @@ from millstream._errors.status import from_code
 from millstream_protocol.errors import ServiceError
 from millstream_server.cluster.topic_lookup import topic_by_name
 from millstream_server.node.config import NodeConfig
+from millstream_server.node.data_folder import LOG_FOLDER
 from millstream_server.node.listener_syntax import format_entries, parse_entries
 from millstream_server.node.listeners import Listener, with_ports
 from millstream_server.runtime.network.ports import PortsTakenError, ReservedPorts
@@ -224,6 +225,7 @@ class Cluster:
         """Restart a node with its data and its address, and wait until it is ready."""
         if node_id in self._nodes:
             self.stop(node_id)
+        self._clock.touch(Path(self._configs[node_id].data_dir, LOG_FOLDER))
         node = self._nodes[node_id] = NodeThread(self._configs[node_id], self._clock)
         node.wait_ready()
 

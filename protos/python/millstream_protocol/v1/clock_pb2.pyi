@@ -147,22 +147,26 @@ class ClockReport(_message.Message):
     WALL_MS_FIELD_NUMBER: _builtins.int
     ELAPSED_MS_FIELD_NUMBER: _builtins.int
     STEADY_MS_FIELD_NUMBER: _builtins.int
+    AHEAD_MS_FIELD_NUMBER: _builtins.int
     wall_ms: _builtins.int
     """The machine's wall clock."""
     elapsed_ms: _builtins.int
     """The machine's monotonic clock."""
     steady_ms: _builtins.int
     """The cluster's steady time. Unset: the node has not received it since it started."""
+    ahead_ms: _builtins.int
+    """Until the cluster has stored a time: how far `wall_ms` is ahead of the time that the node can verify by itself."""
     def __init__(
         self,
         *,
         wall_ms: _builtins.int = ...,
         elapsed_ms: _builtins.int = ...,
         steady_ms: _builtins.int | None = ...,
+        ahead_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_steady_ms", b"_steady_ms", "steady_ms", b"steady_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_steady_ms", b"_steady_ms", "elapsed_ms", b"elapsed_ms", "steady_ms", b"steady_ms", "wall_ms", b"wall_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_steady_ms", b"_steady_ms", "ahead_ms", b"ahead_ms", "elapsed_ms", b"elapsed_ms", "steady_ms", b"steady_ms", "wall_ms", b"wall_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__steady_ms: _TypeAlias = _typing.Literal["steady_ms"]  # noqa: Y015
     _WhichOneofArgType__steady_ms: _TypeAlias = _typing.Literal["_steady_ms", b"_steady_ms"]  # noqa: Y015

@@ -71,6 +71,7 @@ class OwnUsage:
             disk=self._monitor.report(),
             archive=context.archiving.report(),
             backup=context.backups.report(with_deleted_topics=request.include_deleted_topics),
+            distrusts_clock=context.clock.timeline().is_stale and context.cluster.in_session(),
         )
 
     async def get_replica_usage(

@@ -26,7 +26,7 @@ from millstream_server.broker.monitoring.own_usage import PARTITIONS_PER_STEP
 from millstream_server.broker.monitoring.retention_preview import lowered_limits, preview_response
 from millstream_server.broker.monitoring.topic_usage import ReplicaReports
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.cluster.clock.health import clock_findings
+from millstream_server.cluster.clock.health import clock_findings, paused_retention_findings
 from millstream_server.cluster.fan_out import TIMEOUT_S, TOO_OLD, SharedResult, ask_each
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.health_rules import Finding
@@ -93,7 +93,12 @@ class MonitoringServicer:
         backup_reports = [usage.backup for usage in reports.usage.values()]
         backups = await self._context.backups.health(backup_reports, may_name)
         of_queues = await self._queue_findings(image, queues, reports, caller.access)
-        of_clocks = clock_findings(image.clock, self._context.clock.wall_ms())
+        if image.clock.has_time:
+            of_clocks = clock_findings(image.clock, self._context.clock.wall_ms())
+        else:
+            of_clocks = paused_retention_findings(
+                node_id for node_id, usage in reports.usage.items() if usage.distrusts_clock
+            )
         further = [*of_clocks, *of_archive, *backups.findings, *of_alerts, *of_queues]
         response = health_response(cluster_facts(image, reports), caller.access, further)
         if backups.at_risk_ms is not None:

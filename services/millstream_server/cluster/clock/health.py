@@ -1,6 +1,6 @@
 """Describes the jumps of the cluster's clock, and the nodes with wrong clocks. It is pure."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from millstream_metadata.clock.decisions import first_plausible
 from millstream_metadata.clock.state import ClockState
@@ -38,6 +38,17 @@ def clock_findings(state: ClockState, wall_ms: int) -> Iterator[Finding]:
         yield Finding(
             FindingCode.NODE_CLOCK_WRONG, Severity.WARNING, text, (node_id,), advisory=True
         )
+
+
+def paused_retention_findings(node_ids: Iterable[int]) -> Iterator[Finding]:
+    """Yield a finding for each broker that distrusts its clock below metadata version 16."""
+    for node_id in sorted(node_ids):
+        text = (
+            f"broker {node_id} deletes nothing by age, because its clock has jumped ahead or it "
+            "was down for days: if the clock is right, restart the broker, and otherwise correct "
+            "the clock before the next restart"
+        )
+        yield Finding(FindingCode.CLOCK_JUMPED, Severity.WARNING, text, (node_id,), advisory=True)
 
 
 def _unexplained_jump(state: ClockState, since_ms: int) -> Finding:

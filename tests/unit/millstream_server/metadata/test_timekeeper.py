@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from millstream_metadata.clock.timeline import unexplained_ms
 from millstream_metadata.decisions.version import own_report
 from millstream_metadata.metadata_version import CLOCK_VERSION
 from millstream_server.cluster.clock.cluster_clock import ClusterClock
@@ -42,7 +43,8 @@ class Nodes:
             self.streams[node_id], controller.image.version, clock=report or clock.report()
         )
         clock.image_changed(SimpleNamespace(image=controller.image))
-        clock.synchronize(ack.clock)
+        if ack.HasField("clock"):
+            clock.synchronize(ack.clock)
 
     def advance(self, milliseconds):
         for machine in (self.bench.clock, *(clock.machine for clock in self.clocks.values())):
@@ -50,15 +52,37 @@ class Nodes:
 
 
 @pytest.fixture
-async def nodes():
+async def upgraded():
+    """A cluster that can store the time, and has not done so yet."""
     nodes = Nodes()
     await nodes.bench.consensus.start()
     await nodes.register()
     await until(lambda: nodes.bench.controller.image.metadata_version >= CLOCK_VERSION)
-    for node_id in (2, 3, 4) * 2:
-        await nodes.beat(node_id)
     yield nodes
     await nodes.bench.app.stop()
+
+
+@pytest.fixture
+async def nodes(upgraded):
+    for node_id in (2, 3, 4) * 2:
+        await upgraded.beat(node_id)
+    return upgraded
+
+
+@pytest.mark.parametrize(("downtimes_years", "gap_years"), [((2, 1, 3), 1), ((2, 0, 3), 0)])
+async def test_the_first_stored_time_is_compared_with_the_last_active_broker(
+    upgraded, downtimes_years, gap_years
+):
+    for node_id, years in enumerate(downtimes_years, 2):
+        machine = ManualClock()
+        upgraded.clocks[node_id] = ClusterClock(machine, machine.wall_ms() - years * YEAR_MS)
+        await upgraded.bench.beat(
+            upgraded.streams[node_id], upgraded.bench.controller.image.version
+        )
+    for node_id in upgraded.clocks:
+        await upgraded.beat(node_id)
+    assert upgraded.state.wall_ms == upgraded.bench.clock.wall_ms()
+    assert unexplained_ms(upgraded.state.jumps) == gap_years * YEAR_MS
 
 
 async def test_a_node_that_starts_with_a_wrong_clock_uses_the_clusters_and_is_named(nodes):
