@@ -224,6 +224,8 @@ def test_a_single_line_fires_a_rule_during_and_after_a_jump(server, error_s):
     fire("right_clock")
     server.set_clock(0)
     fire("after_jump")
+    if error_s > 0:  # The jump back resolves the alerts that began later.
+        assert "wrong_clock" not in str(server.admin.list_alerts())
 
 
 @pytest.fixture

@@ -99,13 +99,35 @@ def observe(stored: ClockState, evidence: ClockEvidence) -> ClockState | None:
     return state if is_due or state != checkpoint else None
 
 
+def next_to_accept(state: ClockState) -> tuple[ClockJump, ...]:
+    """Return the jumps up to the end of the oldest unexplained event. A correction and a downtime
+    need different decisions, so the operator accepts one event at a time. An event includes the
+    small steps of the same kind that follow it, and the jumps that undo most of it."""
+    jumps = state.jumps
+    unexplained = [(index, jump) for index, jump in enumerate(jumps) if jump.is_unexplained]
+    event_ms = 0
+    total_ms = unexplained_ms(jumps)
+    for (_, previous), (index, jump) in pairwise(unexplained):
+        event_ms += previous.skipped_ms
+        is_undone = not event_ms or total_ms / event_ms <= 0.5
+        is_alike = jump.is_downtime == previous.is_downtime and abs(jump.skipped_ms) <= ALLOWANCE_MS
+        if not (is_undone or is_alike):
+            return jumps[:index]
+    return jumps
+
+
 def accept(stored: ClockState, *, keep_ages: bool) -> ClockState:
-    """Return the state after an operator has confirmed that the clock is right. With ``keep_ages``,
-    the jumps have corrected the clock, and no time has passed during them."""
-    real_ms = 0 if keep_ages else max(0, unexplained_ms(stored.jumps))
-    jumps = tuple(_explained(stored.jumps, real_ms))
+    """Return the state after an operator has accepted the jumps of ``next_to_accept``. With
+    ``keep_ages``, they have corrected the clock, and no time has passed during them."""
+    accepted = next_to_accept(stored)
+    later = stored.jumps[len(accepted) :]
+    real_ms = 0 if keep_ages else max(0, unexplained_ms(accepted))
     return replace(
-        stored, revision=stored.revision + 1, jumps=jumps, unverified_ms=0, probation_end_ms=0
+        stored,
+        revision=stored.revision + 1,
+        jumps=(*_explained(accepted, real_ms), *later),
+        unverified_ms=0,
+        probation_end_ms=stored.probation_end_ms if later else 0,
     )
 
 

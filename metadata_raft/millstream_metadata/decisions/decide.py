@@ -12,7 +12,7 @@ from typing import Any
 from millstream.v1.metadata_service_pb2 import AcceptClockResponse
 from millstream_metadata.backups import check_imported
 from millstream_metadata.catalog import check_destination_allowed
-from millstream_metadata.clock.decisions import accept
+from millstream_metadata.clock.decisions import accept, next_to_accept
 from millstream_metadata.clock.timeline import unexplained_ms
 from millstream_metadata.commands.apply import REPLIES_WITHOUT_VERSION, SESSIONS_MAX, answered
 from millstream_metadata.commands.backups import apply_change_backups
@@ -170,7 +170,7 @@ def _confirm_retention(
 
 
 def _accept_clock(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults) -> Decision:
-    jump_ms = unexplained_ms(image.clock.jumps)
+    jump_ms = unexplained_ms(next_to_accept(image.clock))
     reply = pb.ExecuteResponse(accept_clock=AcceptClockResponse(jump_ms=jump_ms))
     if body.validate_only or not jump_ms:
         return Decision(reply)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from millstream_metadata.clock.decisions import first_plausible
+from millstream_metadata.clock.decisions import first_plausible, next_to_accept
 from millstream_metadata.clock.state import ClockState
 from millstream_metadata.clock.timeline import unexplained_ms
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
@@ -52,19 +52,24 @@ def paused_retention_findings(node_ids: Iterable[int]) -> Iterator[Finding]:
 
 
 def _unexplained_jump(state: ClockState, since_ms: int) -> Finding:
-    step = describe_step(unexplained_ms(state.jumps))
-    jump = f"the clock has jumped {step} since {format_timestamp(since_ms)}"
+    event = [each for each in next_to_accept(state) if each.is_unexplained]
+    step_ms = unexplained_ms(event)
+    jump = f"the clock has jumped {describe_step(step_ms)} since {format_timestamp(since_ms)}"
     if state.probation_end_ms and not unexplained_ms(state.jumps[: first_plausible(state)]):
         end = format_timestamp(state.probation_end_ms + state.offset_ms)
         text = f"{jump}, probably during a pause; retention counts that time from {end} on"
         return Finding(FindingCode.CLOCK_JUMPED, Severity.OK, text, advisory=True)
     command = "millstream cluster accept-clock"
-    if any(each.is_downtime for each in state.jumps):
+    advice = f"if the jump has corrected the clock, run `{command} --keep-ages`"
+    if step_ms > 0 and any(each.is_downtime for each in event):
         jump += ", across a downtime that the cluster cannot verify"
-    else:
-        command += " --keep-ages"
+        advice = f"if the cluster was down for that long, run `{command}`; {advice}"
+    elif step_ms > 0 and any(each.may_be_real for each in event):
+        advice = f"if the machine was paused for that long, run `{command}`; {advice}"
     text = (
-        f"{jump}; retention and delayed jobs ignore that jump: if the clock is right, run "
-        f"`{command}`, and otherwise correct the clock"
+        f"{jump}; retention and delayed jobs ignore that jump: {advice}; "
+        "if the clock is wrong, correct it"
     )
+    if later_ms := unexplained_ms(state.jumps) - step_ms:
+        text += f"; it has later jumped {describe_step(later_ms)}, which is decided separately"
     return Finding(FindingCode.CLOCK_JUMPED, Severity.WARNING, text, advisory=True)

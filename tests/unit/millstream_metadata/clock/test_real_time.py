@@ -16,6 +16,7 @@ from millstream_metadata.clock.decisions import (
 )
 from millstream_metadata.clock.state import ClockState
 from millstream_metadata.clock.timeline import CHECKPOINT_MS, Timeline, unexplained_ms
+from millstream_server.cluster.clock.health import clock_findings
 
 MINUTE = 60_000
 HOUR = 60 * MINUTE
@@ -72,6 +73,10 @@ class Site:
         stored_ms = self.now.wall_ms
         self.run(HOUR)
         return stored_ms
+
+    def advice(self):
+        (finding,) = clock_findings(self.state, self.now.wall_ms)
+        return finding.text
 
     def ages(self, *stored):
         return [self.now.age_ms(stored_ms) for stored_ms in stored]
@@ -206,6 +211,8 @@ def test_accepting_downtimes_ages_only_the_records_from_before_each():
         site.reboot(downtime_ms)
     records.append(site.write())
     site.accept()
+    assert site.ages(*records) == [10 * DAY + 3 * HOUR, 2 * HOUR, HOUR]
+    site.accept()
     assert site.ages(*records) == [30 * DAY + 3 * HOUR, 20 * DAY + 2 * HOUR, HOUR]
 
 
@@ -302,3 +309,70 @@ def test_an_accepted_downtime_ages_the_records_since_an_earlier_correction():
     assert site.unexplained_ms == 27 * DAY
     site.accept()
     assert site.ages(record) == [27 * DAY + HOUR]
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize("error_ms", [YEAR, -YEAR])
+@pytest.mark.parametrize("is_restart", [False, True])
+def test_a_correction_and_a_later_downtime_are_accepted_separately(nodes, error_ms, is_restart):
+    site = Site(nodes, error_ms)
+    before = site.write()
+    site.set_clocks(0, is_restart=is_restart)
+    between = site.write()
+    site.reboot(5 * DAY)
+    assert site.advice().startswith("the clock has jumped 365d")
+    assert "--keep-ages`" in site.advice()
+    assert "later jumped 5d ahead" in site.advice()
+    site.accept(keep_ages=True)
+    assert site.advice().startswith("the clock has jumped 5d ahead")
+    assert "down for that long, run `millstream cluster accept-clock`" in site.advice()
+    site.accept()
+    assert site.ages(before, between) == [5 * DAY + 2 * HOUR, 5 * DAY + HOUR]
+    assert not site.unexplained_ms
+
+
+def test_a_downtime_and_a_later_correction_are_accepted_separately():
+    site = Site(3, -YEAR)
+    record = site.write()
+    site.reboot(5 * DAY, -YEAR)
+    site.set_clocks(0)
+    site.accept()
+    assert "accept-clock`" not in site.advice()
+    site.accept(keep_ages=True)
+    assert (site.ages(record), site.unexplained_ms) == ([5 * DAY + HOUR], 0)
+
+
+def test_a_short_downtime_still_counts_after_an_earlier_correction_is_accepted():
+    site = Site(3, -YEAR)
+    record = site.write()
+    site.set_clocks(0)
+    site.reboot(HOUR)
+    assert "accept-clock`" not in site.advice()
+    site.accept(keep_ages=True)
+    site.run(HOUR)
+    assert (site.ages(record), site.unexplained_ms) == ([3 * HOUR], 0)
+
+
+@pytest.mark.parametrize("error_ms", [YEAR, -YEAR])
+def test_a_wrong_jump_is_accepted_together_with_the_downtime_that_undoes_it(error_ms):
+    site = Site(3)
+    record = site.write()
+    site.set_clocks(error_ms)
+    site.reboot(30 * DAY)
+    site.accept()
+    assert (site.ages(record), site.unexplained_ms) == ([30 * DAY + HOUR], 0)
+
+
+def test_a_correction_in_small_steps_is_accepted_at_once():
+    site = Site(3, -3 * HOUR)
+    for hours in (-2, -1, 0):
+        site.set_clocks(hours * HOUR)
+    site.accept(keep_ages=True)
+    assert not site.unexplained_ms
+
+
+def test_health_offers_to_count_the_pause_of_a_single_machine():
+    site = Site()
+    site.set_clocks(30 * DAY)
+    assert "paused for that long, run `millstream cluster accept-clock`" in site.advice()
+    assert "--keep-ages`" in site.advice()
