@@ -132,7 +132,7 @@ class Catalog(Struct, frozen=True):
 
     def with_provider_owners(self, users: Container[str]) -> "Catalog":
         """Mark these owners of rules as users of the identity provider. A rule from before its
-        owner's first login would otherwise run without groups once the name is unbound."""
+        owner's first login would otherwise run without groups once the user is removed."""
         change = pb.ChangeCatalog(revision=self.revision + 1)
         for record in self.rules.values():
             if record.owner.user in users and not record.owner.has_stored_credentials:

@@ -27,6 +27,7 @@ from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image, RequestSession
 from millstream_metadata.metadata_version import (
     COMMAND_VERSIONS,
+    IDENTITY_VERSION,
     NewerMetadataError,
     check_supported,
 )
@@ -182,10 +183,10 @@ def _change_reassignment_throttle(
 
 def _change_security(builder: ImageBuilder, command: pb.ChangeSecurity) -> None:
     builder.security = changed(builder.security, command)
-    if command.removed_provider_accounts:
-        builder.catalog = builder.catalog.with_provider_owners(
-            set(command.removed_provider_accounts)
-        )
+    removed = {*command.removed_provider_accounts, *command.removed_provider_users}
+    # Nodes of older releases do not mark owners, and must compute the same catalog revision.
+    if removed and builder.metadata_version >= IDENTITY_VERSION:
+        builder.catalog = builder.catalog.with_provider_owners(removed)
 
 
 def _change_catalog(builder: ImageBuilder, command: pb.ChangeCatalog) -> None:

@@ -54,3 +54,26 @@ def test_unbinding_the_name_of_a_deleted_user_does_not_revive_an_older_rule():
     )
     with pytest.raises(ServiceError, match="deleted with the user"):
         groups_of(image.catalog.rules["errors"].owner, image.security)
+
+
+def image_after_the_removal_of_groups(metadata_version):
+    rule = {"rule": {"name": "errors"}, "owner": {"user": "ann"}}
+    user = {"name": "ann", "groups": ["contractors"], "expires_at_ms": 1000}
+    image = images.image_with(1)
+    return images.after(
+        image,
+        images.raise_version(image, metadata_version),
+        images.command(change_catalog={"revision": 1, "rules": [rule]}),
+        images.command(change_security={"provider_users": [user]}),
+        images.command(change_security={"removed_provider_users": ["ann"]}),
+    )
+
+
+def test_removing_the_groups_of_an_unbound_user_does_not_revive_an_older_rule():
+    image = image_after_the_removal_of_groups(16)
+    with pytest.raises(ServiceError, match="after they expired"):
+        groups_of(image.catalog.rules["errors"].owner, image.security)
+
+
+def test_removing_groups_keeps_the_catalog_revision_that_older_releases_compute():
+    assert image_after_the_removal_of_groups(15).catalog.revision == 1
