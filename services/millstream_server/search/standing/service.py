@@ -12,7 +12,6 @@ from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.rpc.callers import ANONYMOUS, Caller
 from millstream_server.search.gather.context import SearchContext
 from millstream_server.search.gather.position import PartitionRange
-from millstream_server.search.standing.arrivals.clocks import left_behind
 from millstream_server.search.standing.arrivals.ranges import AHEAD, ArrivalRange, LineSelection
 from millstream_server.search.standing.arrivals.topic import TopicArrivals, TopicArrivalState
 from millstream_server.search.standing.reading.calls import StandingCalls
@@ -68,9 +67,7 @@ class StandingQueries:
         topics = self._context.routing.image.topics
         for topic_id in states.keys() & topics.keys():
             self._progress.arrivals[topic_id] = TopicArrivals(
-                topics[topic_id].name,
-                states[topic_id],
-                left_behind(self._context.routing.image.clock),
+                topics[topic_id].name, states[topic_id], self._context.routing.image.clock
             )
 
     def arrival_states(self) -> dict[bytes, TopicArrivalState]:

@@ -39,8 +39,13 @@ class WrongClock(Struct, frozen=True):
 
     #: The lines that count when they arrive.
     lines: ArrivalRange
-    #: The arrival of the latest of them.
+    #: The arrival of the latest of them. Without any, the time at which the cluster's clock jumped.
     seen_ms: int
+
+    @property
+    def is_seen(self) -> bool:
+        """False while the lines are only expected."""
+        return self.seen_ms != self.lines.first_arrival_ms
 
 
 class _Sighting(NamedTuple):
@@ -48,20 +53,6 @@ class _Sighting(NamedTuple):
     #: The smallest lag of a run. The others include the time for which the sender has buffered.
     lag_ms: int
     is_lone: bool
-
-
-def left_behind(clock: ClockState) -> tuple[ArrivalRange, ...]:
-    """Return the lines of the senders whose clocks have not jumped ahead with the cluster's."""
-    jump_ms = unexplained_ms(clock.jumps)
-    if jump_ms <= LATE_MS:
-        return ()
-    lines = ArrivalRange(
-        first_arrival_ms=clock.jumps[-1].to_ms,
-        last_arrival_ms=FAR_MS,
-        lag_min_ms=max(LATE_MS + 1, jump_ms - LATE_MS),
-        lag_max_ms=jump_ms + LATE_MS,
-    )
-    return (lines,)
 
 
 class WrongClocks:
@@ -88,17 +79,18 @@ class WrongClocks:
         self._sightings.append(sighting)
         if not self._recurs(sighting):
             return None
-        counted = ArrivalRange(
-            first_arrival_ms=now_ms + _ROUND_MS,
-            last_arrival_ms=FAR_MS,
-            lag_min_ms=max(LATE_MS + 1, sighting.lag_ms - LATE_MS // 2),
-            lag_max_ms=sighting.lag_ms + LATE_MS,
-        )
-        clock = WrongClock(counted, sighting.arrival_ms)
-        if len(self.known) >= _CLOCKS_MAX:
-            self.known.remove(min(self.known, key=lambda each: each.seen_ms))
-        self.known.append(clock)
-        return clock
+        return self._add(sighting.lag_ms, now_ms + _ROUND_MS, seen_ms=sighting.arrival_ms)
+
+    def follow_jump(self, cluster: ClockState) -> None:
+        """If the cluster's clock has recently jumped ahead, expect senders whose clocks have not.
+        Their first line then counts without further evidence."""
+        lag_ms = unexplained_ms(cluster.jumps)
+        if lag_ms <= LATE_MS:
+            return
+        jumped_ms = next(jump.to_ms for jump in reversed(cluster.jumps) if jump.is_unexplained)
+        is_known = any(clock.lines.has(jumped_ms, lag_ms) for clock in self.known)
+        if not is_known and cluster.wall_ms - jumped_ms <= _IDLE_MS:
+            self._add(lag_ms, jumped_ms, seen_ms=jumped_ms)
 
     def age(self, now_ms: int) -> None:
         """End the clocks that have no more lines, and forget old ones."""
@@ -109,6 +101,19 @@ class WrongClocks:
                 self.known[index] = replace(clock, lines=ended)
         while self._sightings and now_ms - self._sightings[0].arrival_ms > _IDLE_MS:
             self._sightings.popleft()
+
+    def _add(self, lag_ms: int, first_arrival_ms: int, *, seen_ms: int) -> WrongClock:
+        counted = ArrivalRange(
+            first_arrival_ms=first_arrival_ms,
+            last_arrival_ms=FAR_MS,
+            lag_min_ms=max(LATE_MS + 1, lag_ms - LATE_MS // 2),
+            lag_max_ms=lag_ms + LATE_MS,
+        )
+        clock = WrongClock(counted, seen_ms)
+        if len(self.known) >= _CLOCKS_MAX:
+            self.known.remove(min(self.known, key=lambda each: each.seen_ms))
+        self.known.append(clock)
+        return clock
 
     def _recurs(self, sighting: _Sighting) -> bool:
         alike = [

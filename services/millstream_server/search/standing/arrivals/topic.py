@@ -14,6 +14,7 @@ from typing import Literal, NamedTuple
 from msgspec import Struct
 from msgspec.structs import replace
 
+from millstream_metadata.clock.state import ClockState
 from millstream_metadata.clock.timeline import went_back
 from millstream_protocol.v1.standing_scan_pb2 import UntimelyRun
 from millstream_server.search.standing.arrivals.clocks import WrongClock, WrongClocks
@@ -113,14 +114,11 @@ class _Delivery(Struct):
 class TopicArrivals:
     """Its memory is bounded, however many lines and senders the topic has."""
 
-    def __init__(
-        self, name: str, state: TopicArrivalState, left_behind: tuple[ArrivalRange, ...] = ()
-    ) -> None:
-        """The lines in ``left_behind`` count on arrival without further evidence."""
-        self._left_behind = left_behind
+    def __init__(self, name: str, state: TopicArrivalState, cluster_clock: ClockState) -> None:
         self.name = name
         self._clocks = WrongClocks()
         self._clocks.known = list(state.clocks)
+        self._clocks.follow_jump(cluster_clock)
         self._judged = state.judged
         # The backlogs that have been handed out, but not yet judged.
         self._taken: list[ArrivalRange] = []
@@ -138,19 +136,18 @@ class TopicArrivals:
     @property
     def slow_clocks(self) -> tuple[ArrivalRange, ...]:
         """The lines of the clocks that are behind."""
-        return (*self._left_behind, *(clock.lines for clock in self._clocks.known))
+        return tuple(clock.lines for clock in self._clocks.known)
 
     @property
     def wrong_clock_ms(self) -> int:
         """The arrival of the latest line of a wrong clock, or zero."""
-        return max([self._ahead_seen_ms, *(clock.seen_ms for clock in self._clocks.known)])
+        seen_ms = (clock.seen_ms for clock in self._clocks.known if clock.is_seen)
+        return max([self._ahead_seen_ms, *seen_ms])
 
     def observe(self, runs: Iterable[UntimelyRun], now_ms: int) -> None:
         """Take the result of a survey. Runs may come in any order."""
         for run in runs:
             lines = ArrivalRange.of(run.range)
-            if any(known.joined(lines) == known for known in self._left_behind):
-                continue
             if lines.lag_max_ms < 0:
                 self._ahead_seen_ms = max(self._ahead_seen_ms, lines.last_arrival_ms)
                 self._note_clock(ArrivalReport("ahead", lines))

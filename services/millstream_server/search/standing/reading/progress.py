@@ -13,7 +13,6 @@ from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.text.log_topics import LogTopics
-from millstream_server.search.standing.arrivals.clocks import left_behind
 from millstream_server.search.standing.arrivals.ranges import ArrivalRange, LineSelection
 from millstream_server.search.standing.arrivals.topic import TopicArrivals, TopicArrivalState
 from millstream_server.search.standing.reading.coverage import transaction_message
@@ -225,9 +224,7 @@ class StandingProgress:
     ) -> StandingPartition:
         key = topic.topic_id, number
         if key not in self.partitions:
-            unknown = TopicArrivals(
-                topic.name, TopicArrivalState(), left_behind(selection.image.clock)
-            )
+            unknown = TopicArrivals(topic.name, TopicArrivalState(), selection.image.clock)
             arrivals = self.arrivals.setdefault(topic.topic_id, unknown)
             self.partitions[key] = StandingPartition(topic.name, *key, arrivals)
             self.partitions[key].parsers = selection.parsers_of(topic.name)

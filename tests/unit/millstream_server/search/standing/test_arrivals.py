@@ -2,9 +2,16 @@
 
 import pytest
 
+from millstream_metadata.clock.state import ClockState
+from millstream_metadata.clock.timeline import ClockJump
+from millstream_protocol.v1.standing_scan_pb2 import UntimelyRun
 from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.search.scan.batches import source as batch_source
-from millstream_server.search.standing.arrivals.topic import ArrivalReport
+from millstream_server.search.standing.arrivals.topic import (
+    ArrivalReport,
+    TopicArrivals,
+    TopicArrivalState,
+)
 from millstream_server.search.standing.service import StandingQueries
 from tests.fakes.standing_cluster import START_MS, STEP_MS, outcome
 from tests.waiting import LIMIT_S, until
@@ -157,3 +164,38 @@ async def test_the_leaders_of_an_older_release_get_no_survey(topic, leaders):
     topic.send(3 * MINUTE_MS)
     await leaders.tick()
     assert topic.series.reader.coverage.partitions[0].surveyed_offset is None
+
+
+JUMP = ClockJump(START_MS - 48 * HOUR_MS, START_MS, 48 * HOUR_MS, is_unexplained=True)
+
+
+def arrivals_after_jump(elapsed_ms=0, previous=None, jumps=(JUMP,)):
+    state = previous.state if previous else TopicArrivalState()
+    return TopicArrivals("logs", state, ClockState(steady_ms=START_MS + elapsed_ms, jumps=jumps))
+
+
+def counts_unjumped_sender(arrivals, now_ms):
+    return any(lines.has(now_ms, JUMP.skipped_ms) for lines in arrivals.slow_clocks)
+
+
+def test_senders_that_have_not_jumped_still_count_once_the_jump_counts_as_real():
+    arrivals = arrivals_after_jump()
+    assert counts_unjumped_sender(arrivals, START_MS)
+    assert not arrivals.wrong_clock_ms
+    assert arrivals_after_jump(MINUTE_MS, arrivals).state == arrivals.state
+    arrivals = arrivals_after_jump(10 * MINUTE_MS, arrivals, jumps=())
+    for now_ms in range(START_MS + HOUR_MS, START_MS + 5 * HOUR_MS, HOUR_MS):
+        arrivals.age(now_ms)
+        assert counts_unjumped_sender(arrivals, now_ms)
+        lines = {"first_arrival_ms": now_ms, "last_arrival_ms": now_ms}
+        lags = {"lag_min_ms": JUMP.skipped_ms, "lag_max_ms": JUMP.skipped_ms}
+        arrivals.observe([UntimelyRun(range=lines | lags, run_count=1)], now_ms)
+        assert arrivals.wrong_clock_ms == now_ms
+
+
+def test_an_unaccepted_jump_does_not_make_a_later_import_count_on_arrival():
+    arrivals = arrivals_after_jump()
+    arrivals.age(START_MS + 3 * HOUR_MS)
+    for previous in (arrivals, None):
+        later = arrivals_after_jump(4 * HOUR_MS, previous)
+        assert not counts_unjumped_sender(later, START_MS + 4 * HOUR_MS)
