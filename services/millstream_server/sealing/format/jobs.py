@@ -8,6 +8,7 @@ from enum import Enum
 
 from msgspec import Struct, msgpack
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
 from millstream_server.sealing.format.cached import CachedRanges, MissingRanges, Range
 from millstream_server.sealing.format.manifest import FORMAT_VERSION
@@ -72,6 +73,8 @@ class RewriteJob(Struct, frozen=True, tag=True):
     previous_parquet: str | None = None
     # The topic's ``ParserSet``, encoded. None: the parsers that the last sealed source records.
     parsers: bytes | None = None
+    # Measures how long each producer has been silent. With the default, no producer expires.
+    now: Timeline = Timeline(0, is_stale=True)
 
 
 class Rewritten(Struct, frozen=True, tag=True):

@@ -11,7 +11,6 @@ batch joins the placeholder before it, and a placeholder lists the batches that 
 """
 
 from collections.abc import Iterable, Set
-from itertools import pairwise
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -36,7 +35,10 @@ _OFFSETS_MAX = (1 << 31) - 1
 
 
 def needed_headers(
-    headers: Iterable[BatchHeader], producer_expiry_ms: int, superseded_producers: Set[int]
+    headers: Iterable[BatchHeader],
+    producer_expiry_ms: int,
+    superseded_producers: Set[int],
+    now: Timeline,
 ) -> set[int]:
     """Return the base offsets of the batches that must not be merged.
 
@@ -46,9 +48,7 @@ def needed_headers(
     needed: set[int] = set()
     producers = ProducerTable()
     end_offset = 0
-    times_ms = []
     for header in headers:
-        times_ms.append(header.append_timestamp_ms)
         if not needed:
             needed.add(header.base_offset)
         if header.attributes & ATTRIBUTE_TRANSACTIONAL:
@@ -57,9 +57,7 @@ def needed_headers(
                 needed.add(header.base_offset)
         producers.apply(header)
         end_offset = header.next_offset
-    # A long gap may be a jump of the clock, which must not expire a producer.
-    if all(abs(later - earlier) <= producer_expiry_ms for earlier, later in pairwise(times_ms)):
-        producers.forget_below(end_offset, producer_expiry_ms, Timeline(0))
+    producers.forget_below(end_offset, producer_expiry_ms, now)
     return needed | latest_batches(
         state for producer_id, state in producers if producer_id not in superseded_producers
     )

@@ -103,7 +103,9 @@ class _SegmentRewriter:
         self._rows = rows
         self._aborted = AbortedBatches(job.aborted)
         headers = chain.from_iterable(source_headers(files, source) for source in job.sources)
-        self._needed = needed_headers(headers, job.producer_expiry_ms, job.superseded_producers)
+        self._needed = needed_headers(
+            headers, job.producer_expiry_ms, job.superseded_producers, job.now
+        )
         merges_gaps = job.format_version > HEADER_SETS_FORMAT_VERSION
         self._outline = OutlineBuilder(self._needed, merges_gaps=merges_gaps)
         self._converter = BatchConverter(

@@ -353,6 +353,7 @@ class LogSealer:
             format_version=format_version,
             previous_parquet=self._parquet_before(base),
             parsers=parsers,
+            now=files.directory.timeline(),
         )
         return StartedRewrite(plan, job, name._replace(seal_id=seal_id))
 

@@ -3,6 +3,7 @@
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import force_setattr
 
 from millstream_metadata.clock.timeline import ClockJump, Timeline
 from millstream_server.archive.broker.rules.expiry import SegmentExpiry
@@ -11,7 +12,7 @@ from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.follower import take_frames
 from millstream_server.storage.model.producers import ProducerTable
 from tests.fakes.compacting import compact, keyed_batch, rows_of
-from tests.fakes.sealing import seal
+from tests.fakes.sealing import AT_ONCE, seal
 from tests.fakes.storage import Appender, begin_epoch, make_batch
 
 NOW_MS = 1_000_000
@@ -166,13 +167,26 @@ def test_a_time_that_every_boot_repeats_does_not_retain_the_later_segments():
 
 
 @pytest.mark.parametrize(
-    ("hours", "needed"), [((0, 0, 20, 40), {0, 2, 3}), ((0, 0, 40, 40), {0, 1, 2, 3})]
+    ("gap_hours", "is_jump", "needed"),
+    [
+        (23, True, {0, 1, 2, 3}),
+        (23, False, {0, 2, 3}),
+        (72, True, {0, 1, 2, 3}),
+        (72, False, {0, 3}),
+    ],
 )
-def test_sealing_expires_no_producer_across_a_gap_that_may_be_a_jump(hours, needed):
-    headers = [
-        make_batch([b"x"], producer_id=offset + 1).header._replace(
-            base_offset=offset, append_timestamp_ms=hour * 3_600_000
-        )
-        for offset, hour in enumerate(hours)
-    ]
-    assert needed_headers(headers, DAY_MS, set()) == needed
+def test_sealing_expires_producers_by_their_real_silence(gap_hours, is_jump, needed):
+    before_ms = NOW_MS + 2 * 3_600_000
+    after_ms = before_ms + gap_hours * 3_600_000
+    jumps = (ClockJump(before_ms, after_ms, after_ms - before_ms),) if is_jump else ()
+    appender = Appender()
+    force_setattr(appender.log.directory, "timeline", lambda: Timeline(after_ms, jumps))
+    headers = []
+    for offset, time_ms in enumerate((NOW_MS, NOW_MS, before_ms, after_ms)):
+        batch = make_batch([b"x"], producer_id=offset + 1)
+        headers.append(batch.header._replace(base_offset=offset, append_timestamp_ms=time_ms))
+        appender.append(make_batch([b"x"]), now_ms=time_ms)
+    sealer = appender.log.sealer
+    sealer.roll()
+    job = sealer.begin(sealer.plan(AT_ONCE, after_ms, 4)).job
+    assert needed_headers(headers, DAY_MS, set(), job.now) == needed

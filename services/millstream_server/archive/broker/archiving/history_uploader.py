@@ -139,6 +139,7 @@ class HistoryUploader(SegmentTransfers):
                 aborted,
                 format_version=sealed_format_for(image.metadata_version),
                 parsers=sealing_parsers(image, log.key, context.broker.config.log_topics),
+                now=context.clock.timeline(),
             )
             result = await context.broker.sealing.rewrites.run(job)
             if isinstance(result, Failed):

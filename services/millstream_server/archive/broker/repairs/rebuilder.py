@@ -58,6 +58,7 @@ class SegmentRebuilder(ArchivedSegmentRewriter):
                 start_offset=offsets.start,
                 erased=erased_in(erasures, *log.key).overlapping(offsets.start, offsets.stop),
                 format_version=sealed_format_for(context.broker.cluster.image.metadata_version),
+                now=context.clock.timeline(),
             )
             result = await context.broker.sealing.rewrites.run(job)
             if isinstance(result, Failed):

@@ -142,6 +142,7 @@ class ArchivedSegmentRewriter:
                 start_offset=upload.offsets.start,
                 erased=erased,
                 format_version=sealed_format_for(metadata_version),
+                now=self._context.clock.timeline(),
             )
             result = await self._context.broker.sealing.rewrites.run(job)
             if isinstance(result, Failed):
