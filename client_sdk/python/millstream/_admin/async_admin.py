@@ -332,7 +332,7 @@ class AsyncAdmin:
         expected_jump_ms: int | None = None,
     ) -> int:
         """Confirm that the cluster's clock is right after a jump, and return the jump in
-        milliseconds, or 0 if there was none.
+        milliseconds, or 0 if there was none. Of several unrelated jumps, it accepts the oldest.
 
         The jump then counts as time that has passed, which deletes expired data, unless
         ``keep_ages`` is set. Raises InvalidRequestError if it differs from ``expected_jump_ms``.

@@ -26,7 +26,8 @@ def accept(
 
     Retention ignores a jump of the clock that the cluster cannot verify, such as a downtime of more
     than four days. This command counts the jump as time that has passed, and so deletes the data
-    that has expired during it. If the clock is wrong, correct it instead.
+    that has expired during it. If the clock is wrong, correct it instead. After several unrelated
+    jumps, each run accepts the oldest one.
     """
     output = invocation.output
     with invocation.admin() as admin:
@@ -49,11 +50,28 @@ def accept(
             return
         invocation.confirm("Accept the clock?")
         admin.accept_clock(keep_ages=keep_ages, expected_jump_ms=jump_ms)
-    output.note("the clock is accepted")
+        next_ms = admin.accept_clock(validate_only=True)
+    if next_ms:
+        output.note(
+            f"that jump is accepted, but the clock has later jumped {describe_step(next_ms)}; "
+            "see `millstream cluster health`, and run this command again"
+        )
+    else:
+        output.note("the clock is accepted")
 
 
 def _warn_of_unfinished_jobs(invocation: Invocation, admin: "Admin") -> None:
-    for queue in admin.list_queues().queues:
+    from millstream import MillstreamError
+
+    unknown = "warning: some queues cannot be checked for unfinished jobs, which can expire"
+    try:
+        report = admin.list_queues()
+    except MillstreamError as error:
+        invocation.output.warn(f"{unknown}: {error}")
+        return
+    for problem in report.problems:
+        invocation.output.warn(f"{unknown}: {problem}")
+    for queue in report.queues:
         if queue.depth:
             invocation.output.warn(
                 f"warning: queue {queue.group_id} has {counted(queue.depth, 'unfinished job')}, "
