@@ -9,7 +9,7 @@ from tests.fakes.certificate_authority import Authority
 from tests.security.secured import secured_cluster
 from tests.waiting import LIMIT_S
 
-pytestmark = [pytest.mark.slow, pytest.mark.full]
+pytestmark = pytest.mark.slow
 
 
 def test_mutual_tls(deploy, tmp_path):

@@ -3,6 +3,8 @@
 import pytest
 
 from millstream import Admin, Producer
+from millstream.testing import Cluster
+from tests.fakes.kafka_admin import KafkaAdmin
 from tests.waiting import until
 
 
@@ -141,3 +143,25 @@ async def test_elections_and_moves_wait_for_a_broker_that_is_away(admin, lose_no
     other = [{"name": "alone", "partition_indexes": [0]}]
     assert admin.ask("list_partition_reassignments", topics=other).topics == ()
     assert move(admin, "stuck", None) == "none"
+
+
+@pytest.mark.slow
+async def test_an_unclean_election_chooses_the_longest_log_instead_of_the_first_replica():
+    with Cluster(brokers=4) as cluster, KafkaAdmin(cluster.kafka_bootstrap) as admin:
+
+        def partition():
+            return admin.topic("lost").partitions[0]
+
+        admin.create("lost", on=[(5, 3, 4)], configs={"min.insync.replicas": "1"})
+        for node_id, isr in ((3, {4, 5}), (4, {5})):
+            cluster.stop(node_id)
+            await until(lambda isr=isr: set(partition().isr_nodes) == isr)
+            write(cluster, "lost")
+        cluster.kill(5)
+        await until(lambda: partition().leader_id == -1)
+        cluster.restart(3)
+        cluster.restart(4)
+        await until(lambda: set(partition().offline_replicas) == {5})
+        assert elect(admin, "lost", election_type=1) == {"lost": ["none"]}
+        await until(lambda: partition().leader_id != -1)
+        assert partition().leader_id == 4
