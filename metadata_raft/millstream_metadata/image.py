@@ -238,8 +238,9 @@ class PartitionState(_EncodedState, frozen=True):
     possible_loss: bool = False
     # While this is set, the leader accepts no writes (see ``partitions/handovers.py``).
     handover: Handover | None = None
-    # The last trim that a replica missed. Every later leader repeats it before it serves.
-    trim: Trim | None = None
+    # The trims that a replica missed, oldest first. Every later leader repeats them before it
+    # serves.
+    trims: tuple[Trim, ...] = ()
     # This partition as a serialised field of a TopicRecord. The codec keeps it, so that writing a
     # snapshot only joins bytes.
     encoded: bytes = b""

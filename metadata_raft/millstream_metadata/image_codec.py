@@ -197,7 +197,7 @@ def _encode_shape(partition: PartitionState) -> bytes:
         handover_successor_id=(partition.handover.successor_id or 0)
         if partition.handover
         else None,
-        trim=pb.TrimRecord(**asdict(partition.trim)) if partition.trim else None,
+        trims=[pb.TrimRecord(**asdict(trim)) for trim in partition.trims],
     ).SerializeToString()
 
 
@@ -279,7 +279,7 @@ def _read_partition(record: pb.PartitionRecord) -> PartitionState:
         reassignment=_read_reassignment(record),
         possible_loss=record.possible_loss,
         handover=_read_handover(record),
-        trim=_read_trim(record),
+        trims=tuple([Trim(trim.leader_epoch, trim.start_offset) for trim in record.trims]),
     )
 
 
@@ -287,12 +287,6 @@ def _read_handover(record: pb.PartitionRecord) -> Handover | None:
     if not record.HasField("handover_successor_id"):
         return None
     return Handover(record.handover_successor_id or None)
-
-
-def _read_trim(record: pb.PartitionRecord) -> Trim | None:
-    if not record.HasField("trim"):
-        return None
-    return Trim(record.trim.leader_epoch, record.trim.start_offset)
 
 
 def _read_reassignment(record: pb.PartitionRecord) -> Reassignment | None:

@@ -93,10 +93,15 @@ def apply_complete_handover(builder: ImageBuilder, command: pb.CompleteHandover)
 
 
 def apply_record_trim(builder: ImageBuilder, command: pb.RecordTrim) -> None:
-    """Store a trim for the partition's later leaders, or remove it."""
+    """Store a trim for the partition's later leaders, or remove all trims."""
     partition = _expected(builder, command)
-    trim = Trim(partition.leader_epoch, command.start_offset) if command.start_offset else None
-    changed = replace(partition, trim=trim)
+    trims: list[Trim] = []
+    if command.start_offset:
+        # After an unclean election, a later trim can have a lower offset. It then does not cover
+        # the earlier trim, whose records another replica may still have.
+        trims = [trim for trim in partition.trims if trim.start_offset > command.start_offset]
+        trims.append(Trim(partition.leader_epoch, command.start_offset))
+    changed = replace(partition, trims=tuple(trims))
     builder.put_partition(command.topic_id, elections.stepped(partition, changed))
 
 

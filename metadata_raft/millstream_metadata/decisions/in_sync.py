@@ -139,7 +139,7 @@ def report_trims(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefa
     def decide(report: Any, partition: PartitionState) -> command_pb.MetadataCommand | str:
         if reason := _why_not_leader(sender, report, partition):
             return reason
-        known = partition.trim
+        known = partition.trims[-1] if partition.trims else None
         if report.confirmed:
             if known is None or known.start_offset != report.start_offset:
                 return UP_TO_DATE

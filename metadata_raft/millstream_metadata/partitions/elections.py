@@ -385,7 +385,7 @@ def _copy(
         partition.reassignment,
         partition.possible_loss,
         partition.handover if leader_id == partition.leader_id else None,
-        partition.trim,
+        partition.trims,
     )
 
 
@@ -413,7 +413,7 @@ def stepped(before: PartitionState, after: PartitionState) -> PartitionState:
         after.reassignment,
         after.possible_loss,
         after.handover,
-        after.trim,
+        after.trims,
     )
 
 

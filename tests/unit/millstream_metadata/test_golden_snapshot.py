@@ -25,4 +25,4 @@ CLOCK = ClockState(
 def test_a_stored_snapshot_keeps_its_clock_jumps_handover_and_trim():
     image = decode_image(bytes.fromhex(GOLDEN.read_text()))
     assert image.clock == CLOCK
-    assert (partition(image).handover, partition(image).trim) == (Handover(2), Trim(1, 40))
+    assert (partition(image).handover, partition(image).trims) == (Handover(2), (Trim(1, 40),))

@@ -1158,7 +1158,7 @@ class RecordTrim(_message.Message):
     expected_partition_epoch: _builtins.int
     """Partition epoch at the time of the decision. The command is rejected if it has changed."""
     start_offset: _builtins.int
-    """The log start offset after the trim. Zero removes the stored trim."""
+    """The log start offset after the trim. Zero removes the stored trims."""
     def __init__(
         self,
         *,
@@ -1843,7 +1843,7 @@ class PartitionRecord(_message.Message):
     TARGET_MIN_ISR_FIELD_NUMBER: _builtins.int
     POSSIBLE_LOSS_FIELD_NUMBER: _builtins.int
     HANDOVER_SUCCESSOR_ID_FIELD_NUMBER: _builtins.int
-    TRIM_FIELD_NUMBER: _builtins.int
+    TRIMS_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """Number."""
     leader_id: _builtins.int
@@ -1903,8 +1903,8 @@ class PartitionRecord(_message.Message):
         """Node ids of the target replicas. Empty: there is no reassignment."""
 
     @_builtins.property
-    def trim(self) -> Global___TrimRecord:
-        """The last trim that a replica missed. Unset: none."""
+    def trims(self) -> _containers.RepeatedCompositeFieldContainer[Global___TrimRecord]:
+        """The trims that a replica missed, oldest first."""
 
     def __init__(
         self,
@@ -1928,11 +1928,11 @@ class PartitionRecord(_message.Message):
         target_min_isr: _builtins.int = ...,
         possible_loss: _builtins.bool = ...,
         handover_successor_id: _builtins.int | None = ...,
-        trim: Global___TrimRecord | None = ...,
+        trims: _abc.Iterable[Global___TrimRecord] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_handover_successor_id", b"_handover_successor_id", "handover_successor_id", b"handover_successor_id", "trim", b"trim"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_handover_successor_id", b"_handover_successor_id", "handover_successor_id", b"handover_successor_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_handover_successor_id", b"_handover_successor_id", "adding_replica_ids", b"adding_replica_ids", "damaged_replica_ids", b"damaged_replica_ids", "eligible_leader_replica_ids", b"eligible_leader_replica_ids", "fsync_after_node_epoch", b"fsync_after_node_epoch", "handover_successor_id", b"handover_successor_id", "in_sync_replica_ids", b"in_sync_replica_ids", "last_known_eligible_leader_ids", b"last_known_eligible_leader_ids", "leader_epoch", b"leader_epoch", "leader_id", b"leader_id", "min_isr", b"min_isr", "number", b"number", "page_cache", b"page_cache", "partition_epoch", b"partition_epoch", "possible_loss", b"possible_loss", "recovered_logs", b"recovered_logs", "recovering", b"recovering", "replica_ids", b"replica_ids", "target_min_isr", b"target_min_isr", "target_replica_ids", b"target_replica_ids", "trim", b"trim"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_handover_successor_id", b"_handover_successor_id", "adding_replica_ids", b"adding_replica_ids", "damaged_replica_ids", b"damaged_replica_ids", "eligible_leader_replica_ids", b"eligible_leader_replica_ids", "fsync_after_node_epoch", b"fsync_after_node_epoch", "handover_successor_id", b"handover_successor_id", "in_sync_replica_ids", b"in_sync_replica_ids", "last_known_eligible_leader_ids", b"last_known_eligible_leader_ids", "leader_epoch", b"leader_epoch", "leader_id", b"leader_id", "min_isr", b"min_isr", "number", b"number", "page_cache", b"page_cache", "partition_epoch", b"partition_epoch", "possible_loss", b"possible_loss", "recovered_logs", b"recovered_logs", "recovering", b"recovering", "replica_ids", b"replica_ids", "target_min_isr", b"target_min_isr", "target_replica_ids", b"target_replica_ids", "trims", b"trims"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__handover_successor_id: _TypeAlias = _typing.Literal["handover_successor_id"]  # noqa: Y015
     _WhichOneofArgType__handover_successor_id: _TypeAlias = _typing.Literal["_handover_successor_id", b"_handover_successor_id"]  # noqa: Y015

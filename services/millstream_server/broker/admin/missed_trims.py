@@ -9,24 +9,15 @@ from collections.abc import Iterable, Mapping
 from itertools import islice
 
 from millstream_metadata.decisions.in_sync import PARTITIONS_PER_REQUEST_MAX, UP_TO_DATE
-from millstream_metadata.image import Trim
 from millstream_metadata.metadata_version import HANDOVER_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.partition import Partition
-from millstream_server.storage.log.log import Log
 
 # The interval is arbitrary: a stored trim does no harm for a while.
 _REMOVAL_INTERVAL_S = 10.0
-
-
-def reapply_trim(log: Log, trim: Trim) -> None:
-    """Delete the records that a trim covers, on the writer thread. Raises StorageError."""
-    covered = log.epochs.end_of(trim.leader_epoch, log.written_end_offset)
-    if covered is not None:
-        log.delete_before(min(trim.start_offset, covered.end_offset))
 
 
 class MissedTrims:
@@ -69,10 +60,11 @@ class MissedTrims:
         for replica in replicas:
             state = replica.state
             stored = image.partition(state.topic_id, state.number) if state.leading else None
-            if stored is None or stored.trim is None:
+            if stored is None or not stored.trims:
                 continue
-            if _is_confirmed(state, min(stored.trim.start_offset, replica.log.start_offset)):
-                reports.append(_report(state, stored.trim.start_offset, confirmed=True))
+            highest = max(trim.start_offset for trim in stored.trims)
+            if _is_confirmed(state, min(highest, replica.log.start_offset)):
+                reports.append(_report(state, stored.trims[-1].start_offset, confirmed=True))
         if reports:
             await self._send(reports[:PARTITIONS_PER_REQUEST_MAX])
 

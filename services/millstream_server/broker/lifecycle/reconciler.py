@@ -24,11 +24,11 @@ from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image, PartitionState, TopicState
 from millstream_metadata.topics.topic_config import TopicSettings, settings
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.admin.missed_trims import reapply_trim
 from millstream_server.broker.lifecycle.log_reports import Damage, LogEnd, LogReports
 from millstream_server.broker.lifecycle.log_settings import fitted_to_disk, log_config
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.replicas.trims import reapply_trims
 from millstream_server.broker.replicas.writer_jobs import run_on_writer
 from millstream_server.broker.replication.followed_partitions import FollowedPartitions
 from millstream_server.broker.resources.jobs import run_job
@@ -443,8 +443,8 @@ class Reconciler:
         log = replica.log
         self._followed.leave((own.topic_id, own.number))
         replica.deliver(own.elect(state, log.end_offset, log.synced_end_offset))
-        if state.trim is not None and state.trim.start_offset > log.start_offset:
-            await run_on_writer(self._context.writer, log, partial(reapply_trim, log, state.trim))
+        if any(trim.start_offset > log.start_offset for trim in state.trims):
+            await run_on_writer(self._context.writer, log, partial(reapply_trims, log, state.trims))
         begun: asyncio.Future[tuple[int | None, StorageError | None]] = (
             asyncio.get_running_loop().create_future()
         )

@@ -13,11 +13,13 @@ import structlog
 from millstream.record import BatchHeader, parse_header
 from millstream.record.batch import ATTRIBUTE_KAFKA
 from millstream.v1 import broker_service_pb2 as pb
+from millstream.v1.broker_service_pb2 import ACKS_LEADER
 from millstream_metadata.clock.timeline import Timeline
 from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.completion import complete
 from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.replicas.trims import trimmed_start
 from millstream_server.broker.resources.counters import TopicCounters
 from millstream_server.broker.state.appends import Append, Outcome
 from millstream_server.broker.state.partition import Partition, Role
@@ -152,11 +154,27 @@ class Replica:
         # change of leader loses no such record.
         if state.handing_over and (not append.acks_all or context.cluster.in_session()):
             raise ServiceError(Reason.NOT_LEADER, "the leadership is moving to another broker")
+        if append.acks == ACKS_LEADER:
+            self._check_not_being_stopped()
         if state.waiting >= context.config.waiters_max:
             raise ServiceError(
                 Reason.THROTTLED,
                 f"the partition already has {state.waiting} pending appends",
                 retry_after_ms=context.config.throttle_retry_ms,
+            )
+
+    def _check_not_being_stopped(self) -> None:
+        nodes = self._context.cluster.image.nodes
+        stopping_ids = [
+            node_id
+            for node_id in self.state.complete
+            if node_id in nodes and nodes[node_id].shutting_down
+        ]
+        if stopping_ids and self.state.is_being_stopped(stopping_ids):
+            raise ServiceError(
+                Reason.NOT_ENOUGH_REPLICAS,
+                "too many replicas were shut down, so a restart could lose records with acks=1: "
+                f"start broker {min(stopping_ids)}, or lower min.insync.replicas",
             )
 
     def append(self, append: Append) -> None:
@@ -448,12 +466,14 @@ class Replica:
 
     def check_fetchable(self, leader_epoch: int | None) -> None:
         """Raise ServiceError unless this replica is the leader or a follower in the ISR. Such a
-        follower serves the records that it knows to be committed (KIP-392)."""
+        follower serves the records that it knows to be committed (KIP-392), once it has applied
+        the stored trims."""
         if self.log.failure is not None:
             raise self._offline_error(self.log.failure, leader_epoch)
         state = self.state
         in_sync = state.role is Role.FOLLOWING and state.node_id in state.in_sync.committed
-        if not in_sync or leader_epoch not in (None, state.leader_epoch):
+        may_serve = in_sync and trimmed_start(self.log, state.trims) <= self.log.start_offset
+        if not may_serve or leader_epoch not in (None, state.leader_epoch):
             state.check_epoch(leader_epoch)
         else:
             self.on_follower_read()

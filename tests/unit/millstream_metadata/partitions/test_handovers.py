@@ -165,4 +165,4 @@ def test_a_stored_trim_outlasts_its_leader_and_late_reports() -> None:
     for request in (trim(50), trim(40), DRAIN):
         image, _ = execute(image, request)
     image, _ = execute(reported(image), trim(60))
-    assert partition(decode_image(encode_image(image))).trim == Trim(epoch, 50)
+    assert partition(decode_image(encode_image(image))).trims == (Trim(epoch, 50),)

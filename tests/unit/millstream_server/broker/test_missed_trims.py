@@ -8,7 +8,8 @@ import pytest
 from millstream_metadata.decisions.in_sync import PARTITIONS_PER_REQUEST_MAX
 from millstream_metadata.image import Trim
 from millstream_protocol.errors import ServiceError
-from millstream_server.broker.admin.missed_trims import MissedTrims, reapply_trim
+from millstream_server.broker.admin.missed_trims import MissedTrims
+from millstream_server.broker.replicas.trims import reapply_trims
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.broker.state.partition import Partition
 from tests.fakes import metadata_images as images
@@ -41,7 +42,8 @@ class Cluster:
         return response
 
     def stored(self) -> set[int]:
-        return {state.trim.start_offset for state in self.image.topics[TOPIC].partitions}
+        partitions = self.image.topics[TOPIC].partitions
+        return {state.trims[-1].start_offset for state in partitions}
 
 
 @pytest.mark.parametrize(("excess", "request_count"), [(0, 2), (1, 3)])
@@ -83,7 +85,7 @@ async def test_a_stored_trim_is_removed_once_every_replica_has_confirmed_it():
     assert cluster.stored() == {9}, "a late removal does not affect a newer trim"
     leader.followers.begins_at(2, 9)
     await cluster.trims.remove_confirmed(replicas)
-    assert cluster.image.partition(TOPIC, 0).trim is None
+    assert cluster.image.partition(TOPIC, 0).trims == ()
 
 
 async def test_the_trim_of_a_deposed_leader_fails():
@@ -102,5 +104,22 @@ def test_a_repeated_trim_keeps_the_records_of_later_epochs(trim, start_offset):
     appender.append(make_batch([b"a"] * 3), epoch=1)
     begin_epoch(appender.directory, appender.log, 3)
     appender.append(make_batch([b"a"] * 3), epoch=3)
-    reapply_trim(appender.log, trim)
+    reapply_trims(appender.log, [trim])
     assert appender.log.start_offset == start_offset
+
+
+async def test_a_lower_trim_of_a_leader_with_a_shorter_log_does_not_undo_the_earlier_trim():
+    cluster = Cluster(1)
+    (leader,) = cluster.leaders
+    missed_both = Appender()
+    missed_both.append(make_batch([b"a"] * 9), epoch=leader.leader_epoch)
+    await cluster.trims.store_if_missed(leader, 7)
+    for command, node_id in ((images.fence, 2), (images.fence, 1), (images.unfence, 1)):
+        cluster.image = images.after(cluster.image, command(cluster.image, node_id))
+    leader.elect(cluster.image.partition(TOPIC, 0), 4, 4)
+    await cluster.trims.store_if_missed(leader, 5)
+    assert cluster.stored() == {5}
+    reapply_trims(missed_both.log, cluster.image.partition(TOPIC, 0).trims)
+    assert missed_both.log.start_offset == 7
+    await cluster.trims.store_if_missed(leader, 7)
+    assert cluster.image.partition(TOPIC, 0).trims == (Trim(leader.leader_epoch, 7),)

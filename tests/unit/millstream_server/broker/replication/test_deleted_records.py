@@ -8,9 +8,11 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from millstream.record import iterate_frames, parse_header
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_metadata.image import Trim
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.admin import offsets
 from millstream_server.broker.state.followers import Followers
@@ -479,3 +481,18 @@ def test_a_follower_that_runs_the_last_release_again_holds_nothing_up() -> None:
     followers.begins_at(2, 0)
     followers.report(2, 8, 0, 5, 5, 5, 0)  # a new registration, with no log start offset yet
     assert followers.still_have([2], 3) == []
+
+
+async def test_a_follower_serves_no_reader_until_it_has_applied_a_stored_trim(
+    nodes: list[BrokerNode], metadata: FakeMetadata
+) -> None:
+    for value in (b"a", b"b"):
+        await produce(nodes[0], value)
+    follower = nodes[1].replica("logs")
+    state = metadata.image.partition(*follower.log.key)
+    follower.state.follow(replace(state, trims=(Trim(state.leader_epoch, 1),)))
+    with pytest.raises(ServiceError, match="NOT_LEADER"):
+        follower.check_fetchable(None)
+    deletion = pb.RecordDeletion(topic="logs", partition=0, before_offset=1)
+    await nodes[0].stub.DeleteRecords(pb.DeleteRecordsRequest(deletions=[deletion]))
+    follower.check_fetchable(None)
