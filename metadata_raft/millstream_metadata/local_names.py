@@ -1,4 +1,4 @@
-"""The names of local users who may have no stored credential.
+"""The names of local users, including those who have no stored credential.
 
 ACLs outlive a deleted user, and the users of client certificates are never stored. The image keeps
 such a name for as long as an ACL has it, so that the identity provider's users cannot inherit the
@@ -9,6 +9,23 @@ from collections.abc import Iterable
 
 from millstream_metadata.security_state import USER_PREFIX, Acl, SecurityState
 from millstream_protocol.v1.metadata_command_pb2 import ChangeSecurity
+
+
+def local_users(state: SecurityState, syslog_user: str = "") -> dict[str, str]:
+    """Return the local names to which ACLs apply, each with a description of its owner."""
+    owners = dict.fromkeys(
+        state.local_names,
+        "a client certificate or a former local user, until an administrator has deleted all ACLs "
+        "that name it",
+    )
+    for token in state.tokens.values():
+        if not token.single_sign_on:
+            owners[token.user] = "a local user with an API token"
+    for user, _ in state.credentials:
+        owners[user] = "a local user with a password"
+    if syslog_user:
+        owners[syslog_user] = "the senders of syslog (syslog.user)"
+    return owners
 
 
 def users_with_acls(acls: Iterable[Acl]) -> frozenset[str]:

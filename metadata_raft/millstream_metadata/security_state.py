@@ -132,9 +132,19 @@ class SecurityState(Struct, frozen=True):
         accounts = self.provider_accounts.values()
         return {bound.name for bound in accounts if bound.account_id == account.account_id}
 
+    def other_owner(
+        self, name: str, issuer: str, subjects: Container[str] | None
+    ) -> ProviderAccount | None:
+        """Return the account to which a name is bound, unless it has this issuer and one of these
+        subjects. None matches every subject."""
+        bound = self.provider_accounts.get(name)
+        if bound is None or bound.issuer != issuer:
+            return bound
+        return None if subjects is None or bound.subject in subjects else bound
+
     def is_bound_to_another(self, account: ProviderAccount) -> bool:
         """Return True if the account's name belongs to another account."""
-        return self.provider_accounts.get(account.name, account).account_id != account.account_id
+        return self.other_owner(account.name, account.issuer, [account.subject]) is not None
 
     def session_ids(self, users: Container[str]) -> list[str]:
         """Return the sorted ids of these users' sessions."""

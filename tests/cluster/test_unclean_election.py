@@ -46,7 +46,9 @@ def test_the_longest_log_is_elected_instead_of_an_empty_or_stale_one(tmp_path, c
         assert main([*preview, f"{TOPIC}:0", "--replica", "99"]) != 0
         assert "node 99 holds no replica" in capsys.readouterr().err
         assert main([*preview, selection]) == 0
-        assert elected in json.loads(capsys.readouterr().out)
+        printed = capsys.readouterr()
+        assert elected in json.loads(printed.out)
+        assert "loses the acknowledged records" in printed.err
         assert partitions(cluster)[0].leader_id is None
 
         assert main(["partition", "elect", selection, *options]) == 0

@@ -11,6 +11,7 @@ from playwright.sync_api import expect
 
 from millstream.v1 import security_service_pb2 as pb
 from millstream_protocol.errors import Reason
+from millstream_server.security.audit import SecurityAudit
 from tests.console.pages import button, field, rows, sign_in, visit
 from tests.fakes.oidc_provider import oidc_provider
 from tests.security.secured import TIMEOUT_S, error_from
@@ -320,3 +321,25 @@ def test_the_console_passes_a_login_on_to_the_command(page, secured, tmp_path, o
     topics = subprocess.check_output([*command, "topic", "list"], env=environment, text=True)
     assert "logs.shop" in topics
     assert "payroll" not in topics
+
+
+def test_only_wrong_credentials_on_the_sign_in_page_are_a_failed_login(page, monkeypatch):
+    methods = []
+    monkeypatch.setattr(
+        SecurityAudit, "login_failed", lambda _, caller, method, *details: methods.append(method)
+    )
+    visit(page, "topics")
+    field(page, "Token").fill("wrong")
+    button(page, "Sign in").click()
+    expect(page.get_by_role("alert")).to_be_visible()
+    assert methods == ["token"]
+
+
+def test_a_command_in_a_rejection_is_shown_as_code(page, provider):
+    log_in(page, "alice")
+    button(page, "Sign out").click()
+    provider.change(forgedClaims={"sub": "another person"})
+    button(page, SINGLE_SIGN_ON).click()
+    expect(page.get_by_role("alert").locator("code")).to_have_text(
+        "millstream user unbind alice@example.com"
+    )

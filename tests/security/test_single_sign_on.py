@@ -79,7 +79,9 @@ def test_a_credential_that_would_lock_a_colleague_out_is_rejected(secured, provi
     session = log_in(secured, provider, "bob")
     line = f"{command} bob@example.com --read payroll"
     assert "uses single sign-on" in command_output(secured, f"{line} --dry-run", exit_code=1)
-    assert "'bob-script'" in command_output(secured, line, exit_code=EXIT_INVALID_REQUEST)
+    output = command_output(secured, line, exit_code=EXIT_INVALID_REQUEST)
+    assert "'bob-script'" in output
+    assert "warning" not in output
     assert not may_read(secured, session, "payroll")
 
 

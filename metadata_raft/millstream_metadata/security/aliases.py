@@ -14,6 +14,7 @@ from typing import Self
 
 from msgspec import Struct
 
+from millstream_metadata import local_names
 from millstream_metadata.security.principals import ANONYMOUS_NAME
 from millstream_metadata.security_state import ProviderAccount, SecurityState
 
@@ -38,13 +39,9 @@ class Aliases(Struct, frozen=True):
     renamed: Mapping[str, frozenset[str]]
 
     @classmethod
-    def of(cls, state: SecurityState) -> Self:
+    def of(cls, state: SecurityState, syslog_user: str = "") -> Self:
         """Collect the names in a state."""
-        local_users = set(state.local_names)
-        local_users.update(user for user, _ in state.credentials)
-        local_users.update(
-            token.user for token in state.tokens.values() if not token.single_sign_on
-        )
+        local_users = local_names.local_users(state, syslog_user)
         return cls.of_users(local_users, state.provider_accounts.values())
 
     @classmethod

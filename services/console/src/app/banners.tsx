@@ -6,8 +6,9 @@ import { useQuery } from "@tanstack/react-query";
 import { CircleAlert, TriangleAlert, WifiOff } from "lucide-react";
 import { metadata } from "../api/clients";
 import { sentence } from "../api/failure";
-import { headline, withCode } from "../cluster/health";
+import { headline } from "../cluster/health";
 import { href } from "../route";
+import { withCode } from "../ui/states";
 
 const BROKERS_REFRESH_MS = 60_000;
 const LINKS_MAX = 3;

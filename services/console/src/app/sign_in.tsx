@@ -15,7 +15,7 @@ import { useStore } from "../store";
 import { Button } from "../ui/button";
 import { Choice, Input, textOf } from "../ui/fields";
 import { useTitle } from "../ui/layout";
-import { Notice } from "../ui/states";
+import { Notice, withCode } from "../ui/states";
 import { Logo } from "./logo";
 
 /** The browser remembers the method of the last successful sign-in. */
@@ -72,7 +72,7 @@ export function SignIn({ reason, onCancel }: Props) {
       >
         <Logo />
         <h1>Sign in to {location.host}</h1>
-        {notice && !attempt.error && <Notice tone="bad">{notice}</Notice>}
+        {notice && !attempt.error && <Notice tone="bad">{withCode(notice)}</Notice>}
         {offersSingleSignOn && (
           <>
             <Button
@@ -123,7 +123,7 @@ export function SignIn({ reason, onCancel }: Props) {
             />
           </>
         )}
-        {attempt.error && <Notice tone="bad">{failureOf(attempt.error).message}</Notice>}
+        {attempt.error && <Notice tone="bad">{withCode(failureOf(attempt.error).message)}</Notice>}
         <Button
           type="submit"
           kind={offersSingleSignOn ? "plain" : "primary"}

@@ -4,6 +4,7 @@ import { type DescribeHealthResponse, HealthStatus } from "@millstream/v1/monito
 import { CircleAlert, CircleCheck, CircleHelp, TriangleAlert } from "lucide-react";
 import { sentence } from "../api/failure";
 import { counted } from "../text/numbers";
+import { withCode } from "../ui/states";
 
 const ICONS = { ok: CircleCheck, warning: TriangleAlert, bad: CircleAlert };
 
@@ -28,13 +29,6 @@ export function UnknownHealth({ reason }: { reason: string }) {
       </div>
     </section>
   );
-}
-
-/** A finding, with the commands that it names between backticks as code. */
-export function withCode(text: string) {
-  return text
-    .split(/(`[^`]+`)/)
-    .map((part) => (part.startsWith("`") ? <code key={part}>{part.slice(1, -1)}</code> : part));
 }
 
 export function Health({ health }: { health: DescribeHealthResponse }) {

@@ -3,9 +3,8 @@
 import type { Policy } from "@millstream/v1/policy_service_pb";
 import { useState } from "react";
 import { policies } from "../api/clients";
-import { withCode } from "../cluster/health";
 import { FormDialog } from "../ui/dialog";
-import { Notice } from "../ui/states";
+import { Notice, withCode } from "../ui/states";
 import { type Draft, policyOf } from "./model/definition";
 import { PolicyFields } from "./policy_fields";
 import { Preview, usePreview } from "./preview";

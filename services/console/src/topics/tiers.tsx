@@ -6,10 +6,9 @@ import {
   type TopicUsage,
 } from "@millstream/v1/monitoring_service_pb";
 import { sentence } from "../api/failure";
-import { withCode } from "../cluster/health";
 import { bytes, counted, duration, UNKNOWN } from "../text/numbers";
 import { Badge, Stat, type Tone } from "../ui/layout";
-import { Notice } from "../ui/states";
+import { Notice, withCode } from "../ui/states";
 import type { Column } from "../ui/table";
 
 const UNUSUAL: Partial<Record<ArchiveState, { text: string; tone: Tone }>> = {

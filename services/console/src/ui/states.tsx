@@ -12,6 +12,13 @@ import { clock } from "../text/times";
 
 const ICONS = { info: Info, warning: TriangleAlert, bad: CircleAlert };
 
+/** A message of the server, with the commands that it names between backticks as code. */
+export function withCode(text: string) {
+  return text
+    .split(/`([^`]+)`/)
+    .map((part, index) => (index % 2 ? <code key={part}>{part}</code> : part));
+}
+
 export function Notice({ tone, children }: { tone: keyof typeof ICONS; children: ReactNode }) {
   const Icon = ICONS[tone];
   return (

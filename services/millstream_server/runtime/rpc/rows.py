@@ -77,6 +77,9 @@ class MethodRow(Struct, frozen=True):
     denies_entries: bool = False
     #: False if the method is open to callers without credentials.
     needs_login: bool = True
+    #: True if clients call the method without credentials to learn whether they need any, as the
+    #: console does. Such a call is still rejected, but it is not audited as a failed login.
+    probes_login: bool = False
     #: The quotas that the start of a call waits for. None if no quota delays or counts the call.
     quotas: tuple[str, ...] | None = (REQUESTS,)
     #: The reason with which a call fails if it still exceeds a quota after waiting.

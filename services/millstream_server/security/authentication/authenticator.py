@@ -79,11 +79,13 @@ class Authenticator:
             or is_loopback(client_host(caller.connection))
         )
 
-    async def log_in(self, caller: Caller, authorization: str | None) -> Login | None:
+    async def log_in(
+        self, caller: Caller, authorization: str | None, *, is_probe: bool = False
+    ) -> Login | None:
         """Verify an ``Authorization`` header. Without one, the caller's certificate applies.
         Returns None for an anonymous caller, if the node accepts such callers."""
         if authorization is None:
-            return self.without_credentials(caller)
+            return self.without_credentials(caller, is_probe=is_probe)
         try:
             user, secret = parse_authorization(authorization)
         except ValueError as error:
@@ -113,14 +115,17 @@ class Authenticator:
             raise ValueError(f"the user name must be the token's user or '{_ANY_USER}'")
         return login
 
-    def without_credentials(self, caller: Caller) -> Login | None:
-        """Return the login of the caller's certificate, or None for an anonymous caller."""
+    def without_credentials(self, caller: Caller, *, is_probe: bool = False) -> Login | None:
+        """Return the login of the caller's certificate, or None for an anonymous caller.
+        ``MethodRow.probes_login`` explains ``is_probe``."""
         if caller.certificate_problem:
             raise self.failure(caller, "certificate", "", caller.certificate_problem)
         if caller.principal:
             self.local_users.note_certificate(caller.principal)
             return Login(caller.principal, "certificate")
         if caller.listener.authentication_mode == "required":
+            if is_probe:
+                raise ServiceError(Reason.UNAUTHENTICATED, _NO_CREDENTIALS)
             raise self.failure(caller, "none", "", _NO_CREDENTIALS)
         return None
 

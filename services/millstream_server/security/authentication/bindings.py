@@ -15,7 +15,7 @@ def binding_conflict(
 ) -> str:
     """Return why an account cannot use a name, or the empty string. ``Login`` describes
     ``subjects``."""
-    bound = state.provider_accounts.get(user)
+    bound = state.other_owner(user, issuer, subjects)
     if bound is None:
         return ""
     if bound.issuer != issuer:
@@ -23,12 +23,10 @@ def binding_conflict(
             f"the name {user!r} belongs to an account of another issuer: after a change of the "
             f"provider, an administrator runs `millstream user unbind --issuer {bound.issuer}`"
         )
-    if subjects is not None and bound.subject not in subjects:
-        return (
-            f"the name {user!r} belongs to another account at the identity provider: an "
-            f"administrator can release it with `millstream user unbind {shlex.quote(user)}`"
-        )
-    return ""
+    return (
+        f"the name {user!r} belongs to another account at the identity provider: an "
+        f"administrator can release it with `millstream user unbind {shlex.quote(user)}`"
+    )
 
 
 class JwtBindings:

@@ -10,10 +10,10 @@ from collections.abc import Mapping
 
 import structlog
 
-from millstream_metadata.local_names import users_with_acls
+from millstream_metadata.local_names import local_users, users_with_acls
 from millstream_metadata.metadata_version import SINGLE_SIGN_ON_VERSION
 from millstream_metadata.security.principals import principal_text
-from millstream_metadata.security_state import Acl, Token
+from millstream_metadata.security_state import Acl, SecurityState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import AlterSecurity, ExecuteRequest
 from millstream_protocol.v1.metadata_command_pb2 import ChangeSecurity
@@ -29,28 +29,16 @@ class LocalUsers:
     def __init__(self, config: SecurityConfig, plane: MetadataPlane) -> None:
         self._config = config
         self._plane = plane
-        self._tokens: Mapping[str, Token] = {}
-        self._users_with_tokens: frozenset[str] = frozenset()
+        self._state: SecurityState | None = None
+        self._owners: Mapping[str, str] = {}
         self._acls: frozenset[Acl] = frozenset()
         self._users_with_acls: frozenset[str] = frozenset()
         self._storing: dict[str, asyncio.Task[None]] = {}
 
     def conflict(self, user: str) -> str:
         """Return why the provider's user cannot have this name, or the empty string."""
-        if principal_text(user) in self._config.super_users:
-            owner = "a super user; give the provider's users their permissions with ACLs"
-        elif user == self._config.syslog_user:
-            owner = "the senders of syslog (syslog.user)"
-        elif self._plane.image.security.has_password(user):
-            owner = "a local user with a password"
-        elif self._has_token(user):
-            owner = "a local user with an API token"
-        elif user in self._plane.image.security.local_names:
-            owner = (
-                "a client certificate or a former local user, until an administrator has deleted "
-                "all ACLs that name it"
-            )
-        else:
+        owner = self._owner_of(user)
+        if owner is None:
             return ""
         return f"the identity provider's user {user!r} cannot log in: that name belongs to {owner}"
 
@@ -101,11 +89,11 @@ class LocalUsers:
         finally:
             del self._storing[user]
 
-    def _has_token(self, user: str) -> bool:
-        tokens = self._plane.image.security.tokens
-        if tokens is not self._tokens:
-            self._tokens = tokens
-            self._users_with_tokens = frozenset(
-                token.user for token in tokens.values() if not token.single_sign_on
-            )
-        return user in self._users_with_tokens
+    def _owner_of(self, user: str) -> str | None:
+        if principal_text(user) in self._config.super_users:
+            return "a super user; give the provider's users their permissions with ACLs"
+        state = self._plane.image.security
+        if state is not self._state:
+            self._state = state
+            self._owners = local_users(state, self._config.syslog_user)
+        return self._owners.get(user)

@@ -65,13 +65,14 @@ class Authorizer:
         self._acls: frozenset[Acl] = frozenset()
         self._own_log_topics = config.log_topics
         self._has_provider = bool(config.issuer)
+        self._syslog_user = config.syslog_user
         #: Replaced whenever the ACLs, the aliases or the log topics change.
         self.index = AclIndex((), ClusterLogTopics.of((), config.log_topics))
 
     def update(self, image: Image) -> None:
         """Use the ACLs and the log topics of a new image."""
         log_topics = ClusterLogTopics.of(image.nodes.values(), self._own_log_topics)
-        aliases = Aliases.of(image.security) if self._has_provider else None
+        aliases = Aliases.of(image.security, self._syslog_user) if self._has_provider else None
         if (
             image.security.acls is not self._acls
             or log_topics != self.index.log_topics

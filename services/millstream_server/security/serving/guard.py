@@ -75,7 +75,9 @@ class Guard:
             return caller
         if not caller.forwarded:
             header = dict(context.invocation_metadata() or ()).get("authorization")
-            login = await self.authenticator.log_in(caller, None if header is None else str(header))
+            login = await self.authenticator.log_in(
+                caller, None if header is None else str(header), is_probe=row.probes_login
+            )
             if login is not None:
                 caller = caller.logged_in(login)
         return caller._replace(access=self.authorizer.access_of(caller, row.method, row.operation))

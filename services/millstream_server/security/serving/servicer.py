@@ -361,7 +361,13 @@ def _on_cluster(
 
 SECURITY_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["SecurityService"],
-    MethodRow("DescribeCaller", SecurityServicer.describe_caller, Operation.NONE, always()),
+    MethodRow(
+        "DescribeCaller",
+        SecurityServicer.describe_caller,
+        Operation.NONE,
+        always(),
+        probes_login=True,
+    ),
     MethodRow(
         "DescribePermissions", SecurityServicer.describe_permissions, Operation.NONE, always()
     ),

@@ -5,6 +5,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import SINGLE_SIGN_ON_VERSION
 from millstream_metadata.security_records import changed, snapshot_of
 from millstream_metadata.security_state import SecurityState
@@ -12,6 +13,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ChangeSecurity
 from millstream_server.runtime.rpc.callers import Caller, Login
 from millstream_server.security.authentication.authenticator import Authenticator
+from millstream_server.security.authorization.authorizer import Authorizer
 from millstream_server.security.config import SecurityConfig
 from tests.fakes.manual_clock import ManualClock
 from tests.security.secured import acl
@@ -91,3 +93,11 @@ def test_a_name_that_is_already_local_can_get_new_credentials():
     token = ChangeSecurity(tokens=[{"token": {"user": "app"}}])
     node.image.security = changed(node.image.security, token)
     check("app")
+
+
+def test_denials_for_other_spellings_do_not_apply_to_the_syslog_senders():
+    config = SecurityConfig(issuer="issuer", syslog_user="App")
+    authorizer = Authorizer(config, Mock(), Mock(), Mock())
+    authorizer.update(Image())
+    assert authorizer.index.aliases.folded_names("App") == []
+    assert authorizer.index.aliases.folded_names("APP") == ["app"]

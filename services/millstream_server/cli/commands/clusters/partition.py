@@ -107,6 +107,10 @@ def _preview_election(
 
     subject = "all partitions" if chosen is None else counted(len(chosen), "partition")
     summary = f"would elect {kind} leaders of {subject}"
+    if kind == "unclean":
+        invocation.output.warn(
+            "warning: an unclean election loses the acknowledged records that the new leader lacks"
+        )
     try:
         rows = gateway.elect_leaders(admin, kind, chosen, validate_only=True)
     except UnsupportedError as error:

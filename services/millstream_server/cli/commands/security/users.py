@@ -85,10 +85,7 @@ def check_lockout(invocation: Invocation, admin: "Admin", name: str) -> None:
     from millstream.v1.login_service_pb2 import DescribeLoginRequest
     from millstream_server.cli.admin import login_calls
 
-    is_bound = invocation.dry_run and any(
-        account.name == name for account in admin.list_provider_accounts()
-    )
-    if not is_bound and "@" not in name:
+    if "@" not in name and not invocation.dry_run:
         return
     try:
         login = login_calls.call(
@@ -96,9 +93,13 @@ def check_lockout(invocation: Invocation, admin: "Admin", name: str) -> None:
         )
     except UnsupportedError:  # the node is older than single sign-on
         return
-    if login.single_sign_on and is_bound:
-        raise CommandError(f"{name!r} uses single sign-on: choose another name")
-    if login.single_sign_on:
+    if not login.single_sign_on:
+        return
+    if any(account.name == name for account in admin.list_provider_accounts()):
+        if invocation.dry_run:
+            raise CommandError(f"{name!r} uses single sign-on: choose another name")
+        return
+    if "@" in name and all(user.name != name for user in admin.list_provider_users()):
         invocation.output.warn(
             f"warning: with a token or a password, {name} cannot use single sign-on"
         )

@@ -130,9 +130,8 @@ def _check_may_be_omitted(claims: Mapping[str, Any], config: JwtConfig) -> None:
         )
     if config.groups_required:
         raise ValueError(
-            f"the JWT has no claim {name!r} with the user's groups: add the user to a group, let "
-            "the identity provider send the claim, or correct jwt.groups.claim; to admit users "
-            "without it, to whom no group's denials apply, set jwt.groups.required=false"
+            f"the JWT has no claim {name!r} with the user's groups: ask an administrator to add "
+            "the user to a group, or to check jwt.groups.claim"
         )
 
 
