@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 import pytest
 
+from tests.batching.probes import PROBES
 from tests.batching.watched_size import WatchedSize, replace_size
 
 
@@ -24,7 +25,7 @@ class Row(NamedTuple):
     size: int
     #: The test's path in ``tests``, and its name.
     test: str
-    #: False if the code only passes the size on, such as to a slice, where it cannot be watched.
+    #: False if the code only passes the size on, and ``probes.py`` has no probe for it.
     watched: bool = True
     #: True if the test is slow, so that one case replaces all its constants.
     together: bool = False
@@ -87,7 +88,11 @@ def _batch_size(request):
     amounts = {row: [] for row in getattr(request, "param", ())}
     with pytest.MonkeyPatch.context() as patch:
         for row, reported in amounts.items():
-            size = WatchedSize(row.size, reported.append) if row.watched else row.size
+            size = row.size
+            if probe := PROBES.get(row.constant):
+                probe.install(patch, row.constant.rpartition(".")[0], size, reported.append)
+            elif row.watched:
+                size = WatchedSize(size, reported.append)
             replace_size(patch, row.constant, size)
         yield
     missed = [row.constant for row in amounts if row.watched and not row.is_crossed(amounts[row])]

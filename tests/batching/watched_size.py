@@ -42,6 +42,13 @@ class WatchedSize(int):
         report = self.report
         return WatchedSize(int(start) + int(self), lambda end: report(end - int(start)))
 
+    def __mul__(self, count):
+        """Return a total, so that ``total < SIZE * count`` reports the average."""
+        if not isinstance(count, int):
+            return NotImplemented
+        report = self.report
+        return WatchedSize(int(self) * count, lambda total: report(total // max(1, count)))
+
     def __reduce__(self):
         return int, (int(self),)
 

@@ -6,6 +6,7 @@ with batches of a few items.
 
 import json
 import socket
+from random import Random
 from urllib.parse import urlencode
 
 import confluent_kafka
@@ -92,3 +93,26 @@ def test_each_uploaded_line_reaches_a_tail_once():
                 for stream in json.loads(tail.recv(LIMIT_S))["streams"]:
                     received += [line for _, line in stream["values"]]
     assert received == lines
+
+
+def test_large_records_arrive_intact():
+    values = [Random(seed).randbytes(500_000) for seed in range(3)]
+    received = []
+    with (
+        Cluster() as cluster,
+        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
+        Producer(bootstrap_servers=cluster.bootstrap_servers) as producer,
+        Consumer(bootstrap_servers=cluster.bootstrap_servers) as consumer,
+    ):
+        admin.create_topics([NewTopic("a", 1)])
+        for value in values:
+            producer.send("a", value)
+        consumer.assign([TopicPartition("a", 0)])
+        consumer.seek(TopicPartition("a", 0), 0)
+
+        def has_all():
+            received.extend(record.value for record in consumer.consume(len(values), 0.2))
+            return len(received) >= len(values)
+
+        wait_until(has_all, "the records")
+    assert received == values

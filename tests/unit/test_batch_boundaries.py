@@ -3,8 +3,10 @@
 ``tests/batching/sizes.toml`` lists the tests of all other batching constants.
 """
 
+import asyncio
 import gzip
-from contextlib import closing, nullcontext
+import socket
+from contextlib import ExitStack, closing, nullcontext
 from itertools import pairwise
 from pathlib import Path
 from random import Random
@@ -18,9 +20,11 @@ from millstream.record import compression
 from millstream.v1.metadata_service_pb2 import ListTopicsRequest
 from millstream.v1.search_service_pb2 import SearchHit
 from millstream_metadata.clock.timeline import Timeline
+from millstream_server.alerts.evaluator import history
 from millstream_server.archive.broker.archiving import history_uploader
 from millstream_server.archive.store import folder, interface
 from millstream_server.archive.store.opening import open_store
+from millstream_server.backup.broker.restoring import history_copier
 from millstream_server.cli.commands.backups import client as backup_client
 from millstream_server.cli.commands.logs import searching
 from millstream_server.cli.commands.logs.shipping.files import continuation, existing_lines
@@ -30,6 +34,7 @@ from millstream_server.erasure.planning import split_lines
 from millstream_server.kafka.port import entries
 from millstream_server.runtime.system.platform import WRITE_BUFFERS_MAX
 from millstream_server.runtime.system.production import SystemFiles
+from millstream_server.runtime.transport import listener
 from millstream_server.sealing.format import cached
 from millstream_server.search.loki import encoding
 from millstream_server.search.older_versions import leaders_0_3
@@ -38,7 +43,10 @@ from millstream_server.storage import writer
 from millstream_server.storage.log import chunks, damaged_folder, log_retention
 from millstream_server.storage.model.config import FlushMode, LogConfig
 from tests.fakes import metadata_images as images
+from tests.fakes.broker_node import BrokerNode, with_config
+from tests.fakes.cluster import FakeMetadata
 from tests.fakes.storage import Appender, make_batch
+from tests.waiting import until
 
 
 def around(size):
@@ -294,3 +302,65 @@ def test_pages_of_the_default_size_list_each_topic_once(count, monkeypatch):
         pages.append(public_messages.topic_page(image, ListTopicsRequest(page_token=token)))
     assert len(pages[0].topics) == min(count, 3)
     assert [topic.name for page in pages for topic in page.topics] == names
+
+
+@around(listener._ACCEPTED_TOGETHER)
+async def test_each_waiting_connection_is_accepted(count):
+    peers = []
+
+    class Connection(asyncio.Protocol):
+        def connection_made(self, transport):
+            peers.append(transport.get_extra_info("peername"))
+            transport.close()
+
+    server = listener.TcpListener("127.0.0.1:0", None, lambda peer, reason: None)
+    address = ("127.0.0.1", server.port)
+    with ExitStack() as stack:
+        clients = [stack.enter_context(socket.create_connection(address)) for _ in range(count)]
+        server.start(Connection, pytest.fail)
+        try:
+            await until(lambda: len(peers) == count)
+        finally:
+            await server.close()
+        assert set(peers) == {client.getsockname() for client in clients}
+
+
+async def test_a_silent_follower_leaves_the_isr_of_each_partition(tmp_path):
+    metadata = FakeMetadata()
+    config = with_config(in_sync_check_ms=20, replica_lag_time_ms_max=100)
+    node = BrokerNode(metadata, tmp_path, node_id=1, config=config)
+    await node.start()
+    try:
+        metadata.create_topic("logs", [1] * 5, replicas=[(1, 2)] * 5)
+        await until(lambda: {one.isr for one in metadata.image.topic("logs").partitions} == {(1,)})
+    finally:
+        await node.stop()
+
+
+@around(history.PAGE_LINES)
+async def test_the_pages_of_the_alert_history_have_each_line_once(count):
+    lines = [b"%d" % offset for offset in range(count)]
+
+    async def read(offsets):
+        yield [SimpleNamespace(value=lines[offset], timestamp_ms=1) for offset in offsets]
+
+    log = SimpleNamespace(offsets=lambda: range(count), read=read)
+    stored = history.AlertHistory(SimpleNamespace(history_log=log))
+    pages = [await stored.read_here(history.pb.ReadHistoryRequest())]
+    while end_offset := pages[-1].start_offset:
+        pages.append(await stored.read_here(history.pb.ReadHistoryRequest(end_offset=end_offset)))
+    assert len(pages[0].lines) == min(count, history.PAGE_LINES)
+    assert joined(page.lines for page in reversed(pages)) == lines
+
+
+@around(4)
+async def test_restored_chunks_share_segments_without_a_gap(count):
+    entry = SimpleNamespace(record_bytes=history_copier._SEGMENT_BYTES // 4, append_timestamp_ms=1)
+
+    async def part_below(end_offset):
+        return SimpleNamespace(entry=entry, offsets=range(end_offset - 1, end_offset))
+
+    log = SimpleNamespace(start_offset=0, config=LogConfig())
+    copier = SimpleNamespace(_log=log, _part_below=part_below)
+    parts = await history_copier.HistoryCopier._with_older_chunks(copier, await part_below(count))
+    assert joined(part.offsets for part in reversed(parts)) == list(range(count))[-4:]

@@ -150,7 +150,7 @@ class Connection(asyncio.BufferedProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Adopt the transport, and set its write limits and socket options."""
         self.transport = transport = cast("asyncio.Transport", transport)
-        self._limit_writes()
+        self._reset_write_limits()
         endpoint = transport.get_extra_info("socket")
         if endpoint is not None and endpoint.family in (socket.AF_INET, socket.AF_INET6):
             _set_options(endpoint)
@@ -203,9 +203,10 @@ class Connection(asyncio.BufferedProtocol):
 
     # Writing
 
-    def _limit_writes(
-        self, bulk_bytes: int = _BULK_BYTES, buffered_bytes_max: int = _BUFFERED_BYTES_MAX
-    ) -> None:
+    def _reset_write_limits(self) -> None:
+        self._limit_writes(_BULK_BYTES, _BUFFERED_BYTES_MAX)
+
+    def _limit_writes(self, bulk_bytes: int, buffered_bytes_max: int) -> None:
         """Set the size of one write, and how much the transport may buffer before writes pause."""
         self._bulk_bytes = bulk_bytes
         self._buffered_bytes_max = buffered_bytes_max

@@ -81,7 +81,7 @@ class ScreenedConnection(ServerConnection):
     def _log_in(self) -> None:
         self._pending_login, self._abandoned_max = None, self._usual_abandoned_max
         self._read_scheduler.parse, self._read_scheduler.always_limits_reads = self._parse, False
-        self._limit_writes()
+        self._reset_write_limits()
         self.outbox.control(settings_frame({MAX_CONCURRENT_STREAMS: self._streams_max}))
 
     def _parse_frame(self, view: memoryview, frames_max: int) -> bytes:

@@ -108,3 +108,12 @@ def test_topics_are_listed_in_pages_of_a_bounded_size(page_size: int, bytes_max:
         token, pages = page.next_page_token, pages + 1
     assert found == names
     assert pages > 3
+
+
+def test_pages_of_the_default_size_list_each_reassignment_once() -> None:
+    request = public.ListPartitionReassignmentsRequest()
+    pages = [replica_listing.reassignments(cluster(), request, UNRESTRICTED)]
+    while pages[-1].next_page_token:
+        request.page_token = pages[-1].next_page_token
+        pages.append(replica_listing.reassignments(cluster(), request, UNRESTRICTED))
+    assert [one.topic for page in pages for one in page.reassignments] == ["a", "b"]

@@ -178,3 +178,10 @@ async def test_a_scan_fails_when_its_broker_stops(leader):
     assert stopped.value.reason in (Reason.NODE_SHUTTING_DOWN, Reason.UNAVAILABLE)
     with pytest.raises(ServiceError, match="UNAVAILABLE"):
         await leader.scan()
+
+
+async def test_a_scan_of_a_backlog_returns_each_record_once(leader):
+    sent = [letter * 10_000 for letter in (b"a", b"b", b"c")]
+    for value in sent:
+        await leader.append(value)
+    assert values(await leader.scan()) == sent

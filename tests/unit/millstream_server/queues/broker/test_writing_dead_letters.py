@@ -108,3 +108,13 @@ async def test_an_unreachable_partition_does_not_block_the_letters_for_another(
     finally:
         for node in others:
             await node.stop()
+
+
+async def test_repeated_requests_copy_each_letter_once(leader):
+    failed = await leader.node.lead("jobs.failed")
+    sent = [letter * 60 for letter in (b"a", b"b", b"c")]
+    await leader.append(*sent)
+    left = {0, 1, 2}
+    while left:
+        left -= set((await leader.bury(*sorted(left))).written_offsets)
+    assert [copy.value for copy in (await leader.scan(topic_id=failed)).records] == sent

@@ -38,7 +38,8 @@ async def test_aborted_and_open_transactions_are_found_in_every_tier(brokers, mo
     await brokers.evict()
     joins.result = 2
     assert await produce(node, in_transaction(topic_id, 1)) == [4]
-    assert await find(brokers, "value") == ([0, 2, 4], [0, 2, 4])
+    assert await produce(node, in_transaction(topic_id, 2)) == [5]
+    assert await find(brokers, "value") == ([0, 2, 4, 5], [0, 2, 4, 5])
     assert await find(brokers, "value", since_ms=1 << 50) == ([], [])
 
 
