@@ -325,6 +325,9 @@ class Channel(grpc.aio.Channel):
             )
         except BaseException:
             endpoint.close()
+            # After a cancellation, uvloop closes the transport without notifying the protocol.
+            connection.transport = None
+            connection.close()
             raise
         try:
             await ready
