@@ -5,14 +5,13 @@ import pytest
 from millstream_server.broker.lifecycle import reconciler
 from millstream_server.broker.state.partition import Partition
 from tests.simulation.world.nodes import LAST_HELD_BACK_SEED
-from tests.simulation.world.plan import Fault, Plan, WriterPlan
+from tests.simulation.world.plan import Fault, WriterPlan
 from tests.simulation.world.promises import Promises
 from tests.simulation.world.scenes import draw_scene, leads, link, scene_plan
 from tests.simulation.world.schedule import play
 from tests.simulation.world.shrink import tell
 
 SEED = LAST_HELD_BACK_SEED + 1
-ACKS_1 = WriterPlan(0, "1", idempotent=False, pause_s=0.05, bytes_max=40)
 
 
 def test_planned_moves_keep_records_with_acks_1() -> None:
@@ -49,7 +48,8 @@ def test_a_disturbed_move_loses_no_record(
     faults: list[Fault], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Promises, "excuses", lambda *_: False)
-    plan = scene_plan(faults, ACKS_1, lag_ms=10_000, seed=SEED)
+    writer = WriterPlan(0, "1", idempotent=False, pause_s=0.05, bytes_max=40)
+    plan = scene_plan(faults, writer, lag_ms=10_000, seed=SEED)
     report = play(plan)
     assert report.violations == [], tell(plan, report)
 
@@ -64,34 +64,3 @@ def test_a_leader_that_does_not_repeat_a_trim_is_detected(monkeypatch: pytest.Mo
     monkeypatch.setattr(reconciler, "reapply_trims", lambda *_: None)
     report = play(draw_scene("trim-missed", SEED))
     assert [name for name, _ in report.violations] == ["trim-undone"]
-
-
-def staggered_stop(*others: Fault) -> Plan:
-    """The followers stop while they lag, and then their leader. It is the last to start again."""
-    faults = [
-        Fault(2, "terminate", 2, lasts_s=12),
-        link(3.7, "cut_one_way", 0, 1, 1),
-        Fault(4, "terminate", 1, lasts_s=9),
-        Fault(7, "terminate", 0, lasts_s=14),
-    ]
-    return scene_plan([*faults, *others], ACKS_1, lag_ms=10_000, seed=SEED)
-
-
-@pytest.mark.parametrize(
-    "others", [[], [Fault(6, "kill_metadata", lasts_s=8)]], ids=["controller", "no controller"]
-)
-def test_a_staggered_stop_of_the_cluster_loses_no_record(
-    others: list[Fault], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(Promises, "excuses", lambda *_: False)
-    plan = staggered_stop(*others)
-    report = play(plan)
-    assert report.violations == [], tell(plan, report)
-
-
-def test_a_leader_that_accepts_records_after_its_followers_have_stopped_is_detected(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(Promises, "excuses", lambda *_: False)
-    monkeypatch.setattr(Partition, "is_being_stopped", lambda *_: False)
-    assert "lost-write" in dict(play(staggered_stop()).violations)

@@ -13,7 +13,6 @@ import structlog
 from millstream.record import BatchHeader, parse_header
 from millstream.record.batch import ATTRIBUTE_KAFKA
 from millstream.v1 import broker_service_pb2 as pb
-from millstream.v1.broker_service_pb2 import ACKS_LEADER
 from millstream_metadata.clock.timeline import Timeline
 from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.errors import Reason, ServiceError
@@ -154,27 +153,11 @@ class Replica:
         # change of leader loses no such record.
         if state.handing_over and (not append.acks_all or context.cluster.in_session()):
             raise ServiceError(Reason.NOT_LEADER, "the leadership is moving to another broker")
-        if append.acks == ACKS_LEADER:
-            self._check_not_being_stopped()
         if state.waiting >= context.config.waiters_max:
             raise ServiceError(
                 Reason.THROTTLED,
                 f"the partition already has {state.waiting} pending appends",
                 retry_after_ms=context.config.throttle_retry_ms,
-            )
-
-    def _check_not_being_stopped(self) -> None:
-        nodes = self._context.cluster.image.nodes
-        stopping_ids = [
-            node_id
-            for node_id in self.state.complete
-            if node_id in nodes and nodes[node_id].shutting_down
-        ]
-        if stopping_ids and self.state.is_being_stopped(stopping_ids):
-            raise ServiceError(
-                Reason.NOT_ENOUGH_REPLICAS,
-                "too many replicas were shut down, so a restart could lose records with acks=1: "
-                f"start broker {min(stopping_ids)}, or lower min.insync.replicas",
             )
 
     def append(self, append: Append) -> None:

@@ -92,18 +92,9 @@ def _stays(
     lag_ms = partition.lag_ms(node_id, now_ms)
     if not _has_reported(partition, node_id):
         return lag_ms <= max(lag_ms_max, brokers.session_ms.get(node_id, 0))
-    return lag_ms <= lag_ms_max and not _may_stop(partition, node_id, brokers.draining)
-
-
-def _may_stop(partition: Partition, node_id: int, draining: frozenset[int]) -> bool:
-    """Return True if a follower is draining, and may leave the ISR. If the whole cluster stops, it
-    may be the next leader after the restart, so it must first receive the ``acks=1`` records."""
-    if node_id not in draining or partition.handing_over:
-        return False
-    # A failed append can have lowered the log end offset.
-    needed_end = min(partition.acks_1_end_offset, partition.end_offset)
-    has_records = partition.followers.ends[node_id] >= needed_end
-    return has_records or not partition.is_being_stopped(draining)
+    # If the whole cluster stops, a draining follower may be the next leader after the restart.
+    is_released = node_id in brokers.draining and not partition.handing_over
+    return lag_ms <= lag_ms_max and not is_released
 
 
 def _has_reported(partition: Partition, node_id: int) -> bool:

@@ -13,9 +13,8 @@ delivers the outcomes that the methods return.
 
 import enum
 from collections import deque
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 
-from millstream.v1.broker_service_pb2 import ACKS_LEADER
 from millstream_metadata.image import FLUSH_FSYNC, PartitionState, Trim
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.state.appends import Append, Outcome, WaitingAppends
@@ -88,8 +87,6 @@ class Partition:
         self.written_end_offset = 0
         self.synced_end_offset = 0
         self.high_watermark = 0
-        # The offset after the last ``acks=1`` record that was accepted in this leader epoch.
-        self.acks_1_end_offset = 0
         # On the leader, the offsets of the markers that the high watermark has not passed yet.
         self.markers: deque[int] = deque()
         # The log end offset at the start of this leader epoch (LESO).
@@ -161,7 +158,6 @@ class Partition:
         self.written_end_offset = end_offset
         self.synced_end_offset = synced_end_offset
         self.epoch_start_offset = end_offset
-        self.acks_1_end_offset = 0
 
     def follow(self, state: PartitionState) -> list[Outcome]:
         """Become a follower of the partition's leader."""
@@ -267,18 +263,6 @@ class Partition:
                 f"min.insync.replicas is {self.in_sync.min_size}",
             )
 
-    def is_being_stopped(self, stopping_ids: Collection[int]) -> bool:
-        """Return True if planned stops of these brokers leave the ISR below its minimum size.
-
-        The stopped replicas stay in the ELR. If the leader stops too, one of them may start first
-        and be elected, so they must not miss any ``acks=1`` record. A partition whose minimum is
-        all its replicas is exempt, because every rolling restart would block its writes.
-        """
-        if self.complete.isdisjoint(stopping_ids):
-            return False
-        remaining = self.in_sync.committed.difference(stopping_ids)
-        return len(remaining) < self.in_sync.min_size < len(self.target)
-
     def appended(self, end_offset: int) -> None:
         """Record that offsets up to ``end_offset`` are assigned. They count only once written."""
         if end_offset < self.end_offset:
@@ -316,8 +300,6 @@ class Partition:
 
     def await_ack(self, append: Append) -> bool:
         """Return True if the append is already acknowledged. Otherwise queue it for an outcome."""
-        if append.acks == ACKS_LEADER:
-            self.acks_1_end_offset = append.last_offset + 1
         if append.acks_all:
             if append.last_offset < self.high_watermark and self.in_sync.enough:
                 return True

@@ -297,18 +297,3 @@ def test_the_mark_goes_on_without_a_follower_whose_proposal_was_withdrawn() -> N
     partition.in_sync.withdraw(partition.in_sync.partition_epoch)
     look(partition, 2)
     assert partition.high_watermark == 12
-
-
-@pytest.mark.parametrize(
-    ("changes", "is_kept"),
-    [({"isr": (1, 2)}, True), ({}, False), ({"isr": (1, 2), "replicas": (1, 2)}, False)],
-    ids=["second stop", "rolling restart", "rolling restart below the minimum"],
-)
-def test_a_draining_follower_stays_for_acks_1_records_if_the_cluster_stops(changes, is_kept):
-    partition = leading(**changes)
-    partition.acks_1_end_offset = 8
-    brokers = Brokers({1: 10, 3: 30}, draining=frozenset({2}))
-    report(partition, 2, 7)
-    assert (wanted_in_sync(partition, brokers, 0, LAG_MS) is None) == is_kept
-    report(partition, 2, 8)
-    assert 2 not in wanted_in_sync(partition, brokers, 0, LAG_MS)
