@@ -61,6 +61,6 @@ def test_a_trim_survives_a_failover_to_a_replica_that_missed_it() -> None:
 
 
 def test_a_leader_that_does_not_repeat_a_trim_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(reconciler, "reapply_trim", lambda *_: None)
+    monkeypatch.setattr(reconciler, "reapply_trims", lambda *_: None)
     report = play(draw_scene("trim-missed", SEED))
     assert [name for name, _ in report.violations] == ["trim-undone"]

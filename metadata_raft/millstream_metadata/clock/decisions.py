@@ -56,6 +56,9 @@ class ClockEvidence(Struct, frozen=True, kw_only=True):
     #: True if no node is known to have been running before.
     is_restart: bool = False
     is_single_node: bool = False
+    #: The latest time that any broker can verify, if all of them distrust their own clocks. It
+    #: limits the first stored time.
+    verified_wall_ms: int | None = None
 
 
 def steady_now_ms(state: ClockState, boot_id: str, elapsed_ms: int) -> int | None:
@@ -76,6 +79,9 @@ def observe(stored: ClockState, evidence: ClockEvidence) -> ClockState | None:
         return None
     else:
         steady_ms = median_low(evidence.walls_ms.values())  # An early clock deletes nothing.
+        if evidence.verified_wall_ms is not None:
+            steady_ms = min(steady_ms, evidence.verified_wall_ms)
+            evidence = replace(evidence, is_restart=True)  # The gap may be the upgrade's downtime.
     verified_ms = steady_ms - stored.steady_ms
     checkpoint = replace(
         stored,
@@ -93,13 +99,35 @@ def observe(stored: ClockState, evidence: ClockEvidence) -> ClockState | None:
     return state if is_due or state != checkpoint else None
 
 
+def next_to_accept(state: ClockState) -> tuple[ClockJump, ...]:
+    """Return the jumps up to the end of the oldest unexplained event. A correction and a downtime
+    need different decisions, so the operator accepts one event at a time. An event includes the
+    small steps of the same kind that follow it, and the jumps that undo most of it."""
+    jumps = state.jumps
+    unexplained = [(index, jump) for index, jump in enumerate(jumps) if jump.is_unexplained]
+    event_ms = 0
+    total_ms = unexplained_ms(jumps)
+    for (_, previous), (index, jump) in pairwise(unexplained):
+        event_ms += previous.skipped_ms
+        is_undone = not event_ms or total_ms / event_ms <= 0.5
+        is_alike = jump.is_downtime == previous.is_downtime and abs(jump.skipped_ms) <= ALLOWANCE_MS
+        if not (is_undone or is_alike):
+            return jumps[:index]
+    return jumps
+
+
 def accept(stored: ClockState, *, keep_ages: bool) -> ClockState:
-    """Return the state after an operator has confirmed that the clock is right. With ``keep_ages``,
-    the jumps have corrected the clock, and no time has passed during them."""
-    real_ms = 0 if keep_ages else max(0, unexplained_ms(stored.jumps))
-    jumps = tuple(_explained(stored.jumps, real_ms))
+    """Return the state after an operator has accepted the jumps of ``next_to_accept``. With
+    ``keep_ages``, they have corrected the clock, and no time has passed during them."""
+    accepted = next_to_accept(stored)
+    later = stored.jumps[len(accepted) :]
+    real_ms = 0 if keep_ages else max(0, unexplained_ms(accepted))
     return replace(
-        stored, revision=stored.revision + 1, jumps=jumps, unverified_ms=0, probation_end_ms=0
+        stored,
+        revision=stored.revision + 1,
+        jumps=(*_explained(accepted, real_ms), *later),
+        unverified_ms=0,
+        probation_end_ms=stored.probation_end_ms if later else 0,
     )
 
 

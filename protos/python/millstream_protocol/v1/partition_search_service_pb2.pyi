@@ -465,8 +465,8 @@ class SearchSpanResponse(_message.Message):
     worker_us: _builtins.int
     """The CPU time that the worker used, for the quota of the client."""
     scan_version: _builtins.int
-    """How the leader has read the request: 0 in version 0.3.0, which ignores `sort_by_nanos` and probes, 1 in version 0.4.0, and 2 if
-    it knows `SearchSpanRequest.kind`. Set only if records were scanned.
+    """How the leader has read the request: 0 in version 0.3.0, which ignores `sort_by_nanos` and probes, 1 in version 0.4.0, and at least 2 if
+    it knows `SearchSpanRequest.kind`. Each later version of the parser adds 1. Set only if records were scanned.
     """
     has_matches: _builtins.bool
     """The scan passed a record to its collector."""

@@ -18,6 +18,7 @@ from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.completion import complete
 from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.replicas.trims import trimmed_start
 from millstream_server.broker.resources.counters import TopicCounters
 from millstream_server.broker.state.appends import Append, Outcome
 from millstream_server.broker.state.partition import Partition, Role
@@ -448,12 +449,14 @@ class Replica:
 
     def check_fetchable(self, leader_epoch: int | None) -> None:
         """Raise ServiceError unless this replica is the leader or a follower in the ISR. Such a
-        follower serves the records that it knows to be committed (KIP-392)."""
+        follower serves the records that it knows to be committed (KIP-392), once it has applied
+        the stored trims."""
         if self.log.failure is not None:
             raise self._offline_error(self.log.failure, leader_epoch)
         state = self.state
         in_sync = state.role is Role.FOLLOWING and state.node_id in state.in_sync.committed
-        if not in_sync or leader_epoch not in (None, state.leader_epoch):
+        may_serve = in_sync and trimmed_start(self.log, state.trims) <= self.log.start_offset
+        if not may_serve or leader_epoch not in (None, state.leader_epoch):
             state.check_epoch(leader_epoch)
         else:
             self.on_follower_read()

@@ -15,7 +15,7 @@ import enum
 from collections import deque
 from collections.abc import Iterable, Mapping
 
-from millstream_metadata.image import FLUSH_FSYNC, PartitionState
+from millstream_metadata.image import FLUSH_FSYNC, PartitionState, Trim
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.state.appends import Append, Outcome, WaitingAppends
 from millstream_server.broker.state.followers import NO_END, Followers
@@ -81,6 +81,8 @@ class Partition:
         self.recovering = False
         # True while the leader waits for its followers before a planned move.
         self.handing_over = False
+        # The stored trims, which this replica may have missed.
+        self.trims: tuple[Trim, ...] = ()
         self.end_offset = 0
         self.written_end_offset = 0
         self.synced_end_offset = 0
@@ -201,6 +203,7 @@ class Partition:
         self.target_in_sync_min = state.target_in_sync_min
         self.recovering = state.recovering
         self.handing_over = state.handover is not None
+        self.trims = state.trims
         self.fsync = state.flush_mode == FLUSH_FSYNC
         self.followers.count_synced(self.fsync)
 
