@@ -41,13 +41,15 @@ def store_policies(address):
         return admin.hash_value("users", _SECRET)
 
 
-def check_policies(address, replacement):
+def check_policies(address, replacement, *, are_confirmed):
     """Check the definitions, the key and the records, and that the policies still apply."""
     stored = {"kept": b"kept", _SECRET: replacement.encode()}
     sent = [line for lines in _BATCHES for line in lines]
     kept = {(0, offset): stored[line] for offset, line in enumerate(sent) if line in stored}
     with Admin(bootstrap_servers=address) as admin:
         assert [info.policy for info in admin.list_policies()] == _POLICIES
+        unconfirmed = [info.name for info in admin.list_policies() if info.unconfirmed]
+        assert unconfirmed == ([] if are_confirmed else ["chatty", "noise"])
         assert admin.hash_value("users", _SECRET) == replacement
     with Producer(bootstrap_servers=address) as producer:
         for topic in _TOPICS:

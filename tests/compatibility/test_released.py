@@ -164,7 +164,7 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
         if stored.get("has_parsers"):
             check_parsers(node.address)
         if replacement := stored.get("policy_replacement"):
-            check_policies(node.address, replacement)
+            check_policies(node.address, replacement, are_confirmed="has_own_values" in stored)
         if transactions := stored.get("transactions"):
             check_transactions(node.address, node.kafka_bootstrap, transactions)
         if sealed := stored.get("sealed"):
@@ -205,7 +205,7 @@ def test_a_stored_backup_is_restored_whole(name: str, tmp_path: Path) -> None:
         if stored.get("has_parsers"):
             check_parsers(node.address)
         if replacement := stored.get("policy_replacement"):
-            check_policies(node.address, replacement)
+            check_policies(node.address, replacement, are_confirmed="has_own_values" in stored)
         if stored.get("has_queue"):
             check_queue(node.address, is_restored=True)
         check_erased(node.address)

@@ -123,6 +123,7 @@ COMMANDS: Sequence[Command | CommandGroup] = (
             Command("describe", "policies.listing:describe", Access.READ, ("show",)),
             Command("test", "policies.trial:try_policy", Access.READ),
             Command("alter", "policies.change:alter", Access.CONFIRM),
+            Command("confirm", "policies.confirmation:confirm", Access.CONFIRM),
             Command("delete", "policies.change:delete", Access.CONFIRM, ("rm",)),
             Command("hash", "policies.hashing:hash_value", Access.READ),
             Command("detectors", "policies.listing:list_detectors", Access.READ),

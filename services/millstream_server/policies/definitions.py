@@ -16,6 +16,9 @@ from millstream_server.logs.masking.rule import MaskRule, check_rule
 from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.gather.request import check_query
+from millstream_server.search.language.parser import QueryError, parse_query
+from millstream_server.search.older_versions.derived_fields import check_derived_fields
+from millstream_server.search.terms.mentions import Mentions
 from millstream_server.search.terms.secrets import query_of_mask
 
 
@@ -27,7 +30,7 @@ def checked_policy(requested: pb.Policy, image: Image) -> pb.Policy:
     policy = deepcopy(requested)
     policy.topics[:] = list(dict.fromkeys(policy.topics))
     _check_topics(policy, image)
-    check_query(policy.where)
+    _check_condition(policy, image)
     action = policy.WhichOneof("action")
     if action is None:
         raise invalid("a policy needs an action: mask, drop or sample")
@@ -39,6 +42,15 @@ def checked_policy(requested: pb.Policy, image: Image) -> pb.Policy:
         except ValueError as error:
             raise invalid(str(error)) from None
     return policy
+
+
+def _check_condition(policy: pb.Policy, image: Image) -> None:
+    check_query(policy.where)
+    try:
+        parse_query(policy.where, mentions_for(policy))
+    except QueryError as error:
+        raise invalid(f"where: {error}") from None
+    check_derived_fields(image.metadata_version, policy.where, ())
 
 
 def _check_topics(policy: pb.Policy, image: Image) -> None:
@@ -69,8 +81,16 @@ def rule_of(record: PolicyRecord) -> PolicyRule:
     """Return a policy in the form that workers apply."""
     policy = record.policy
     if removes_lines(policy):
-        return PolicyRule(policy.name, policy.where, policy.sample.kept_share)
-    return PolicyRule(policy.name, policy.where, 1.0, mask_rule(policy, record.hash_key))
+        return PolicyRule(
+            policy.name, policy.where, policy.sample.kept_share, None, record.uses_own_values
+        )
+    mask = mask_rule(policy, record.hash_key)
+    return PolicyRule(policy.name, policy.where, 1.0, mask, record.uses_own_values)
+
+
+def mentions_for(policy: pb.Policy) -> Mentions:
+    """Return the way in which a policy reads its condition."""
+    return rule_of(PolicyRecord(policy=policy)).mentions
 
 
 def query_of(policy: pb.Policy) -> str:

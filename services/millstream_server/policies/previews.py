@@ -13,12 +13,14 @@ from operator import attrgetter
 
 from millstream.v1 import policy_service_pb2 as pb
 from millstream.v1 import search_service_pb2 as search_pb
+from millstream_metadata.metadata_version import FIELDS_VERSION
 from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
 from millstream_server.catalog.names import invalid
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.cluster.topic_parsers import rules_for
 from millstream_server.cluster.topic_policies import is_compacted, removes_lines
-from millstream_server.policies.definitions import query_of, topic_rules
+from millstream_server.cluster.unconfirmed_policies import is_unconfirmed
+from millstream_server.policies.definitions import mentions_for, query_of, topic_rules
 from millstream_server.policies.records import PlainRecord, rewritten_records
 from millstream_server.policies.rewriting.messages import RewriteWorkers, TopicRules
 from millstream_server.policies.risks import ERRORS_QUERY, risks_of
@@ -54,12 +56,16 @@ class PolicyPreviews:
     async def on_stored_lines(
         self, record: PolicyRecord, since: str, until: str, caller: Caller
     ) -> pb.TestPolicyResponse:
-        """Count the lines that a policy would have affected, and show the newest."""
+        """Count the lines that a policy would have affected, and show the newest. An unconfirmed
+        policy is previewed as if it were confirmed."""
         policy = record.policy
         response = pb.TestPolicyResponse(query=query_of(policy))
+        if is_unconfirmed(record):
+            response.warnings.append(self._unconfirmed_warning(policy))
+            record = PolicyRecord(policy=policy, uses_own_values=True)
         request = search_pb.SearchRequest(
             topics=self._searched_entries(policy, caller),
-            query=response.query,
+            query=self._as_policy_reads(response.query, policy),
             since=since,
             until=until,
         )
@@ -106,6 +112,20 @@ class PolicyPreviews:
         finally:
             caller.account.charge(SEARCH_TIME, (self._clock.monotonic_ms() - started_ms) / 1000)
 
+    def _as_policy_reads(self, query: str, policy: pb.Policy) -> str:
+        """Older leaders know only the reading of a search, which may find further lines."""
+        if not policy.where.strip() or self._plane.image.metadata_version < FIELDS_VERSION:
+            return query
+        return f"mentions=<{mentions_for(policy).name.lower()}> {query}"
+
+    def _unconfirmed_warning(self, policy: pb.Policy) -> str:
+        if self._plane.image.metadata_version < FIELDS_VERSION:
+            return "Until the cluster's upgrade is complete, the policy may remove fewer lines."
+        overlap = " The count includes lines that the sample has already chosen to keep."
+        return "This is the effect once the policy is confirmed." + (
+            overlap if policy.HasField("sample") else ""
+        )
+
     def _rules(self, record: PolicyRecord, topic_name: str) -> TopicRules:
         parsers = rules_for(self._plane.image, topic_name, self._log_topics) if topic_name else ()
         return topic_rules(topic_name, [record], parsers)
@@ -134,7 +154,8 @@ class PolicyPreviews:
         failures = tested_progress.failures or progress.failures
         errors: Counter[str] = Counter()
         if selected and removes_lines(policy):
-            query = f"({request.query}) {ERRORS_QUERY}" if request.query.strip() else ERRORS_QUERY
+            query = f"({policy.where}) {ERRORS_QUERY}" if policy.where.strip() else ERRORS_QUERY
+            query = self._as_policy_reads(query, policy)
             errors, errors_progress = await self._lines_by_topic(request, query, caller)
             failures = failures or errors_progress.failures
         # Lines may have arrived between the searches.

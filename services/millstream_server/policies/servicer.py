@@ -7,7 +7,10 @@ from typing import Any, Protocol
 
 from millstream.v1 import policy_service_pb2 as pb
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import check_policies_allowed
+from millstream_metadata.metadata_version import (
+    check_policies_allowed,
+    check_policy_confirmations_allowed,
+)
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.broker_policy_service_pb2 import TopicPolicyCounts
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog, PolicyRecord
@@ -16,6 +19,7 @@ from millstream_server.catalog.names import check_name, invalid, printable_name
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.catalog.topic_permissions import TopicItemPermissions
 from millstream_server.cluster.topic_policies import is_compacted, names_topic_of, removes_lines
+from millstream_server.cluster.unconfirmed_policies import is_unconfirmed, would_use_own_values
 from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.replacements import replacement_of
 from millstream_server.policies.definitions import checked_policy, mask_rule
@@ -71,16 +75,19 @@ class PolicyServicer:
         async def plan(image: Image, change: ChangeCatalog) -> pb.ApplyPoliciesResponse:
             check_policies_allowed(image.metadata_version)
             permissions = TopicItemPermissions(self._store, caller)
+            if request.confirm:
+                check_policy_confirmations_allowed(image.metadata_version)
             response = pb.ApplyPoliciesResponse()
             for policy in policies:
                 old = image.catalog.policies.get(policy.name)
+                confirms = request.confirm and old is not None and is_unconfirmed(old)
                 if old is None:
                     response.created.append(policy.name)
                 elif request.create_only:
                     raise ServiceError(
                         Reason.RESOURCE_ALREADY_EXISTS, f"the policy {policy.name} already exists"
                     )
-                elif old.policy == policy:
+                elif old.policy == policy and not confirms:
                     continue
                 else:
                     permissions.check_change(old.policy, "ApplyPolicies", is_stored=True)
@@ -91,6 +98,7 @@ class PolicyServicer:
                     hash_key=old.hash_key if old else secrets.token_bytes(_HASH_KEY_BYTES),
                     updated_by=permissions.principal,
                     updated_ms=self._clock.wall_ms(),
+                    uses_own_values=confirms or would_use_own_values(policy, image),
                 )
             return response
 
@@ -134,6 +142,7 @@ class PolicyServicer:
                     updated_ms=record.updated_ms,
                     editable=permissions.may_change(record.policy),
                     counts=pb.PolicyCounts(),
+                    unconfirmed=is_unconfirmed(record),
                     skipped_topics=self._skipped_topics(image, record.policy, caller),
                 )
                 stored.policy.topics[:] = entries
@@ -151,6 +160,7 @@ class PolicyServicer:
         check_name("policy", policy.name)
         # With the stored key, a preview would compute hashes without the permission for that.
         record = PolicyRecord(policy=policy, hash_key=secrets.token_bytes(_HASH_KEY_BYTES))
+        record.uses_own_values = would_use_own_values(policy, image)
         if request.lines:
             return await self._previews.on_given_lines(record, request.lines, caller)
         return await self._previews.on_stored_lines(record, request.since, request.until, caller)
@@ -187,7 +197,7 @@ class PolicyServicer:
             try:
                 policies[policy.name] = checked_policy(policy, image)
             except ServiceError as error:
-                raise invalid(f"policy {policy.name}: {error.message}") from None
+                raise ServiceError(error.reason, f"policy {policy.name}: {error.message}") from None
             permissions.check_change(policies[policy.name], "ApplyPolicies", is_stored=False)
             await asyncio.sleep(0)
         entries = sorted({entry for policy in policies.values() for entry in policy.topics})

@@ -1,7 +1,7 @@
 """Applies the policies of a topic to columns of records. No I/O.
 
-Conditions use the filter of searches, so a policy selects exactly the lines that a search for its
-condition finds. All conditions test the records as they were sent.
+Conditions use the filter of searches, with ``PolicyRule.mentions``. All conditions test the records
+as they were sent.
 """
 
 from typing import NamedTuple
@@ -14,6 +14,10 @@ from millstream_server.logs.fields.split_lines import KEPT_ID_PREFIX, SPLIT_HEAD
 from millstream_server.logs.masking.columns import RecordColumns, mask_columns
 from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
 from millstream_server.policies.rewriting.sampling import sample_positions
+from millstream_server.policies.rewriting.version_0_5.rows import (
+    former_positions,
+    may_have_differed,
+)
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.search.scan.batches.block import BatchBlock, BatchColumns
@@ -22,6 +26,7 @@ from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.row_filter import RowFilter
 from millstream_server.search.scan.selected_rows import ScanContext, SelectedRows
+from millstream_server.search.terms.mentions import Mentions
 
 # The broker that split these lines has decided about each as a whole. A piece lacks the fields of
 # its line, so it could meet a negated condition, or be sampled without its trace ID.
@@ -74,24 +79,36 @@ class _Selector:
 
     def masked_by(self, rule: PolicyRule, among: Mask) -> Mask:
         """Return the rows that meet a mask's condition, or whose line may meet it."""
-        is_selected = self._matching(rule.where, among)
+        is_selected = self._matching(rule.where, among, rule.mentions)
+        is_selected = is_selected | self._changed(rule, among & ~is_selected, matches=False)
         return is_selected | self._matching(_SENDERS_PIECES, among & ~is_selected)
 
     def removed_by(self, rule: PolicyRule, among: Mask) -> Mask:
         """Return the rows that a drop or a sample removes."""
-        is_removed = self._matching(rule.where, among).copy()
+        is_removed = self._matching(rule.where, among, rule.mentions).copy()
         if rule.kept_share and is_removed.any():
             selected = self._selection(is_removed)
-            is_removed[selected.rows] = sample_positions(selected) >= rule.kept_share
+            positions = sample_positions if rule.uses_own_values else former_positions
+            is_removed[selected.rows] = positions(selected) >= rule.kept_share
+        is_removed &= ~self._changed(rule, is_removed, matches=True)
         return is_removed & ~self._matching(_KEPT_PIECES, is_removed)
 
-    def _matching(self, query: str, among: Mask) -> Mask:
-        term, prefilter = compiled(ScanFilter(query, parsers=self.parsers))
+    def _matching(self, query: str, among: Mask, mentions: Mentions = Mentions.EVERYWHERE) -> Mask:
+        term, prefilter = compiled(ScanFilter(query, parsers=self.parsers, mentions=mentions))
         if term is None or not among.any():
             return among
         is_selected = np.zeros(len(among), bool)
         is_selected[RowFilter(term, prefilter).matches(self._selection(among)).rows.rows] = True
         return is_selected
+
+    def _changed(self, rule: PolicyRule, among: Mask, *, matches: bool) -> Mask:
+        """Return the rows for which a policy of version 0.5.0 may have had another result."""
+        is_changed = np.zeros(len(among), bool)
+        if not rule.uses_own_values and among.any():
+            term, _ = compiled(ScanFilter(rule.where, mentions=Mentions.EVERYWHERE))
+            if term is not None:
+                is_changed[among] = may_have_differed(term, self._selection(among), matches=matches)
+        return is_changed
 
     def _selection(self, among: Mask) -> SelectedRows:
         if self._block is None:

@@ -6,6 +6,7 @@ from typing import Protocol
 from msgspec import Struct, msgpack
 
 from millstream_server.logs.masking.rule import MaskRule
+from millstream_server.search.terms.mentions import Mentions
 
 WORKER_MODULE = "millstream_server.policies.rewriting.worker"
 
@@ -18,6 +19,13 @@ class PolicyRule(Struct, frozen=True):
     #: The share of the selected lines that is stored. It is 0 for a drop, and 1 for a mask.
     kept_share: float
     mask: MaskRule | None = None
+    #: As in ``PolicyRecord``.
+    uses_own_values: bool = True
+
+    @property
+    def mentions(self) -> Mentions:
+        """A mention can have a line masked, but never removed."""
+        return Mentions.EITHER if self.mask else Mentions.BOTH
 
 
 class TopicRules(Struct, frozen=True):

@@ -5,6 +5,7 @@ position depends only on the line's trace ID or request ID. All brokers and poli
 about a trace, and a sample of 10 % is a part of a sample of 50 %.
 """
 
+from collections.abc import Sequence
 from zlib import crc32
 
 import numpy as np
@@ -14,34 +15,23 @@ from millstream_server.logs.columns.buffers import listed, taken
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
 from millstream_server.logs.columns.lists import integers_of
 from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.fields.ids import ID_NAMES, normalized_id
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.split_lines import SPLIT_HEADER
 from millstream_server.search.scan.selected_rows import SelectedRows
 
 #: The first of these fields that a line has identifies its group. The last one keeps the pieces of
 #: a long line together.
-GROUPING_FIELDS = (
-    "trace_id",
-    "request_id",
-    "requestId",
-    "req_id",
-    "x_request_id",
-    "http_x_request_id",
-    "correlation_id",
-    SPLIT_HEADER,
-)
-_FIELDS = tuple(map(LineField, GROUPING_FIELDS))
-# Programs write these outside of requests, and also zeros or hyphens.
-_PLACEHOLDERS = frozenset(
-    ("none", "null", "nil", "n/a", "na", "undefined", "unknown", "unset", "norequestid", "?")
-)
+GROUPING_FIELDS = tuple(map(LineField, (*ID_NAMES, SPLIT_HEADER)))
 _NO_GROUP = -1
 
 
-def sample_positions(rows: SelectedRows) -> NDArray[np.float64]:
+def sample_positions(
+    rows: SelectedRows, fields: Sequence[LineField] = GROUPING_FIELDS
+) -> NDArray[np.float64]:
     """Return the position of each row. Lines without an ID are independent of each other."""
     groups = np.full(len(rows), _NO_GROUP, np.int64)
-    for field in _FIELDS:
+    for field in fields:
         is_open = groups == _NO_GROUP
         if not is_open.any():
             break
@@ -69,11 +59,8 @@ def _group_of_cell(cell: Cell) -> int:
 
 
 def _group_of(text: str | None) -> int:
-    """Programs write the same ID with and without hyphens, and in either letter case."""
-    plain = (text or "").lower().replace("-", "")
-    if not plain.strip("0") or plain.strip("<>()[]") in _PLACEHOLDERS:
-        return _NO_GROUP
-    return crc32(plain.encode("utf-8", "replace"))
+    plain = normalized_id(text)
+    return _NO_GROUP if plain is None else crc32(plain.encode("utf-8", "replace"))
 
 
 def _spread(numbers: Integers) -> NDArray[np.float64]:

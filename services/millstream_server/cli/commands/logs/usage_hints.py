@@ -61,7 +61,7 @@ def policy_hint(session: SearchSession, patterns: Sequence[GroupUsage], times_ms
     )
     for pattern in islice(candidates, _CANDIDATES_MAX):
         where = _narrowed(session.query, f"{pattern.condition} {_SPARING_WARNINGS}")
-        if session.first_time_ms(where, since=times_ms.start, until=times_ms.stop) is None:
+        if not _would_drop_lines(session, where, times_ms):
             continue
         taken = {policy.name for policy in policies}
         name = next(name for name in _names_for(pattern.value) if name not in taken)
@@ -69,6 +69,14 @@ def policy_hint(session: SearchSession, patterns: Sequence[GroupUsage], times_ms
         command = shlex.join([*words, "--where", where, "--drop"])
         return f"To stop storing a large pattern, except for warnings and errors: {command}"
     return ""
+
+
+def _would_drop_lines(session: SearchSession, where: str, times_ms: range) -> bool:
+    try:
+        query = f"mentions=<both> {where}"
+        return session.first_time_ms(query, since=times_ms.start, until=times_ms.stop) is not None
+    except MillstreamError:
+        return False  # Version 0.5.0 rejects the query, and its drop would not spare all errors.
 
 
 def _narrowed(query: str, condition: str) -> str:

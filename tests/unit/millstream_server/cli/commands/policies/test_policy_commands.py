@@ -422,3 +422,13 @@ def test_cluster_apply_shows_how_a_parser_affects_a_policy(run, admin, address, 
     file.write_text(f"parsers: [{{name: p, topics: {topic}, pattern: '<order>|<message>'}}]")
     printed = run(f"apply {file} --dry-run", group="cluster")
     assert "the policy orders would newly act on 1 of the newest 2 lines" in printed
+
+
+def test_a_preview_does_not_count_the_lines_that_a_mention_spares(address, admin, topic):
+    failure = '{"level": "error", "status": 503, "msg": "expected status=200"}'
+    send(address, topic, [failure, "status=200", "status=404"])
+    for where in ("status=200", "status!=200"):
+        trial = admin.test_policy(Policy("p", topic, where=where, drop=True))
+        assert (trial.affected_lines, len(trial.examples), trial.risks) == (1, 1, ())
+    with pytest.raises(InvalidRequestError, match="mentions"):
+        admin.create_policy(Policy("p", topic, where="mentions=<either> status=200", drop=True))

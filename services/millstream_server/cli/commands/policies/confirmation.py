@@ -1,0 +1,52 @@
+"""``millstream policy confirm``."""
+
+import time
+from typing import Annotated
+
+import typer
+
+from millstream_server.cli.commands.policies import approval, reports
+from millstream_server.cli.commands.policies.time_limits import CHANGE_S, TEST_S, limit_s
+from millstream_server.cli.invocation.failures import CommandError
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.names import complete_policy
+
+
+def confirm(
+    invocation: Invocation,
+    name: Annotated[
+        str | None,
+        typer.Argument(
+            metavar="NAME",
+            help="The name of a policy. By default, all unconfirmed policies that you may change.",
+            autocompletion=complete_policy,
+        ),
+    ] = None,
+) -> None:
+    """Let a drop or a sample from version 0.5.0 use the corrected fields.
+
+    Until then, the policy keeps every line that version 0.5.0 would have kept, such as a JSON
+    access line that now has a level. The command shows the stored lines that the policy would
+    remove, and then asks. `--dry-run` only shows them.
+    """
+    output = invocation.output
+    with invocation.admin() as admin:
+        infos = [admin.describe_policy(name)] if name else admin.list_policies()
+        policies = [info.policy for info in infos if info.unconfirmed and (name or info.editable)]
+        names = [policy.name for policy in policies]
+        if policies:
+            changes = admin.apply_policies(policies, confirm=True, validate_only=True)
+            for policy in policies:
+                output.note(f"previewing policy {policy.name}")
+                deadline_s = time.monotonic() + limit_s(invocation, TEST_S)
+                trial = approval.preview(invocation, admin, policy, "confirmed", deadline_s).trial
+                if trial is None or not trial.is_complete:
+                    raise CommandError("nothing was confirmed, because the effect is not known")
+            approval.confirm(invocation, names)
+            if not invocation.dry_run:
+                timeout_s = limit_s(invocation, CHANGE_S)
+                changes = admin.apply_policies(policies, confirm=True, timeout=timeout_s)
+            reports.note_changes(invocation, changes)
+        else:
+            output.note("There is nothing to confirm.")
+    output.show({"confirmed": names})

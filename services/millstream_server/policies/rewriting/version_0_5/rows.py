@@ -1,0 +1,54 @@
+"""Compares the decisions about some rows with those of version 0.5.0."""
+
+import numpy as np
+from numpy.typing import NDArray
+
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.fields.former_line import FormerLine
+from millstream_server.logs.fields.ids import normalized_id
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.split_lines import SPLIT_HEADER
+from millstream_server.policies.rewriting.sampling import sample_positions
+from millstream_server.policies.rewriting.version_0_5.conditions import may_have_been
+from millstream_server.policies.rewriting.version_0_5.suspects import (
+    suspects_for_fields,
+    suspects_for_term,
+)
+from millstream_server.policies.rewriting.version_0_5.values import possible_first_texts
+from millstream_server.search.scan.selected_rows import SelectedRows
+from millstream_server.search.terms.term import Term
+
+_GROUPING_NAMES = (
+    *("trace_id", "request_id", "requestId", "req_id", "x_request_id", "http_x_request_id"),
+    *("correlation_id", SPLIT_HEADER),
+)
+_GROUPING_FIELDS = tuple(map(LineField, _GROUPING_NAMES))
+
+
+def may_have_differed(term: Term, rows: SelectedRows, *, matches: bool) -> Mask:
+    """Return the rows for which a condition may have had another result than it has now."""
+    differs = suspects_for_term(term, rows)
+    for index in rows.one_by_one(differs):
+        differs[index] = may_have_been(not matches, term, FormerLine(rows.line(index)))
+    return differs
+
+
+def former_positions(rows: SelectedRows) -> NDArray[np.float64]:
+    """Return ``sample_positions`` by the former IDs, or 0 for a line whose ID is in doubt."""
+    positions = sample_positions(rows, _GROUPING_FIELDS)
+    for index in rows.one_by_one(suspects_for_fields(_GROUPING_FIELDS, rows)):
+        if not _has_same_id(rows.line(index)):
+            positions[index] = 0
+    return positions
+
+
+def _has_same_id(line: ParsedLine) -> bool:
+    former = FormerLine(line)
+    for field in _GROUPING_FIELDS:
+        current = normalized_id(field.read(line).main_text)
+        if set(map(normalized_id, possible_first_texts(field, former))) != {current}:
+            return False
+        if current:
+            break
+    return True

@@ -1,0 +1,115 @@
+"""Finds in bulk the rows that version 0.5.0 may have read differently, so that the usual lines of a
+policy need not be examined one by one."""
+
+from collections.abc import Callable, Iterable, Iterator
+from functools import reduce
+from itertools import chain
+
+import numpy as np
+
+from millstream_server.logs.columns.cells import CellReadings, Mask, as_cell
+from millstream_server.logs.columns.table import Cells, FieldTable
+from millstream_server.logs.columns.texts import matching
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines, has_cells
+from millstream_server.logs.fields.corrections import corrected_spelling
+from millstream_server.logs.fields.keys import MESSAGE
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.names import TOPIC
+from millstream_server.logs.fields.numbers import number_in
+from millstream_server.logs.fields.places import Source
+from millstream_server.logs.formats.level_names import LEVELS
+from millstream_server.search.derived_fields.fields import DerivedField, DurationField, RouteField
+from millstream_server.search.derived_fields.routes import PATH, ROUTE_SOURCES
+from millstream_server.search.scan.selected_rows import HANDFUL, SelectedRows
+from millstream_server.search.terms.field_term import FieldTerm
+from millstream_server.search.terms.in_group import InGroup
+from millstream_server.search.terms.levels import ComparesLevel
+from millstream_server.search.terms.operators import AllOf, AnyOf, Not
+from millstream_server.search.terms.term import Term
+
+# Parsers now know these levels, and a known level can change which text is the message.
+_TRUNCATED_LEVEL = r"(?i:warnin?|criti(?:ca?)?)\b"
+_ROUTE_KEYS = "|".join(name.rpartition(".")[2] for name in ROUTE_SOURCES)
+# A pair, or a member of quoted JSON, could give a route even if it was only a mention.
+_ROUTE_IN_TEXT = rf"(?:{_ROUTE_KEYS})[=\\]"
+
+
+def suspects_for_term(term: Term, rows: SelectedRows) -> Mask:
+    """Return the rows for which any part of a condition may have had another result."""
+    return _with_other_layers(rows, (_for_part(part, rows) for part in _parts_of(term)))
+
+
+def suspects_for_fields(fields: Iterable[LineField], rows: SelectedRows) -> Mask:
+    """Return the rows in which any of some fields may have had another value."""
+    return _with_other_layers(rows, (_for_field(field.name, rows.lines) for field in fields))
+
+
+def _with_other_layers(rows: SelectedRows, suspects: Iterable[Mask]) -> Mask:
+    """Add the lines whose layers or texts may have been different."""
+    parsers = rows.context.parsers
+    if len(rows) <= HANDFUL or any(rule.writes_json for rule in parsers.compiled):
+        return np.ones(len(rows), bool)
+    spelling = f"{corrected_spelling(MESSAGE, parsers)}|{_TRUNCATED_LEVEL}"
+    return reduce(np.logical_or, suspects, matching(rows.values, spelling))
+
+
+def _parts_of(term: Term) -> Iterator[Term]:
+    if isinstance(term, Not):
+        yield from _parts_of(term.term)
+    elif isinstance(term, AllOf | AnyOf):
+        for part in term.terms:
+            yield from _parts_of(part)
+    else:
+        yield term
+
+
+def _for_part(term: Term, rows: SelectedRows) -> Mask:
+    if not isinstance(term, FieldTerm):
+        return np.zeros(len(rows), bool)
+    field = term.field
+    if isinstance(field, RouteField):
+        return _for_field(PATH, rows.lines) | matching(rows.values, _ROUTE_IN_TEXT)
+    if isinstance(field, DerivedField) or field.name in (MESSAGE, TOPIC):
+        return np.full(len(rows), isinstance(term, InGroup) or isinstance(field, DurationField))
+    if not has_cells(field.name):
+        return np.ones(len(rows), bool)
+    if isinstance(term, ComparesLevel):
+        return _for_level(term, rows.lines)
+    is_suspect = _for_field(field.name, rows.lines)
+    if isinstance(term, InGroup):  # The text "2.10" was counted under 2.1.
+        cells = rows.lines.column(field.name).cells
+        is_suspect |= cells.test(lambda cell: number_in(cell.value or "") is not None).possible
+    return is_suspect
+
+
+def _for_field(name: str, lines: ParsedLines) -> Mask:
+    """Precedence does not matter in a line with only one text, unless a new format implies it."""
+    column = lines.column(name)
+    is_suspect = column.cells.test(lambda cell: isinstance(as_cell(cell), CellReadings)).possible
+    is_suspect |= column.rows_with(
+        column.where(lambda place, role: role is None or place.source is Source.PARAMETER)
+    )
+    for group in chain.from_iterable(lines.layers.depths):
+        implied = getattr(group.members, "implied", None)
+        if implied is not None and name in implied.keys:
+            is_suspect[group.rows] = True
+    return is_suspect | lines.layers.is_unsure
+
+
+def _for_level(term: ComparesLevel, lines: ParsedLines) -> Mask:
+    """The result is certain if the term accepts none of a line's levels, or if it accepts all and a
+    layer names one of them."""
+    name = term.field.name
+    levels = Cells.of([names[0] for names in LEVELS])
+    accepts = term.decide(FieldTable(len(LEVELS), {name: levels})).certain
+    column = lines.column(name)
+
+    def having(test: Callable[[Source, int], bool]) -> Mask:
+        return column.rows_with(
+            column.where(lambda place, _: place.rank is not None and test(place.source, place.rank))
+        )
+
+    is_named = having(lambda source, _: source is Source.LAYER)
+    has_accepted = having(lambda _, rank: accepts[rank])
+    has_rejected = having(lambda _, rank: not accepts[rank])
+    return column.is_unread | (has_accepted & (has_rejected | ~is_named))

@@ -1,0 +1,64 @@
+"""A drop from before an upgrade removes further lines only after ``millstream policy confirm``."""
+
+from contextlib import contextmanager
+from dataclasses import replace
+
+import pytest
+
+from millstream import Admin, NewTopic, Policy, Producer, UnsupportedError
+from millstream.testing import Cluster
+from millstream_server.cli.main import main
+from tests.cluster.restored import committed_values
+from tests.waiting import wait_until
+
+pytestmark = pytest.mark.slow
+
+POLICY = Policy("chatty", "logs", where="level=info", drop=True)
+ACCESS = b'{"request": "GET / HTTP/1.1", "status": 200}'
+
+
+@contextmanager
+def started(folder, version):
+    with (
+        Cluster(folder=folder, metadata_version_max=version) as cluster,
+        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
+    ):
+        yield cluster.bootstrap_servers, admin
+
+
+def stored_after_sending(address):
+    with Producer(bootstrap_servers=address) as producer:
+        for line in (b"INFO paid", ACCESS):
+            producer.send("logs", line)
+    return list(committed_values("logs", bootstrap_servers=address).values())
+
+
+def test_a_drop_keeps_the_lines_that_gain_a_level_until_it_is_confirmed(tmp_path, capsys, caplog):
+    # The command line changes these levels, and caplog restores them.
+    for name in ("millstream", "millstream.reach", "millstream.offsets"):
+        caplog.set_level("NOTSET", name)
+
+    def run(command):
+        main([*command.split(), "-b", address])
+        return "".join(capsys.readouterr())
+
+    with started(tmp_path, 15) as (address, admin):
+        admin.create_topics([NewTopic("logs", 1)])
+        admin.apply_policies([POLICY])
+        assert "need metadata version 16" in run("policy confirm --yes")
+        with pytest.raises(UnsupportedError, match="@duration_ms"):
+            admin.apply_policies([replace(POLICY, where="@duration_ms<5")])
+
+    with started(tmp_path, 0) as (address, admin):
+        wait_until(lambda: "millstream policy confirm" in run("health"))
+        assert admin.apply_policies([POLICY]).actions == {"chatty": "unchanged"}
+        admin.apply_policies([replace(POLICY, topics="@logs")])
+        assert stored_after_sending(address) == [ACCESS]
+        assert ACCESS.decode() in run("policy confirm --dry-run")
+        assert "pass --yes" in run("policy confirm")
+        for command in ("policy list", "policy describe chatty"):
+            assert "millstream policy confirm chatty" in run(command)
+
+        assert "would drop 1 of 1 line" in run("policy confirm chatty --yes")
+        assert stored_after_sending(address) == [ACCESS]
+        assert "confirm" not in run("health") + run("policy list")
