@@ -25,8 +25,6 @@ class Row(NamedTuple):
     size: int
     #: The test's path in ``tests``, and its name.
     test: str
-    #: False if the code only passes the size on, and ``probes.py`` has no probe for it.
-    watched: bool = True
     #: True if the test is slow, so that one case replaces all its constants.
     together: bool = False
 
@@ -91,9 +89,9 @@ def _batch_size(request):
             size = row.size
             if probe := PROBES.get(row.constant):
                 probe.install(patch, row.constant.rpartition(".")[0], size, reported.append)
-            elif row.watched:
+            else:
                 size = WatchedSize(size, reported.append)
             replace_size(patch, row.constant, size)
         yield
-    missed = [row.constant for row in amounts if row.watched and not row.is_crossed(amounts[row])]
+    missed = [row.constant for row in amounts if not row.is_crossed(amounts[row])]
     assert not missed, f"the test's data does not cross {missed}"

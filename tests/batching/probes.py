@@ -56,6 +56,14 @@ def _is_partial_read(call):
 _PARTIAL_READ = Probe("millstream_server.broker.replicas.reader:Reader.read", _is_partial_read)
 _SELECTION = "millstream_server.queues.broker.selection"
 _FULL_SCAN = Probe(f"{_SELECTION}:_RecordList.add", lambda call: not call.result)
+_SYSLOG = "millstream_server.logs.ingestion.syslog"
+_RESULTS = "millstream_server.search.results"
+_FULL_COUNT = Probe(
+    f"{_RESULTS}.counts.collector:CountCollector.write", lambda call: call.self.is_full
+)
+_FULL_PORTION = Probe(
+    f"{_RESULTS}.portions:_nearest", lambda call: len(call.result) < len(call.rows)
+)
 
 PROBES = {
     "millstream._admin.topics._PAGE_SIZE": Probe(
@@ -117,4 +125,25 @@ PROBES = {
     "millstream_server.sealing.index.lookup._WINDOWS_PER_ROUND": Probe(
         "_rounds_for", lambda call: len(call.result) > 1
     ),
+    "millstream_server.logs.ingestion.loki.storing._STEP_LABEL_BYTES": Probe(
+        "_divided", lambda call: len(call.columns.lines) > call.lines_max
+    ),
+    f"{_SYSLOG}.connection._READ_BYTES": Probe(
+        "SyslogConnection.buffer_updated", lambda call: call.nbytes == call.size
+    ),
+    f"{_SYSLOG}.intake._STEP_BYTES": Probe(
+        "convert_all", lambda call: any(len(each.value) >= call.size for each in call.result)
+    ),
+    "millstream_server.search.gather.search._PAGE_BYTES_MAX": Probe(
+        "millstream_server.search.gather.merge:HitPage.add",
+        lambda call: len(call.encoded_hit) > call.self._bytes_left,
+    ),
+    f"{_RESULTS}.counts.merge._BUCKETS_PER_SCAN": _FULL_COUNT,
+    f"{_RESULTS}.counts.merge._LABELS_PER_SCAN": _FULL_COUNT,
+    f"{_RESULTS}.counts.steps._STEP_BYTES": Probe("Pace.ends_step", lambda call: call.result),
+    f"{_RESULTS}.fields.collector._PORTION_BYTES": _FULL_PORTION,
+    f"{_RESULTS}.patterns.collector._FEW_BYTES": Probe(
+        "_signatures_in", lambda call: call.portion.lines.raw.sizes.sum() > call.size
+    ),
+    f"{_RESULTS}.patterns.collector._PORTION_BYTES": _FULL_PORTION,
 }
