@@ -9,7 +9,7 @@ consists of word characters. Each text is followed by a line feed.
 import re
 from collections.abc import Iterable, Sequence
 from functools import cached_property
-from itertools import compress, groupby, repeat
+from itertools import groupby, repeat
 from operator import contains, getitem, ne
 from typing import NamedTuple
 
@@ -51,11 +51,6 @@ class CharacterClass:
 
     def __init__(self, pattern: str) -> None:
         self._table = bytes(bool(re.fullmatch(pattern, character)) for character in _LATIN_1)
-
-    @property
-    def regex(self) -> str:
-        """The class in RE2's syntax, for a binary array of codes."""
-        return class_regex(compress(range(256), self._table))
 
     def of(self, codes: Codes) -> Mask:
         """Return which codes belong to the class."""

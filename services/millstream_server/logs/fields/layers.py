@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from millstream_server.logs.fields.json_access import access_formats, implied_fields
 from millstream_server.logs.fields.json_object import gathered, parse_object, repaired_object
+from millstream_server.logs.fields.keys import BYTES_KEY, MESSAGE
 from millstream_server.logs.fields.pairs import parse_logfmt, parse_pairs, parse_structured_data
 from millstream_server.logs.fields.priorities import (
     BRACKETED_STARTS,
@@ -40,9 +41,6 @@ from millstream_server.logs.formats.text import visible_text, with_plain_spaces
 
 #: Text within more layers than this is searched for words and pairs only.
 LAYERS_MAX = 8
-MESSAGE = "message"
-#: The only key whose text may be written as an array of bytes.
-BYTES_KEY = "MESSAGE"
 #: A JSON object other than a wrapper.
 JSON = Format(name="json", title="JSON", samples=())
 #: A text that consists of pairs, of which one is its message.

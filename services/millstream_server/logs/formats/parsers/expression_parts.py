@@ -19,8 +19,6 @@ _TOKEN = re.compile(
 # Flags that apply to the rest of the expression, and syntax that the tokens do not follow.
 _INDIVISIBLE = re.compile(r"\(\?[-a-zA-Z]*\)|\(\?<|\\[QC]|\[:\^?[a-z]+:\]")
 _LOOKING_BACK = frozenset((r"\A", r"\b", r"\B", "^"))
-# A letter or a digit may be the end of an escape, such as \x41.
-_PUNCTUATION = re.compile(r"(?:\\([^\w\s])|([^\w\\.^$]))\+?")
 _SEPARATOR = re.compile(r"(?:\\([][|()])|([- ,:;=<>]))(?P<count>[*+]?)")
 
 
@@ -50,13 +48,6 @@ def parts_of(expression: str) -> Sequence[ExpressionPart]:
         parts.append(ExpressionPart(part.text + token[0], groups, looks_back))
         depth += token[0].startswith("(") - (token[0] == ")")
     return parts
-
-
-@lru_cache(maxsize=1024)
-def required_characters(expression: str) -> frozenset[str]:
-    """Return the punctuation and the spaces that every matching text contains."""
-    literals = (_PUNCTUATION.fullmatch(part.text) for part in parts_of(expression))
-    return frozenset(found[1] or found[2] for found in literals if found)
 
 
 def with_separators(rule: ParserRule, field: str, value: str) -> list[str]:

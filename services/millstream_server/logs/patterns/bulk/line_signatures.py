@@ -26,7 +26,6 @@ from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.logs.formats.stack_traces import stack_trace_in
 from millstream_server.logs.patterns.bulk.shapes import shapes_of
-from millstream_server.logs.patterns.bulk.shown_chains import ShownChains
 from millstream_server.logs.patterns.bulk.shown_columns import ShownColumns
 from millstream_server.logs.patterns.bulk.zeroed_texts import END
 from millstream_server.logs.patterns.masking import masked_from_zeroed
@@ -75,8 +74,8 @@ _BY_TRACE = _KnownTexts()
 
 def signatures_of(lines: ParsedLines, levels: Cells | None = None) -> LineSignatures:
     """Return the signature of each line. ``levels`` are the stored cells of ``level``, if there
-    are any. They save parsing the messages. The parser reads each line with an irregular cell."""
-    shown = ShownColumns(lines.raw, lines.new_chains(ShownChains) if levels else lines.layers)
+    are any. The parser reads each line with an irregular cell."""
+    shown = ShownColumns(lines.raw, lines.layers)
     traced_rows, traced_texts = _traced_texts(shown)
     has_trace = np.zeros(len(lines), bool)
     has_trace[traced_rows] = True

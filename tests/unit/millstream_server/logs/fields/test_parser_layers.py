@@ -8,7 +8,6 @@ from millstream_server.logs.fields.core_fields import interpret
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
-from millstream_server.logs.formats.parsers.expression_parts import required_characters
 from millstream_server.search.language.erasure_query import ErasureQuery
 from tests.fakes.parsed_lines import rule
 from tests.log_formats import WRAPPERS
@@ -68,15 +67,3 @@ def test_an_erasure_finds_parsed_values_but_not_the_names_that_a_parser_gives_th
     line = line_of("E|17|lost", BILLING)
     assert ErasureQuery("invoice=17", anywhere=True).erases(line)
     assert not ErasureQuery("invoice", anywhere=True).erases(line)
-
-
-@pytest.mark.parametrize(
-    ("expression", "characters"),
-    [
-        (r"\A(?P<g0>.*?)\|(?P<g1>a:) +\[.$", "| ["),
-        (r"\|? *-{0,2}[:]\x41\pL\012\b^", ""),
-        (r"a:|b-", ""),
-    ],
-)
-def test_only_the_separators_that_every_match_has_are_required(expression, characters):
-    assert required_characters(expression) == set(characters)

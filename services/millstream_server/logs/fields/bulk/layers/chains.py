@@ -71,8 +71,6 @@ class LayerChains:
         self.written: dict[JsonObjects, Integers] = {}
         #: The groups at depth 0.
         self.outermost = self._outermost(lines)
-        self._found_depths = [self.outermost]
-        self._deepest_texts = self.texts
         self._parser_layers: Mapping[int, ParserLayers] = {}
         #: ``ParsedLine.parser_depth``, or -1.
         self.parser_depths: Integers = np.full(len(lines), -1, np.int8)
@@ -81,7 +79,7 @@ class LayerChains:
 
     def insert(self, by_depth: Mapping[int, ParserLayers]) -> None:
         """Let the layers of parsers replace the built-in formats of their texts."""
-        assert len(self._found_depths) == 1
+        assert "depths" not in vars(self)
         self._parser_layers = {depth: own for depth, own in by_depth.items() if own.groups}
         for depth, own in self._parser_layers.items():
             self.parser_depths[rows_in(own.groups)] = depth
@@ -90,7 +88,6 @@ class LayerChains:
             self.outermost = built_in + by_depth[0].groups
         rows = self._deferred_rows[self.parser_depths[self._deferred_rows] < 0]
         self.outermost += self._recognized(rows, Texts(self.texts[rows].tolist()))
-        self._found_depths = [self.outermost]
 
     def carriers_within(
         self, outer: Sequence[LayerGroup], outer_texts: Objects
@@ -111,25 +108,17 @@ class LayerChains:
     @cached_property
     def depths(self) -> list[list[LayerGroup]]:
         """The groups at each depth. A line is in at most one group of a depth."""
-        return self.first_depths(LAYERS_MAX)
-
-    def first_depths(self, count: int) -> list[list[LayerGroup]]:
-        """Return the start of ``depths``, without looking any deeper."""
-        found = self._found_depths
-        while len(found) < count and found[-1]:
-            groups, self._deepest_texts = self._at_depth(len(found), found[-1])
+        found = [self.outermost]
+        texts = self.texts
+        while len(found) < LAYERS_MAX and found[-1]:
+            groups, texts = self._at_depth(len(found), found[-1], texts)
             found.append(groups)
-        return list(filter(None, found[:count]))
+        return list(filter(None, found))
 
     @property
     def is_unsure_so_far(self) -> Mask:
         """Like ``is_unsure``, for the depths that have been found."""
         return self._is_unsure
-
-    @property
-    def has_depths(self) -> bool:
-        """True if the inner layers have been found."""
-        return "depths" in vars(self)
 
     @property
     def is_unsure(self) -> Mask:
@@ -169,14 +158,14 @@ class LayerChains:
         return groups
 
     def _at_depth(
-        self, depth: int, outer: Sequence[LayerGroup]
+        self, depth: int, outer: Sequence[LayerGroup], outer_texts: Objects
     ) -> tuple[list[LayerGroup], Objects]:
         """Like ``_within``, with the layers of parsers."""
         parsed = self._parser_layers.get(depth)
         if parsed is None:
-            return self._within(outer, self._deepest_texts)
+            return self._within(outer, outer_texts)
         is_parsed = self.parser_depths == depth
-        groups, texts = self._within(selected_layers(outer, ~is_parsed), self._deepest_texts)
+        groups, texts = self._within(selected_layers(outer, ~is_parsed), outer_texts)
         texts[is_parsed] = parsed.texts[is_parsed]
         return groups + parsed.groups, texts
 

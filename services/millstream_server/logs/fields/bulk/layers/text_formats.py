@@ -7,12 +7,11 @@ become columns when they are needed.
 
 import re
 from collections.abc import Iterator, Sequence, Set
-from functools import cache, partial
+from functools import partial
 from itertools import compress, repeat
 from operator import attrgetter, getitem, itemgetter
 
 import numpy as np
-import stringzilla
 
 from millstream_server.logs.columns.buffers import taken
 from millstream_server.logs.columns.cells import Mask
@@ -21,9 +20,7 @@ from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.texts import Texts, matching
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup, groups_of
 from millstream_server.logs.fields.bulk.layers.relaxed_patterns import (
-    for_whole_texts,
     relaxed,
-    required_literal,
 )
 from millstream_server.logs.fields.bulk.layers.text_starts import TextStarts
 from millstream_server.logs.fields.bulk.members.flat import MISSING
@@ -37,16 +34,12 @@ from millstream_server.logs.fields.layers import (
     text_layer,
 )
 from millstream_server.logs.formats.rows import TextFormat
-from millstream_server.logs.formats.table.shared import QUOTED
 
 # Grouping the starts takes longer than trying all formats on fewer texts in Python's engine.
 _RE2_TEXTS_MIN = 12
 # Arrow compiles a pattern for each call, which only this many times more texts repay.
 _COMPILING_FACTOR = 32
 _SAMPLE_TEXTS = 16
-# Python's engine passes all but one character many times faster than all but two. The next quote
-# closes the text unless a backslash precedes it.
-_TUNED_QUOTED = rf'(?>[^"]*+(?<!\\)|{QUOTED})'
 _TEXT = attrgetter("string")
 _AS_MISSING = dict.fromkeys(ABSENT_VALUES, MISSING)
 _parse = partial(text_layer, only_wrappers=False)
@@ -75,20 +68,11 @@ def text_groups(rows: Integers, texts: Texts, is_wanted: Mask) -> Iterator[Layer
         if not len(indexes):
             continue
         indexes = _without_hopeless(compiled.pattern, texts, indexes)
-        results = list(map(_tuned(compiled.pattern).match, texts.take(indexes).items))
+        results = list(map(compiled.pattern.match, texts.take(indexes).items))
         indexes = indexes[mask_of(results)]
         if len(indexes):
             is_remaining[indexes] = False
             yield from _groups(compiled, rows[indexes], list(filter(None, results)))
-
-
-@cache
-def _tuned(pattern: re.Pattern[str]) -> re.Pattern[str]:
-    """Return a faster pattern with the same matches. The table itself keeps its spelling, because
-    sealed files record it, and a change would make their lines suspects."""
-    if QUOTED not in pattern.pattern:
-        return pattern
-    return re.compile(pattern.pattern.replace(QUOTED, _TUNED_QUOTED), pattern.flags)
 
 
 def _without_hopeless(pattern: re.Pattern[str], texts: Texts, indexes: Integers) -> Integers:
@@ -98,10 +82,7 @@ def _without_hopeless(pattern: re.Pattern[str], texts: Texts, indexes: Integers)
     sample = texts.take(indexes[:: 1 + len(indexes) // _SAMPLE_TEXTS]).items
     if 2 * mask_of(map(pattern.match, sample)).sum() > len(sample):
         return indexes
-    # RE2 must read a long first word to its end, such as an object that a Java program prints.
-    if stringzilla.find(texts.codes.data, required_literal(pattern)) < 0:
-        return indexes[:0]
-    return indexes[matching(taken(texts.array, indexes), for_whole_texts(relaxed(pattern)))]
+    return indexes[matching(taken(texts.array, indexes), relaxed(pattern))]
 
 
 def _groups(

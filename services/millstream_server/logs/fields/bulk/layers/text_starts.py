@@ -5,7 +5,7 @@ of access lines begin with ``00.0.0.0 - - [00/J0n/0000:00:00:00 +0000``. RE2 tes
 start against all formats at once.
 """
 
-from functools import cache, lru_cache
+from functools import cache
 from typing import Any
 
 import numpy as np
@@ -17,7 +17,6 @@ from millstream_server.logs.fields.bulk.layers.relaxed_patterns import relaxed
 from millstream_server.logs.fields.layers import compiled_formats
 
 _MEMORY_BYTES = 16 << 20
-_CACHED_STARTS = 4096
 
 
 class TextStarts:
@@ -45,7 +44,6 @@ class TextStarts:
         return self._is_possible[:, format_number].take(self._codes)
 
 
-@lru_cache(_CACHED_STARTS)
 def _possible_formats(start: bytes) -> bytes:
     """Return a byte for each format, which is 1 if a text with this start may have it."""
     numbers = range(len(compiled_formats(only_wrappers=False)))

@@ -18,8 +18,6 @@ from millstream_server.logs.fields.bulk.members.flat import MISSING
 from millstream_server.logs.fields.bulk.parsers.divided_expressions import REST_GROUP, divided
 from millstream_server.logs.fields.layers import ABSENT_VALUES, MESSAGE
 from millstream_server.logs.fields.parsers.compiled_rule import CompiledRule, list_values
-from millstream_server.logs.formats.parsers.expression_parts import required_characters
-from millstream_server.logs.formats.parsers.rule import ANY_REST
 
 # Arrow compiles the expression for each call, which takes longer than matching fewer texts.
 _KERNEL_TEXTS_MIN = 24
@@ -28,13 +26,6 @@ _AS_MISSING = dict.fromkeys(ABSENT_VALUES, MISSING)
 
 def rule_groups(rule: CompiledRule, rows: Integers, texts: Objects) -> Iterator[LayerGroup]:
     """Yield the layers of the texts that match. ``rows`` has the row of each text."""
-    if not len(rows):
-        return
-    # If a text lacks a separator of the format, many others probably do, and need no matching.
-    for character in required_characters(rule.rule.expression).difference(texts[0]):
-        has_character = containing(texts.tolist(), character)
-        rows = rows[has_character]
-        texts = texts[has_character]
     is_left = np.ones(len(rows), bool)
     if len(rows) >= _KERNEL_TEXTS_MIN:
         is_one_line = ~containing(texts.tolist(), "\n")
@@ -83,20 +74,12 @@ def _extracted(rule: CompiledRule, rows: Integers, texts: Objects) -> list[Layer
             groups.append(members.as_layers(rows[is_match], texts[is_match]))
         is_open = has_head & ~is_match  # The tail may follow another match of the head.
     if is_open.any():
-        matches = kernels().extract_regex(column.only(is_open).array, _whole_expression(rule))
+        matches = kernels().extract_regex(column.only(is_open).array, rule.rule.expression)
         indexes = np.flatnonzero(is_open)[flags_of(matches.is_valid())]
         if len(indexes):
             members = _ExtractedGroups(rule, matches.drop_null())
             groups.append(members.as_layers(rows[indexes], texts[indexes]))
     return groups
-
-
-def _whole_expression(rule: CompiledRule) -> str:
-    r"""Let RE2 skip a final message as ``\C*``, instead of reading each of its characters."""
-    expression = rule.rule.expression
-    if not rule.ends_with_message:
-        return expression
-    return expression.removesuffix(f"{ANY_REST})") + r"\C*)"
 
 
 class _ExtractedGroups:
