@@ -19,8 +19,9 @@ from millstream.v1 import search_service_pb2 as pb
 from millstream_server.logs.fields.exceptions import ParsedException, exceptions_in
 from millstream_server.logs.fields.ids import request_id_of
 from millstream_server.logs.fields.json_object import RepeatedValues
+from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.layer_levels import layer_rank
-from millstream_server.logs.fields.layers import LOGFMT, MESSAGE, Layer
+from millstream_server.logs.fields.layers import LOGFMT, Layer
 from millstream_server.logs.fields.levels import LEVEL, shown_level
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.members import Fields, as_text

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
+from millstream_server.logs.fields.keys import BYTES_KEY
 from millstream_server.logs.fields.layer_levels import CODED_LEVELS
-from millstream_server.logs.fields.layers import BYTES_KEY
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.members import NESTED
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet

@@ -3,7 +3,7 @@
 from typing import Any
 
 from millstream_server.logs.fields.json_object import RepeatedValues
-from millstream_server.logs.fields.layers import MESSAGE
+from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.places import Position
 
 #: The objects whose members are also found by their bare names.

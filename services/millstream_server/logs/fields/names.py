@@ -3,7 +3,7 @@
 from collections.abc import Sequence, Set
 from typing import Any
 
-from millstream_server.logs.fields.layers import MESSAGE
+from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.members import (
     Fields,
     as_text,

@@ -2,8 +2,9 @@
 
 from collections.abc import Sequence
 
+from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.layer_levels import LEVEL_NAME, layer_level
-from millstream_server.logs.fields.layers import MESSAGE, Layer
+from millstream_server.logs.fields.layers import Layer
 from millstream_server.logs.fields.names import EXCEPTION, KEY, FieldName
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.places import PAIR_SOURCES, Occurrence, Place, Position, Source

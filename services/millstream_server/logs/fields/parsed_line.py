@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Sequence
 from typing import Any, Protocol
 
+from millstream_server.logs.fields.keys import BYTES_KEY
 from millstream_server.logs.fields.layers import (
-    BYTES_KEY,
     JSON,
     Layer,
     is_object,

@@ -14,7 +14,7 @@ Sealed segments store the results. After a change, follow the steps in ``version
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
 
-from millstream_server.logs.fields.layers import MESSAGE
+from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.members import ROOT_KEYS, as_text
 from millstream_server.logs.fields.numbers import in_plain_notation
 from millstream_server.logs.fields.places import (

@@ -21,7 +21,7 @@ from functools import lru_cache
 from operator import itemgetter
 from typing import Any
 
-from millstream_server.logs.fields.layers import BYTES_KEY
+from millstream_server.logs.fields.keys import BYTES_KEY
 from millstream_server.logs.masking import json_text
 from millstream_server.logs.masking.byte_arrays import ByteArray
 from millstream_server.logs.masking.detectors import DETECTORS

@@ -10,13 +10,8 @@ from functools import cache
 from typing import Any
 
 from millstream_server.logs.fields.json_access import requests_in
-from millstream_server.logs.fields.layers import (
-    ABSENT_VALUES,
-    BYTES_KEY,
-    MESSAGE,
-    Layer,
-    matched_layer,
-)
+from millstream_server.logs.fields.keys import BYTES_KEY, MESSAGE
+from millstream_server.logs.fields.layers import ABSENT_VALUES, Layer, matched_layer
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.formats.headers import Headers

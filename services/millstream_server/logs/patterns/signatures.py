@@ -11,7 +11,8 @@ from typing import Any, NamedTuple
 
 from millstream_server.logs.fields.core_fields import EXCEPTION, raised_in, shown_layers
 from millstream_server.logs.fields.exceptions import ParsedException
-from millstream_server.logs.fields.layers import MESSAGE, Layer
+from millstream_server.logs.fields.keys import MESSAGE
+from millstream_server.logs.fields.layers import Layer
 from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.members import Fields

@@ -20,7 +20,8 @@ from millstream_server.logs.fields.bulk.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.table import FieldOccurrences
 from millstream_server.logs.fields.counted_texts import counted_text, counted_texts
 from millstream_server.logs.fields.json_object import JsonNumber
-from millstream_server.logs.fields.layers import KEYED_ROWS, MESSAGE, MESSAGE_KEYS
+from millstream_server.logs.fields.keys import MESSAGE
+from millstream_server.logs.fields.layers import KEYED_ROWS, MESSAGE_KEYS
 from millstream_server.logs.fields.levels import LEVEL, usual_name
 from millstream_server.logs.fields.members import Path
 from millstream_server.logs.fields.names import EXCEPTION

@@ -45,7 +45,7 @@ from millstream_server.logs.fields.bulk.parsers.inherited_levels import with_inh
 from millstream_server.logs.fields.bulk.parsers.parser_layers import parser_layers, source_cells
 from millstream_server.logs.fields.bulk.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.table import FieldOccurrences, LineShapes, PlacedValues
-from millstream_server.logs.fields.layers import MESSAGE
+from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.names import EXCEPTION, KEY

@@ -11,7 +11,8 @@ from typing import Any
 from msgspec.structs import replace
 
 from millstream_server.logs.fields.json_object import parse_object
-from millstream_server.logs.fields.layers import ABSENT_VALUES, MESSAGE, Layer
+from millstream_server.logs.fields.keys import MESSAGE
+from millstream_server.logs.fields.layers import ABSENT_VALUES, Layer
 from millstream_server.logs.fields.names import EXCEPTION
 from millstream_server.logs.formats.folding import fold
 from millstream_server.logs.formats.level_names import RANKS, rank_of

@@ -24,9 +24,9 @@ from millstream_server.logs.fields.bulk.layers.relaxed_patterns import (
 )
 from millstream_server.logs.fields.bulk.layers.text_starts import TextStarts
 from millstream_server.logs.fields.bulk.members.flat import MISSING
+from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.layers import (
     ABSENT_VALUES,
-    MESSAGE,
     PARSED_GROUPS,
     CompiledFormat,
     compiled_formats,

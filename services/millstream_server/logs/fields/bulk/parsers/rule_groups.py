@@ -16,7 +16,8 @@ from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup, groups_of
 from millstream_server.logs.fields.bulk.members.flat import MISSING
 from millstream_server.logs.fields.bulk.parsers.divided_expressions import REST_GROUP, divided
-from millstream_server.logs.fields.layers import ABSENT_VALUES, MESSAGE
+from millstream_server.logs.fields.keys import MESSAGE
+from millstream_server.logs.fields.layers import ABSENT_VALUES
 from millstream_server.logs.fields.parsers.compiled_rule import CompiledRule, list_values
 
 # Arrow compiles the expression for each call, which takes longer than matching fewer texts.
