@@ -114,12 +114,8 @@ class ParsedLines:
 
     @cached_property
     def layers(self) -> LayerChains:
-        """The layers of each line."""
-        return self.new_chains(LayerChains)
-
-    def new_chains(self, kind: type[LayerChains]) -> LayerChains:
-        """Return chains that include the layers of the lines' parsers."""
-        chains = kind(self.raw)
+        """The layers of each line, including those of its parsers."""
+        chains = LayerChains(self.raw)
         if self.raw.parsers:
             carriers = Carriers(chains)
             names = self.raw.parsers.tested_fields
