@@ -13,6 +13,7 @@ from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.fields.bulk.occurrences import in_headers
 from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
 from millstream_server.logs.fields.bulk.table import FieldOccurrences, LineShapes, PlacedValues
+from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.names import KEY, FieldName
 from millstream_server.logs.fields.places import LineShape, Place, Role, Source
 from millstream_server.logs.fields.values import is_seen
@@ -30,14 +31,18 @@ def in_envelopes(
     placed = list(in_headers(field, headers))
     if field.name == KEY:
         keys = read_keys()
-        placed.append(_placed(Source.KEY, TextColumn.decoded(keys), flags_of(keys.is_valid())))
+        has_key = flags_of(keys.is_valid())
+        texts = TextColumn.decoded(keys).only(has_key).texts()
+        rows = np.flatnonzero(has_key)
+        placed.append(PlacedValues(Place(Source.KEY), rows, objects_of(texts, len(rows))))
     return placed
 
 
-def in_whole_texts(spelled: SpelledTexts) -> list[PlacedValues]:
-    """Return the occurrences of ``message`` that are whole lines of text."""
+def whole_messages(spelled: SpelledTexts, *, with_mentions: bool) -> Mask:
+    """Return the lines whose visible text a condition on ``message`` sees as a whole."""
+    place = Place(Source.TEXT)
     is_text = ~spelled.may_be_object & ~spelled.has_invisible_edge
-    return [_placed(Source.TEXT, spelled.visible, is_text)]
+    return is_text & is_seen(place, least_role(MESSAGE, place), with_mentions=with_mentions)
 
 
 def always_seen(
@@ -68,8 +73,3 @@ def least_role(name: str, place: Place) -> Role | None:
         return None
     may_yield = name in ALIASES or name in SOURCE_HEADERS or is_level_field(name)
     return Role.MENTION if may_yield else Role.OWN
-
-
-def _placed(source: Source, texts: TextColumn, is_wanted: Mask) -> PlacedValues:
-    rows = np.flatnonzero(is_wanted)
-    return PlacedValues(Place(source), rows, objects_of(texts.only(is_wanted).texts(), len(rows)))

@@ -16,8 +16,8 @@ from millstream_server.logs.fields.bulk.table import PlacedValues
 from millstream_server.logs.fields.bulk.unparsed import (
     always_seen,
     in_envelopes,
-    in_whole_texts,
     partial_table,
+    whole_messages,
 )
 from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.line_field import LineField
@@ -92,7 +92,7 @@ def _by_spelling(term: FieldTerm, block: LineBlock) -> MatchVerdict:
         texts = [literal for literal in literals if isinstance(literal, str)]
         if len(texts) == len(literals) and all(texts):
             known = block.refined(known, partial(_by_literals, texts))
-    if term.field.name == MESSAGE:
+    if term.field.name == MESSAGE and isinstance(term, ValueTerm | Exists):
         known = block.refined(known, partial(_by_whole_text, term))
     return known
 
@@ -113,6 +113,9 @@ def _may_match_pattern(term: MatchesPattern, block: LineBlock) -> Mask:
     return is_spelled | block.spelled.may_hide(term.regex.may_match_character)
 
 
-def _by_whole_text(term: FieldTerm, block: LineBlock) -> MatchVerdict:
-    found = _by_occurrences(term, in_whole_texts(block.spelled), len(block))
-    return block.undecided()._replace(certain=found.certain)
+def _by_whole_text(term: ValueTerm | Exists, block: LineBlock) -> MatchVerdict:
+    certain = whole_messages(block.spelled, with_mentions=term.with_mentions)
+    if isinstance(term, ValueTerm):
+        messages = block.spelled.visible.only(certain)
+        certain[np.flatnonzero(certain)] = messages.accepted_by(term.text_test)
+    return block.undecided()._replace(certain=certain)
