@@ -70,6 +70,17 @@ def roles_of(name: str, shape: LineShape, places: frozenset[Place]) -> Roles:
     return roles
 
 
+def least_role(name: str, place: Place) -> Role | None:
+    """Return the weakest role that a key, a header or the whole of a line of text can have in any
+    line. With it, a filter decides many lines without parsing them."""
+    if place.source is Source.TEXT:
+        return Role.VARIANT
+    if place.alias:
+        return None
+    may_yield = name in _SINGLE_VALUED or is_level_field(name)
+    return Role.MENTION if may_yield else Role.OWN
+
+
 def without_copies(own: Iterable[Occurrence]) -> list[Occurrence]:
     """Omit the own values that only repeat an earlier one, so that a sum has them once. The equal
     elements of an array remain. A collector may copy 0.250 into a header as 0.25."""

@@ -15,11 +15,9 @@ from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
 from millstream_server.logs.fields.bulk.table import FieldOccurrences, LineShapes, PlacedValues
 from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.names import KEY, FieldName
-from millstream_server.logs.fields.places import LineShape, Place, Role, Source
+from millstream_server.logs.fields.places import LineShape, Place, Source
+from millstream_server.logs.fields.precedence import least_role
 from millstream_server.logs.fields.values import is_seen
-from millstream_server.logs.formats.headers import SOURCE_HEADERS
-from millstream_server.logs.formats.level_names import is_level_field
-from millstream_server.logs.formats.table import ALIASES
 
 _WITHOUT_LAYERS = LineShape((), starts_with_pair=False)
 
@@ -62,14 +60,3 @@ def partial_table(
     """Return the table that some lines would have without any further occurrences."""
     shapes = LineShapes(np.zeros(row_count, np.intp), [_WITHOUT_LAYERS])
     return FieldOccurrences(field.name, shapes, placed, np.zeros(row_count, bool))
-
-
-def least_role(name: str, place: Place) -> Role | None:
-    """Return the weakest role that a key, a header or the whole of a line of text can have in any
-    line. With it, a filter decides many lines without parsing them."""
-    if place.source is Source.TEXT:
-        return Role.VARIANT
-    if place.alias:
-        return None
-    may_yield = name in ALIASES or name in SOURCE_HEADERS or is_level_field(name)
-    return Role.MENTION if may_yield else Role.OWN
