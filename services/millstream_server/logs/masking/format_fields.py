@@ -9,9 +9,10 @@ from collections.abc import Iterator, Sequence
 from functools import cache
 from typing import Any
 
+from millstream_server.logs.fields.former_line import FormerLine
 from millstream_server.logs.fields.json_access import requests_in
 from millstream_server.logs.fields.keys import BYTES_KEY, MESSAGE
-from millstream_server.logs.fields.layers import ABSENT_VALUES, Layer, matched_layer
+from millstream_server.logs.fields.layers import ABSENT_VALUES, Layer
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.formats.headers import Headers
@@ -53,13 +54,18 @@ class FormatFields:
         # One character for each invalid byte keeps the positions.
         valid = value.decode(errors="surrogateescape").encode(errors="replace")
         line = ParsedLine("", None, valid, headers, self._parsers)
+        findings = self._in_line(valid, line)
+        writes_json = any(rule.writes_json for rule in self._parsers.compiled)
+        if writes_json or any(layer.is_repaired for layer in line.layers):
+            findings += self._in_line(valid, FormerLine(line))  # An upgrade must reveal nothing.
+        return findings
+
+    def _in_line(self, valid: bytes, line: ParsedLine) -> list[Finding]:
         findings = []
         outer_text = text = line.text
         for layer in line.layers:
             text = outer_text if layer.divides_object else text
             spans = list(self._spans_in(layer, text))
-            if layer.is_repaired and (as_written := matched_layer(text, text)):
-                spans += self._spans_in(as_written, text)
             inner = visible_text(layer.inner or "")
             # A message with a name is masked like any other member or pair.
             if MESSAGE in self._names and layer is line.layers[-1] and not layer.inner_key:
@@ -70,7 +76,7 @@ class FormatFields:
             if _PATH in self._names and layer.implied and _PATH in layer.implied:
                 findings += _implied_paths(valid, layer)
             outer_text, text = text, inner
-        if MESSAGE in self._names and not _has_format_as_written(line):
+        if MESSAGE in self._names and not line.layers:
             findings += _in_layer(valid, line.text, [(0, len(line.text))])
         return findings
 
@@ -95,13 +101,6 @@ class FormatFields:
             for group, name in groups:
                 if found and name in names and found[group] not in ABSENT_VALUES:
                     yield found.span(group)
-
-
-def _has_format_as_written(line: ParsedLine) -> bool:
-    """The whole text of any other line counts as its message."""
-    if line.layers and line.layers[0].is_repaired:
-        return line.parser_depth is not None or matched_layer(line.text, line.text) is not None
-    return bool(line.layers)
 
 
 def _implied_paths(value: bytes, layer: Layer) -> Iterator[Finding]:

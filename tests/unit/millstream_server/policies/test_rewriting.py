@@ -193,3 +193,8 @@ def test_a_failure_rejects_only_its_own_append_and_does_not_quote_it(monkeypatch
     assert bad.problem.startswith("ValueError at ")
     assert "example" not in bad.problem
     assert (bad.batches, bad.is_invalid) == (None, False)
+
+
+def test_a_mask_of_the_message_covers_malformed_json_within_a_wrapper():
+    rule = PolicyRule("p", "", 1.0, MaskRule("p", (), ("message",), (), b""))
+    assert stored([rule], b'shop-1  | {"pin": 1234},') == [b"shop-1  | MASKED-p"]
