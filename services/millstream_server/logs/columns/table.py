@@ -155,6 +155,8 @@ def group_rows(row_count: int, columns: Sequence[Integers]) -> tuple[Integers, I
         key_count *= size
         if key_count > dense_max:
             keys, key_count = _ranks(keys)
+    if key_count == 1:
+        return keys, np.array([row_count - 1])
     examples = np.full(key_count, -1)
     examples[keys] = np.arange(row_count)
     is_used = examples >= 0

@@ -46,7 +46,7 @@ def with_level_order(text: str, database: Database, warn: Callable[[str], None])
     try:
         rewritten = database.text_of(tree)
         database.query(rewritten)
-    except duckdb.Error:  # For example, an aggregate of distinct values accepts no key.
+    except duckdb.Error:  # The original may still be valid, or else it gives the clearer error.
         warn(_WARNING)
         return text
     return rewritten

@@ -19,14 +19,14 @@ from millstream_server.logs.fields.bulk.members.flat import Members
 from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
 from millstream_server.logs.fields.bulk.members.pair_tokens import PairNames
 from millstream_server.logs.fields.bulk.members.pairs import TextPairs
-from millstream_server.logs.fields.bulk.members.tree import MemberTree
+from millstream_server.logs.fields.bulk.members.tree import MemberTree, MemberValues
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.json_object import RepeatedValues
 from millstream_server.logs.fields.listed_names import HEADERS_PREFIX, NAME_LENGTH_MAX
 from millstream_server.logs.fields.members import NESTED, ROOT_KEYS
 from millstream_server.logs.formats.headers import STREAM_HEADER
 
-_CONTAINERS = frozenset((dict, list, RepeatedValues))
+# A subtree has a fixed cost, which lines with many IDs as their keys would pay for each ID.
+_WALKED_VALUES_MAX = 8
 
 
 class LineNames:
@@ -74,10 +74,13 @@ class LineNames:
         pending = [(objects, "", self.counts)]
         while pending:
             tree, prefix, counts = pending.pop()
-            for key, (_, values) in tree.index().items():
+            for key, (start, end, has_containers) in tree.index().items():
                 name = prefix + key
-                count = len(values)
-                if len(name) <= NAME_LENGTH_MAX and not _CONTAINERS.isdisjoint(map(type, values)):
+                count = end - start
+                if has_containers and len(name) <= NAME_LENGTH_MAX:
+                    if count <= _WALKED_VALUES_MAX and key not in ROOT_KEYS:
+                        self._walk(name, tree.written(key), rows, counts)
+                        continue
                     count = len(tree.member(key)[0].values)
                     if subtree := tree.subtree(key):
                         count -= len(subtree.objects)
@@ -89,6 +92,20 @@ class LineNames:
                     counts[name] = counts.get(name, 0) + count
                 elif count and counts is self.counts:
                     self._mark(rows[tree.member(key)[0].owners])
+
+    def _walk(self, name: str, found: MemberValues, rows: Integers, counts: Counter[str]) -> None:
+        pending = [(name, *each) for each in zip(found.owners.tolist(), found.values, strict=True)]
+        while pending:
+            name, owner, value = pending.pop()
+            if isinstance(value, dict | list) and len(name) <= NAME_LENGTH_MAX:
+                if isinstance(value, dict):
+                    pending += [(f"{name}.{key}", owner, inner) for key, inner in value.items()]
+                else:
+                    pending += [(name, owner, element) for element in value]
+            elif self._is_usable(name):
+                counts[name] = counts.get(name, 0) + 1
+            elif counts is self.counts:
+                self._mark(rows[owner : owner + 1])
 
     def _roots(
         self, objects: MemberTree, key: str, subtree: MemberTree

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import NamedTuple
 
-from millstream_server.logs.columns.lists import Objects, objects_of
+from millstream_server.logs.columns.lists import Objects
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.bulk.members.flat import Members
 from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
@@ -49,7 +49,7 @@ def _steps(name: str, is_root: bool) -> list[tuple[str, str, bool]]:
 
 
 def _columns(path: Path, found: MemberValues) -> Iterator[MemberColumn]:
-    values = objects_of(found.values, len(found.values))
+    values = found.values
     if found.positions is None:
         yield MemberColumn(path, Position.FIRST, found.owners, values)
         return

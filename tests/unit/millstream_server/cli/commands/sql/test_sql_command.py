@@ -257,7 +257,7 @@ def test_the_worst_level_keeps_the_name_of_its_column(run):
 
 
 @pytest.mark.parametrize(
-    "sql", ["select 1; select max(level)", "select list(distinct level order by level)"]
+    "sql", ["select 1; select max(level)", "create table t as select min(level)"]
 )
 def test_an_alphabetical_order_of_levels_is_reported(run, sql):
     assert "ordered alphabetically" in run(f"{sql} from logs")[2]
