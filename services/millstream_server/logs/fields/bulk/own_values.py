@@ -72,8 +72,9 @@ class OwnValues:
         if len(self._classes) > 1:
             self.texts = list(map(counted_text, listed))
         elif str not in self._classes:
-            texts = {value: counted_text(value) for value in set(listed)}
-            self.texts = [texts[value] for value in listed]
+            convert = str if int in self._classes else counted_text
+            texts = {value: convert(value) for value in set(listed)}
+            self.texts = list(map(texts.__getitem__, listed))
         #: The number of lines with a value other than null.
         self.line_count = int(np.count_nonzero(column.rows_with(self._chosen)))
         if self.line_count < len(self.rows):
@@ -92,9 +93,10 @@ class OwnValues:
             is_untyped = ~self._in_json()
             if len(classes) > 1:
                 is_untyped &= are_texts(self._values)
-            untyped = self.texts if is_untyped.all() else self._values[is_untyped].tolist()
-            types = spelled_types(untyped)
-            classes[str] -= len(untyped)
+            if count := int(np.count_nonzero(is_untyped)):
+                is_all = count == len(self.texts)
+                types = spelled_types(self.texts if is_all else self._values[is_untyped].tolist())
+                classes[str] -= count
         for kind, count in classes.items():
             types[_TYPES[kind]] = types.get(_TYPES[kind], 0) + count
         if any(map(_is_element, self._column.places)):

@@ -25,10 +25,10 @@ from millstream_server.search.results.fields.packed_ids import PackedIds
 from millstream_server.search.results.fields.pruning import (
     FIELDS_MAX,
     SPELLINGS_MAX,
+    identities,
     surplus_fields,
     values_per_field,
 )
-from millstream_server.search.results.fields.spellings import identities
 from millstream_server.search.results.portions import Portion, PortionCollector
 from millstream_server.search.scan.counting.bulk import labels_for
 from millstream_server.search.terms.term import Term

@@ -52,3 +52,8 @@ def values_per_field(sizes: Iterable[int], total: int) -> int:
 def identity(label: str) -> str:
     """Return a text that the spellings of a value have in common."""
     return f"…{digest(label)}" if "…" in label else fold(label)
+
+
+def identities(labels: Iterable[str]) -> list[str]:
+    """Return ``identity`` for each label."""
+    return [label.lower() if label.isascii() else identity(label) for label in labels]
