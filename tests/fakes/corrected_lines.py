@@ -40,7 +40,7 @@ CORRECTED = (
     Corrected("level", '{"request":"GET /a HTTP/1.1","status":502}'),
     Corrected("path", '{"request":"GET /b HTTP/1.1","status":200}'),
     Corrected("level", '{"time":"2026-01-31T12:00:00.123456Z","level":"error",}'),
-    Corrected("service", '{"service":"mail"},'),
+    Corrected("service", '{"msg":"mail | sent"},'),
     Corrected("level", "2026-01-31\N{NO-BREAK SPACE}12:00:00.123456 ERROR no stock"),
     Corrected("path", r'<14>1 2026-01-31T12:00:00Z web cart 7 - [a@1 path="[a\]"] paid'),
     Corrected("n", 'from "/?q=" n=3 "curl"'),

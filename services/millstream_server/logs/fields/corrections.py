@@ -28,6 +28,8 @@ HIDDEN_WORD = (
     r"\\u00(?:1[bB]|2[^67]|3[^cdeCDE]|[4-7])|\x1b|#033|\xe2\x84\xaa|\\u212[aA]"
     rf'|{BYTES_KEY}\\*"[^"]*\['
 )
+#: A no-break space, which a format may read as a space.
+NO_BREAK_SPACE = r"\xc2\xa0|\xe2\x80\xaf|\\u(?:00[aA]0|202[fF])"
 
 # These parts also match within any number of JSON strings.
 _GAP = r"(?:\s|\\+(?:[nrt]|u000.))*"
@@ -37,6 +39,7 @@ _EQUALS = r"(?:=|\\+u003[dD])"
 _IN_URL = r"(?:[?&]|\\u0026)"
 _NAME = r"[\w.\\\x80-\xff-]*"
 _OBJECT_START = rf"^[^\w\[<]*\{{{_GAP}\""
+_NO_MEMBER = rf'\s+\{{|{_GAP}(?:$|[^\s"\\{{]|\\+[^"\\]|{_QUOTE}(?:[^\w@]|$))'
 _SEVERE_PRIORITIES = "|".join(str(priority) for priority in range(192) if priority % 8 <= 4)
 
 
@@ -53,9 +56,10 @@ class Correction(NamedTuple):
 
 _OF_ALL_FIELDS = (
     # A no-break space hid the format.
-    Correction(r"\xc2\xa0|\xe2\x80\xaf|\\u(?:00[aA]0|202[fF])"),
-    # JSON with a trailing comma was text.
-    Correction(rf",{_GAP}[}}\]]|\}}{_GAP},{_GAP}(?:$|{_QUOTE}(?:[,}}\s\\]|$))"),
+    Correction(NO_BREAK_SPACE),
+    # JSON was text if it had a trailing comma, within the object or after it.
+    Correction(rf",{_GAP}[}}\]]"),
+    Correction(rf"\{{{_GAP}(?:{_QUOTE}.*)?\}}{_GAP},(?:{_NO_MEMBER})"),
     # The escapes of RFC 5424 were read as those of JSON.
     Correction(r"(?:>|\\u003[eE])1 .*\\"),
     # The closing quote of a URL began the value of an empty parameter.
@@ -110,6 +114,8 @@ def _of_field(field: LineField) -> Iterator[Correction]:
         yield Correction(
             rf'{_OBJECT_START}.*(?:{_EQUALS}|[^\s:,\[]{_GAP}\{{|: \{{[^"])', _are_several
         )
+    if field.name == "host":  # Beside logfmt in syslog, a header with an alias gave the value.
+        yield Correction(pair, bool)
     if field.name == "level":
         yield from _of_level(field, f"{pair}|{embedded}")
     if field.name in ZERO_IDS:
@@ -136,6 +142,8 @@ def _of_level(field: LineField, in_text: str) -> Iterator[Correction]:
 def _of_parsers(field: LineField, parsers: ParserSet) -> Iterator[Correction]:
     if parsers and field.name == "level":  # A parser hid the level of the built-in formats.
         yield Correction("")
+    if any(each.writes_json for each in parsers.compiled):  # It applied only to invalid JSON.
+        yield Correction(r"\{")
     if any(name in rule.list_fields for rule in parsers.rules for name in field.names):
         yield Correction(", | : ", bool)
     for tested in map(LineField, parsers.tested_fields):  # Another parser may now apply.

@@ -29,7 +29,8 @@ _Item = TypeVar("_Item", bound=Hashable)
 # JSON encoders escape the other characters.
 _PLAIN = re.compile(r"[ !#-%(-.0-;?-\[\]-~]+")
 # In a literal, 0 stands for any digit. The parser itself puts brackets around a wrapper's time.
-_NOT_SPELLED = re.compile(r"[0\[\]]")
+# A space may be a no-break space.
+_NOT_SPELLED = re.compile(r"[0\[\] ]")
 
 
 class Word(NamedTuple):
@@ -102,7 +103,7 @@ def _alterations(old: TextDefinition, new: TextDefinition) -> Iterator[TableChan
 
 
 def _any_match(row: TextDefinition) -> TableChange:
-    parts = map(str.strip, _NOT_SPELLED.split(row.literal))
+    parts = _NOT_SPELLED.split(row.literal)
     return TableChange(_words(parts), (re.compile(row.pattern, PATTERN_FLAGS),))
 
 

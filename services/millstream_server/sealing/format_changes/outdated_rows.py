@@ -29,7 +29,7 @@ from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.layers.relaxed_patterns import relaxed
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.bulk.raw_lines import RawLines
-from millstream_server.logs.fields.corrections import HIDDEN_WORD
+from millstream_server.logs.fields.corrections import HIDDEN_WORD, NO_BREAK_SPACE
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS
 from millstream_server.sealing.format_changes.changes import TableChange, Word
 from millstream_server.sealing.format_changes.examined_texts import examined_texts
@@ -51,6 +51,8 @@ def outdated_rows(changes: Sequence[TableChange], lines: RawLines) -> Mask:
         elif has_words.any():
             is_candidate |= has_words
             text_changes.append(change)
+    if text_changes:  # The patterns are not tried with plain spaces.
+        is_outdated |= is_candidate & matching(lines.values, NO_BREAK_SPACE)
     rows = np.flatnonzero(is_candidate & ~is_outdated)
     if len(rows):
         candidates = lines if len(rows) == len(lines) else lines.take(rows)

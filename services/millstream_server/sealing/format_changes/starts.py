@@ -30,6 +30,8 @@ _LENGTHS = (1, 2, 4, 8, 16, 24, START_LENGTH)
 _ADDED_STARTS_MAX = 24
 _ANY_START = b""
 _EMPTY_TEXT = b"\n"
+# A format may read this code as a space, so only the part before it is compared.
+_NO_BREAK_SPACE = b"\xa0"
 _decode_starts = msgpack.Decoder(list[bytes]).decode
 
 
@@ -72,7 +74,8 @@ class StartSummaries:
         groups = [_decode_starts(zlib.decompress(each)) if each else [] for each in sections]
         self.is_known: Mask = np.array(list(map(bool, sections)), bool)
         self.has_unsure_lines: Mask = np.array([_ANY_START in starts for starts in groups], bool)
-        self._starts = binary_array(list(chain.from_iterable(groups)))
+        written = chain.from_iterable(groups)
+        self._starts = binary_array([start.partition(_NO_BREAK_SPACE)[0] for start in written])
         self._owners = np.repeat(np.arange(len(groups)), list(map(len, groups)))
 
     def may_match(self, patterns: Sequence[re.Pattern[str]]) -> Mask:

@@ -168,8 +168,8 @@ def test_the_cache_keeps_the_metadata_of_a_footer_that_it_has_dropped():
 
 
 def test_the_cache_stays_within_its_limits():
-    disk, cache = Disk(), ReadCache(footer_bytes=100_000, row_bytes=5000)
+    disk, cache = Disk(), ReadCache(footer_bytes=200_000, row_bytes=5000)
     for number in range(10):
         disk.filled(disk.seal(Batches().add([b"%d" % number * 1000])), cache)
-        assert 0 < cache.footers.size_bytes <= 100_000
+        assert 0 < cache.footers.size_bytes <= 200_000
         assert 0 < cache.rows.size_bytes <= 5000

@@ -152,9 +152,8 @@ def test_a_stored_file_keeps_its_labels():
     assert min(known[name] for name in ("n", "res_code", "level", "hostname")) > 150
 
 
-def test_a_file_without_label_summaries_needs_no_refresh():
+def test_a_file_without_label_summaries_leaves_its_labels_to_the_parser():
     disk = Disk()
     segment = segment_of(disk, golden(disk, "format-2", 1200))
     assert set(stored(segment, JSON_OBJECT_FIELD)) == {IRREGULAR}
     assert set(stored(segment, json_field("status"))) == {IRREGULAR}
-    assert not segment.needs_refresh

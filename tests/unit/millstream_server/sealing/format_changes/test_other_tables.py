@@ -227,3 +227,12 @@ def test_a_refresh_copies_the_row_groups_without_outdated_rows(monkeypatch):
     refreshed = disk.rewrite(source)
     assert copied == [0, 1, 3]
     assert disk.contents(refreshed) == disk.contents(disk.seal(batches))
+
+
+@pytest.mark.usefixtures("prompt_examinations")
+def test_a_changed_format_also_applies_to_lines_with_no_break_spaces():
+    lines = Records(["@shop:\N{NARROW NO-BREAK SPACE}ERROR no stock".encode()])
+    disk = Disk()
+    source = with_table(["add a wrapper"], lambda: disk.seal(batches_of(lines)))
+    assert disk.rows(source, ["level"]) == [{"level": "ERROR"}]
+    check_segment(disk, source, lines)
