@@ -166,16 +166,17 @@ def _detail_inputs(lines: RawLines, chains: LayerChains) -> Iterator[Objects]:
             # Groups share these columns, because the group is a part of the structure.
             found = chain.from_iterable(map(group.columns_named, _DETAIL_NAMES))
             for number, (_, position, owners, values) in enumerate(found):
-                inputs = np.where(are_texts(values), values, None)
+                inputs = values.copy()
+                inputs[~are_texts(values)] = None
                 if position is not Position.FIRST:  # Such a line equals no other.
                     inputs = objects_of(iter(object, None), len(values))
                 columns[depth, number][group.rows[owners]] = inputs
     yield from columns.values()
     headers = lines.headers
-    for _, sets, values in headers.distinct.named(EXCEPTION.header_names):
+    for _, sets, stored in headers.distinct.named(EXCEPTION.header_names):
         texts = _missing(len(headers.distinct))
         texts[sets] = [
-            MISSING if value is None else value.decode("utf-8", "replace") for value in values
+            MISSING if value is None else value.decode("utf-8", "replace") for value in stored
         ]
         yield texts[headers.codes]
 

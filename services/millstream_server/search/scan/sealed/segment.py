@@ -182,8 +182,8 @@ class SearchedSegment:
             return FieldTable(sum(self.groups[group].row_count for group in groups), {})
         table = self._stored_table(groups, columns, as_numbers)
         if self._changes:
-            for column, rows in zip(columns, self._outdated_rows(groups, columns), strict=True):
-                table = _with_irregular(table, column.field, rows)
+            for column, mask in zip(columns, self._outdated_rows(groups, columns), strict=True):
+                table = _with_irregular(table, column.field, mask)
         return table
 
     def columns_for(self, names: Collection[str]) -> list[FieldColumn]:

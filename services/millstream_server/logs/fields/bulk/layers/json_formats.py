@@ -56,7 +56,7 @@ def _with_access_lines(group: LayerGroup, objects: JsonObjects) -> LayerGroup:
     implied = objects_of(repeat({}), len(objects.objects))
     ranks = objects_of(repeat(None), len(members))
     for row in reversed(formats):  # The first format that fits applies.
-        keys = objects.keys.intersection(row.markers + row.request_keys)
+        keys = {key for key in row.markers + row.request_keys if key in objects.keys}
         has_keys = group.having(row.codes.group) & ~mask_of(map(keys.isdisjoint, members))
         found = objects_of(map(implied_fields, repeat(row), members[has_keys]), int(has_keys.sum()))
         is_access = ~identical_to(found, None)
