@@ -20,10 +20,12 @@ ACCESS = '{"remote_addr": "::1", "request": "GET /healthz HTTP/1.1", "status": 2
 NO_BREAK = "2026-01-31 12:00:00\xa0INFO probe"
 
 
-def unaffected(rule, texts, parsers=b""):
+def unaffected(rule, texts, parsers=b"", headers=()):
     """Return the lines that a policy leaves alone. Each has a key that the mask would change."""
     key = b"ann@example.org"
-    batch = stored_batch([(row, NOW_MS, key, text.encode(), []) for row, text in enumerate(texts)])
+    batch = stored_batch(
+        [(row, NOW_MS, key, text.encode(), headers) for row, text in enumerate(texts)]
+    )
     [result] = rewrite_appends(TopicRules("logs", (rule,), parsers), [[batch]])
     records = records_in(*(result.batches or [batch]))
     return [value.decode() for _, _, own_key, value, _ in records if own_key == key]
@@ -101,6 +103,14 @@ def test_an_old_policy_ignores_the_levels_that_a_parser_has_gained(text):
 def test_an_old_policy_takes_a_text_for_a_number_as_before():
     for where in ('v==="2.1"', 'NOT v==="2.1"'):
         assert effects(where, '{"v": "2.10"}', uses_own_values=False) == (False, True)
+
+
+def test_an_old_drop_keeps_a_line_whose_route_came_from_a_mention():
+    rule = PolicyRule("p", "@route=/healthz", 0.0)
+    texts = ['{"path": "-", "msg": "failed path=/pay"}']
+    headers = [("path", b"/healthz")]
+    assert not unaffected(rule, texts, headers=headers)
+    assert unaffected(replace(rule, uses_own_values=False), texts, headers=headers)
 
 
 def test_samples_and_the_display_know_the_same_names_of_ids():

@@ -63,12 +63,14 @@ def possible_first_texts(field: LineField, line: ParsedLine) -> set[str | None]:
 def _possible_routes(field: RouteField, line: ParsedLine) -> set[str | None]:
     routes: set[str | None] = set()
     for name, source in field.sources.items():
-        found = set()
+        found: set[str | None] = set()
         for values in possible_values(source, line, is_counted=True):
             texts = values.own_texts
             if name == PATH and not isinstance(source, DerivedField):
                 texts = [text for text in texts if not _is_path_parameter(text, line)]
-            found.add(next(filter(None, field.values_in(name, texts)), None))
+            first, *others = field.values_in(name, texts) or [None]
+            # The order of the later values was another one.
+            found.update(filter(None, others) if first is None and any(others) else [first])
         routes |= found - {None}
         if None not in found:
             return routes
