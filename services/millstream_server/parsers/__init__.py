@@ -1,4 +1,4 @@
 """Stores, lists and tests the parsers that users define.
 
-``logs.formats.parsers`` compiles a definition, and ``logs.fields.parsers`` applies the result to lines.
+``logs.formats.parsers`` compiles a definition, and ``logs.fields.parsers`` applies it to lines.
 """
