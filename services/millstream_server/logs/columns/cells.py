@@ -65,7 +65,7 @@ class CellTable(Protocol):
 
 
 def fits_cell(text: str) -> bool:
-    """True if a cell may have this text. A final line break is read differently in some lines."""
+    """True if a cell may have this text. One with a final line break has a second reading."""
     return len(text) <= TEXT_LENGTH_MAX and text[-1:] != "\n" and without_surrogates(text) == text
 
 

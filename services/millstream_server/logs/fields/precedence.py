@@ -86,14 +86,14 @@ def without_copies(own: Iterable[Occurrence]) -> list[Occurrence]:
     elements of an array remain. A collector may copy 0.250 into a header as 0.25."""
     kept = []
     texts: set[str] = set()
+    in_plain: set[str] = set()
     for place, value in own:
         text = as_text(value)
-        is_copy = text in texts or (
-            place.source is Source.HEADER and text in map(in_plain_notation, texts)
-        )
+        is_copy = text in texts or (place.source is Source.HEADER and text in in_plain)
         if place.position is Position.ELEMENT or not is_copy:
             kept.append((place, value))
             texts.add(text)
+            in_plain.add(in_plain_notation(text))
     return kept
 
 
@@ -282,7 +282,8 @@ def _message_roles(shape: LineShape, places: Sequence[Place]) -> Roles:
         if place.source is Source.TEXT:
             is_omitted = place.depth in objects
         elif place.source is Source.LAYER:
-            is_inner_text = len(place.path) == 1 and place.kind is Kind.SCALAR
+            is_member = len(place.path) == 1 and place.position is not Position.ELEMENT
+            is_inner_text = is_member and place.kind is Kind.SCALAR
             is_program = not shape.layers[place.depth].is_wrapper
             is_omitted = is_inner_text and is_program and place.depth + 1 in objects
         else:

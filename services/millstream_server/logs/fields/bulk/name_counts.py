@@ -6,12 +6,11 @@ from typing import NamedTuple
 import numpy as np
 
 from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.listed_names import STANDARD_NAMES
 from millstream_server.logs.fields.pairs import WHOLE_LOGFMT
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.formats.table import ALIASES
 
 _SENTENCE_LENGTH_MAX = 160
-_CORE_NAMES = {alias: name for name, aliases in ALIASES.items() for alias in aliases}
 
 
 class NameCounts(NamedTuple):
@@ -32,7 +31,7 @@ def count_names(lines: RawLines) -> NameCounts:
             names.discard(layer.inner_key)
             for key in layer.lifted_keys:
                 names = {name for name in names if name.partition(".")[0] != key}
-        counts.update({_CORE_NAMES.get(name, name) for name in names})
+        counts.update({STANDARD_NAMES.get(name, name) for name in names})
         in_long_sentences.update(_names_only_in_long_sentence(line))
     return NameCounts(counts, in_long_sentences)
 

@@ -5,7 +5,9 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import repeat
 
 import numpy as np
+import pyarrow as pa
 
+from millstream_server.logs.columns.buffers import flags_of
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.lists import (
@@ -16,6 +18,7 @@ from millstream_server.logs.columns.lists import (
     objects_of,
 )
 from millstream_server.logs.columns.table import Integers, group_rows
+from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup
 from millstream_server.logs.fields.bulk.members.pairs import TextPairs
 from millstream_server.logs.fields.bulk.table import LineShapes, PlacedValues
@@ -87,6 +90,13 @@ def in_headers(field: FieldName, headers: HeaderSets) -> Iterator[PlacedValues]:
             place = Place(Source.HEADER, 0, alias, (), position)
             yield from classified(field, place, rows, texts[headers.codes[rows]])
         seen[alias] |= has_text
+
+
+def in_keys(keys: pa.Array) -> PlacedValues:
+    """Return the occurrences of ``key`` in the records' keys, a binary array with nulls."""
+    has_key = flags_of(keys.is_valid())
+    texts = TextColumn.decoded(keys).only(has_key).texts()
+    return PlacedValues(Place(Source.KEY), np.flatnonzero(has_key), objects_of(texts, len(texts)))
 
 
 def layer_levels(

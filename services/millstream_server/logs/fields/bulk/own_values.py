@@ -167,7 +167,7 @@ class OwnValues:
         doubtful = doubtful[np.bincount(self.rows[firsts])[self.rows[doubtful]] > 1]
         rows = np.unique(self.rows[doubtful])
         values = zip(rows.tolist(), self._column.values_of(rows), strict=True)
-        own = {row: counted_texts(each) for row, each in values}
+        own = {row: set(counted_texts(each)) for row, each in values}
         for index in doubtful.tolist():
             is_kept[index] = self.texts[index] in own[self.rows.item(index)]
         self._chosen = self._chosen[is_kept]

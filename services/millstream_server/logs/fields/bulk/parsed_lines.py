@@ -12,7 +12,6 @@ from itertools import chain
 import numpy as np
 import pyarrow as pa
 
-from millstream_server.logs.columns.buffers import listed
 from millstream_server.logs.columns.cells import IRREGULAR, Mask
 from millstream_server.logs.columns.lists import (
     Objects,
@@ -28,6 +27,7 @@ from millstream_server.logs.fields.bulk.members.pairs import TextPairs, may_name
 from millstream_server.logs.fields.bulk.messages import LineMessages
 from millstream_server.logs.fields.bulk.occurrences import (
     in_headers,
+    in_keys,
     in_layers,
     in_pairs,
     layer_levels,
@@ -96,11 +96,7 @@ class ParsedLines:
 
     def key_column(self, keys: pa.Array) -> FieldOccurrences:
         """Return the occurrences of ``key``, given the keys as a binary array with nulls."""
-        found = ((row, key) for row, key in enumerate(listed(keys, None)) if key is not None)
-        placed = of_single_lines(
-            (row, [(Place(Source.KEY), key.decode("utf-8", "replace"))]) for row, key in found
-        )
-        return self._extract(LineField(KEY), self.pairs, placed)
+        return self._extract(LineField(KEY), self.pairs, [in_keys(keys)])
 
     def cells(self, name: str) -> Cells:
         """Return the cells of a field that ``has_cells``."""

@@ -152,19 +152,22 @@ class FieldOccurrences:
         """``counted_cell`` for each line."""
         chosen = np.flatnonzero(self.where(lambda _, role: role is Role.OWN))
         values = self.values[chosen].tolist()
+        spellings, texts = self.texts_at(chosen)
+        codes = spellings
         if JsonNumber in set(map(type, values)):
             counted = ("" if type(value) is dict else counted_text(value) for value in values)
             codes, texts = numbered(counted, len(values))
-        else:
-            codes, texts = self.texts_at(chosen)
-        return self._reduced(counted_cell, chosen, codes, texts, np.ones(len(texts), bool))
+            # Whether a value is a copy of another depends on how both are written.
+            spellings = spellings * len(texts) + codes
+        fits = np.ones(len(texts), bool)
+        return self._reduced(counted_cell, chosen, codes, texts, fits, spellings=spellings)
 
     def reduced(self, read: Callable[[LineValues], Cell]) -> Cells:
         """Return the result of a function for each line. For a line with only one text, which is
         its own value and fits a cell, the result must be that text."""
         chosen = np.flatnonzero(self.where(lambda _, role: role is not None))
         codes, texts = self.texts_at(chosen)
-        return self._reduced(read, chosen, codes, texts, _fitting(texts))
+        return self._reduced(read, chosen, codes, texts, _fitting(texts), spellings=codes)
 
     def values_of(self, rows: Integers) -> list[LineValues]:
         """Return the values of some distinct lines."""
@@ -193,18 +196,21 @@ class FieldOccurrences:
         codes: Integers,
         texts: list[str],
         fits: Mask,
+        *,
+        spellings: Integers,
     ) -> Cells:
         """A *plain* line has its only text as its cell. The others are read, once for each distinct
-        combination of the chosen occurrences."""
+        combination of the chosen occurrences. Equal ``spellings`` mark interchangeable values."""
         rows = self.rows[chosen]
         row_codes = np.full(len(self.is_unread), len(texts))
+        row_codes[rows] = spellings
+        is_plain = self.where(_is_plain)[chosen] & fits[codes] & (row_codes[rows] == spellings)
         row_codes[rows] = codes
-        is_plain = self.where(_is_plain)[chosen] & fits[codes] & (row_codes[rows] == codes)
         is_plain &= self.rows_with(self.where(lambda _, role: role is Role.OWN))[rows]
         distinct: list[Cell] = [*texts, None, IRREGULAR]
         if not is_plain.all():
             is_other = self.rows_with(chosen[~is_plain])[rows]
-            others, groups, examples = self._alike(chosen[is_other], codes[is_other])
+            others, groups, examples = self._alike(chosen[is_other], spellings[is_other])
             numbers: dict[Cell, int] = defaultdict(count(len(distinct)).__next__)
             numbers.update(zip(distinct, count()))
             cells = map(read, self.values_of(others[examples]))

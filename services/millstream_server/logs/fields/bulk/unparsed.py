@@ -5,12 +5,9 @@ from collections.abc import Callable, Iterable
 import numpy as np
 import pyarrow as pa
 
-from millstream_server.logs.columns.buffers import flags_of
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.columns.lists import objects_of
-from millstream_server.logs.columns.text_column import TextColumn
-from millstream_server.logs.fields.bulk.occurrences import in_headers
+from millstream_server.logs.fields.bulk.occurrences import in_headers, in_keys
 from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
 from millstream_server.logs.fields.bulk.table import FieldOccurrences, LineShapes, PlacedValues
 from millstream_server.logs.fields.keys import MESSAGE
@@ -28,11 +25,7 @@ def in_envelopes(
     """Return the occurrences in the headers and the keys of some records."""
     placed = list(in_headers(field, headers))
     if field.name == KEY:
-        keys = read_keys()
-        has_key = flags_of(keys.is_valid())
-        texts = TextColumn.decoded(keys).only(has_key).texts()
-        rows = np.flatnonzero(has_key)
-        placed.append(PlacedValues(Place(Source.KEY), rows, objects_of(texts, len(rows))))
+        placed.append(in_keys(read_keys()))
     return placed
 
 

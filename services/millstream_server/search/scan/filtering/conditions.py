@@ -64,17 +64,20 @@ def condition_by_parsing(term: FieldTerm, block: LineBlock) -> MatchVerdict:
 def _by_occurrences(term: FieldTerm, placed: list[PlacedValues], row_count: int) -> MatchVerdict:
     """Return the lines that match because of some of their occurrences, and those that may."""
     with_mentions = term.seeing(mentions=True)
+    nothing = np.zeros(row_count, bool)
 
-    def rows_matching(parts: list[PlacedValues]) -> Mask:
+    def decide(parts: list[PlacedValues]) -> MatchVerdict:
         if not parts:
-            return np.zeros(row_count, bool)
-        return with_mentions.decide_occurrences(partial_table(term.field, parts, row_count)).certain
+            return MatchVerdict(nothing, nothing)
+        return with_mentions.decide_occurrences(partial_table(term.field, parts, row_count))
 
-    possible = rows_matching(placed)
+    verdict = decide(placed)
     if isinstance(term, OwnValueTerm):
-        return MatchVerdict(np.zeros(row_count, bool), possible)
+        return verdict._replace(certain=nothing)
+    # These terms test every text, so only the rest of a line can add a match.
     seen = always_seen(term.field, placed, with_mentions=term.with_mentions)
-    return MatchVerdict(possible if len(seen) == len(placed) else rows_matching(seen), possible)
+    certain = verdict.certain if len(seen) == len(placed) else decide(seen).certain
+    return MatchVerdict(certain, verdict.certain)
 
 
 def _by_spelling(term: FieldTerm, block: LineBlock) -> MatchVerdict:

@@ -92,6 +92,16 @@ def test_lines_that_differ_only_in_their_last_mention_have_their_own_cells(count
     check_table(Records([text.encode() for text in texts]), "n")
 
 
+def test_the_table_recognizes_a_copied_number_by_its_notation():
+    values = [b'{"n":1}', b'{"n":1.0}', b'{"n":1,"extra":{"n":1.0}}']
+    check_table(Records(values, [[("n", b"1.0")], [("n", b"1.0")], []]), "n")
+
+
+def test_an_array_of_messages_is_found_beside_a_quoted_line():
+    line = Records([json.dumps({"message": ["a"], "msg": '{"msg":"b"}'}).encode()]).line(0)
+    assert "a" in LineField("message").read(line).texts(with_mentions=False)
+
+
 def test_a_field_may_have_more_places_than_an_integer_has_bits():
     names = LineField("level").names
     levels = ("trace", "debug", "info", "notice", "warn", "error", "fatal")

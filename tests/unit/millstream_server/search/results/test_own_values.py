@@ -90,6 +90,15 @@ async def test_only_three_equals_signs_distinguish_the_notations_of_a_text(log_o
     assert {query: await count(log, query) / copies for query in expected} == expected
 
 
+@pytest.mark.parametrize("values", [[b"5", b"6"], [b"2.10"]])
+async def test_the_condition_of_a_group_finds_numbers_in_headers(values):
+    headers = [[("v", value) for value in values], [("v", b"2.1")]]
+    records = [(row, NOW_MS, None, b"done", headers[row % 2]) for row in range(200)]
+    log = UnsealedLog([stored_batch(records)])
+    groups = (await log.search("", count={"fields": ["v"]})).counts
+    assert [await count(log, group.condition) for group in groups] == [100] * (len(values) + 1)
+
+
 async def test_a_sum_includes_the_equal_elements_of_an_array(log_of):
     log, copies = log_of(['{"v":[5,5,7]}', '{"v":[60.000,60.000]}', '{"v":1.50,"msg":"not v=9"}'])
     assert await statistic(log, "sum(v)") == 138.5 * copies
