@@ -43,7 +43,7 @@ CORRECTED = (
     Corrected("service", '{"msg":"mail | sent"},'),
     Corrected("level", "2026-01-31\N{NO-BREAK SPACE}12:00:00.123456 ERROR no stock"),
     Corrected("path", r'<14>1 2026-01-31T12:00:00Z web cart 7 - [a@1 path="[a\]"] paid'),
-    Corrected("n", 'from "/?q=" n=3 "curl"'),
+    Corrected("n", 'from "/?q=" n="3"'),
 )
 #: The nanoseconds of the first line have changed, and version 1 had several values for the others.
 OTHERS = [
