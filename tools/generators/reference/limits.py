@@ -67,8 +67,8 @@ from millstream_server.search.logql.templates.functions.limits import (
 from millstream_server.search.loki import parameters
 from millstream_server.search.results import hits
 from millstream_server.search.results.counts import merge as totals
+from millstream_server.search.results.fields import pruning
 from millstream_server.search.results.fields.merge import _LISTED_BYTES_MAX
-from millstream_server.search.results.fields.tallying import pruning
 from millstream_server.search.results.patterns import merge as listing
 from millstream_server.search.results.patterns.loki_listing import PATTERNS_MAX
 from millstream_server.search.results.samples.merge import _POINTS_MAX

@@ -864,8 +864,9 @@ func (x *LogLine) GetCauseFrame() string {
 	return ""
 }
 
-// The number of hits in one group. Values that `field=value` treats as equal form one group, under their most frequent spelling. A
-// line with several values, as in an array, is in the group of each. A level counts as its `LogLine.standard_level`, if it has one.
+// The number of hits in one group. Values that differ only in letter case form one group, under their most frequent spelling. So do
+// equal JSON numbers, under their plain notation. A line with several values, as in an array, is in the group of each.
+// A level counts as its `LogLine.standard_level`, if it has one.
 type SearchCount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The value of each of `SearchCounting.fields`. Empty for records without the field. A value of more than 200 characters is
@@ -959,7 +960,7 @@ func (x *SearchCount) GetStatistics() []*SearchStatistic {
 	return nil
 }
 
-// A statistic of one group. A value is a number if a query such as `field>=0` compares it as one. Each distinct element of an array
+// A statistic of one group. A value is a number if a query such as `field>=0` compares it as one. Every element of an array
 // is a value. A percentile is the smallest value that at least this share of the values do not exceed.
 type SearchStatistic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`

@@ -561,8 +561,9 @@ Global___LogLine: _TypeAlias = LogLine  # noqa: Y015
 
 @_typing.final
 class SearchCount(_message.Message):
-    """The number of hits in one group. Values that `field=value` treats as equal form one group, under their most frequent spelling. A
-    line with several values, as in an array, is in the group of each. A level counts as its `LogLine.standard_level`, if it has one.
+    """The number of hits in one group. Values that differ only in letter case form one group, under their most frequent spelling. So do
+    equal JSON numbers, under their plain notation. A line with several values, as in an array, is in the group of each.
+    A level counts as its `LogLine.standard_level`, if it has one.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -617,7 +618,7 @@ Global___SearchCount: _TypeAlias = SearchCount  # noqa: Y015
 
 @_typing.final
 class SearchStatistic(_message.Message):
-    """A statistic of one group. A value is a number if a query such as `field>=0` compares it as one. Each distinct element of an array
+    """A statistic of one group. A value is a number if a query such as `field>=0` compares it as one. Every element of an array
     is a value. A percentile is the smallest value that at least this share of the values do not exceed.
     """
 

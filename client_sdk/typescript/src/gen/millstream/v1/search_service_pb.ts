@@ -562,8 +562,9 @@ export const LogLineSchema: GenMessage<LogLine> = /*@__PURE__*/
   messageDesc(file_millstream_v1_search_service, 7);
 
 /**
- * The number of hits in one group. Values that `field=value` treats as equal form one group, under their most frequent spelling. A
- * line with several values, as in an array, is in the group of each. A level counts as its `LogLine.standard_level`, if it has one.
+ * The number of hits in one group. Values that differ only in letter case form one group, under their most frequent spelling. So do
+ * equal JSON numbers, under their plain notation. A line with several values, as in an array, is in the group of each.
+ * A level counts as its `LogLine.standard_level`, if it has one.
  *
  * @generated from message millstream.v1.SearchCount
  */
@@ -622,7 +623,7 @@ export const SearchCountSchema: GenMessage<SearchCount> = /*@__PURE__*/
   messageDesc(file_millstream_v1_search_service, 8);
 
 /**
- * A statistic of one group. A value is a number if a query such as `field>=0` compares it as one. Each distinct element of an array
+ * A statistic of one group. A value is a number if a query such as `field>=0` compares it as one. Every element of an array
  * is a value. A percentile is the smallest value that at least this share of the values do not exceed.
  *
  * @generated from message millstream.v1.SearchStatistic
