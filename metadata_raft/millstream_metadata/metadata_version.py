@@ -78,6 +78,8 @@ DASHBOARDS_VERSION = 14
 QUEUES_VERSION = 15
 #: The version from which leaders hand over before planned moves, and missed trims are recorded.
 HANDOVER_VERSION = 16
+#: The version from which every leader can back up a log without new references to the archive.
+UNSHARED_BACKUP_VERSION = 16
 #: The version that binds the users of single sign-on to their issuer and subject.
 IDENTITY_VERSION = 16
 #: The version that stores the cluster's time, and the jumps of its clock.

@@ -10,14 +10,13 @@ these objects with the archive's segments.
 from msgspec.structs import replace
 
 from millstream_metadata.image import Image
+from millstream_metadata.metadata_version import UNSHARED_BACKUP_VERSION
 from millstream_server.backup.broker.rules.commits import PublishedPoint, is_unpinned
 from millstream_server.backup.format.point import backups_by_key
 from millstream_server.backup.rounds.cut import CutPartition
 from millstream_server.backup.rounds.round import CopyTask
 from millstream_server.storage.model.log_key import LogKey
 
-# Below this metadata version, a leader may have a release that ignores ``may_share``.
-_UNSHARED_VERSION = 16
 # Uploading a larger backlog twice would take longer than another attempt. The size is arbitrary.
 _UNSHARED_BYTES_MAX = 16 * 1024 * 1024
 
@@ -72,7 +71,7 @@ class RoundDrafts:
         return is_unpinned(self._before, image, key, self._epochs.get(key))
 
     def _can_avoid_sharing(self, image: Image, key: LogKey, captured: CutPartition) -> bool:
-        if not self._avoids_sharing or image.metadata_version < _UNSHARED_VERSION:
+        if not self._avoids_sharing or image.metadata_version < UNSHARED_BACKUP_VERSION:
             return False
         if not self._committed or image.archive.pointer(*key) is None:
             return False
