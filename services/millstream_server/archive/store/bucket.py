@@ -38,6 +38,8 @@ if TYPE_CHECKING:
 
 # A large upload is sent in parts of this size, two at a time.
 _PART_BYTES = 8 * 1024 * 1024
+# Hashing this much takes about 0.1 ms, which is no more than handing it to a thread.
+_INLINE_BYTES_MAX = 64 * 1024
 _PAGE_KEYS = 1000
 _CONCURRENT_DELETES = 16
 _ABORT_WAIT_S = 3
@@ -195,8 +197,12 @@ class BucketStore(ObjectStore):
                 sent.add(chunk)
             return chunk
 
+        def read_all() -> bytes:
+            return b"".join(iter(read, b""))
+
         if is_whole:
-            data = await self._threads.run(lambda: b"".join(iter(read, b"")))
+            is_quick = source.is_in_memory and source.size <= _INLINE_BYTES_MAX
+            data = read_all() if is_quick else await self._threads.run(read_all)
             result = await client.put_async(key, data, use_multipart=False)
             return result["e_tag"] or "", sent
         self.counters.requests["put"] += math.ceil(source.size / _PART_BYTES) + 1

@@ -40,6 +40,7 @@ class UploadSource:
 
     def __init__(self, parts: Sequence[bytes | FilePart]) -> None:
         self.size = sum(part.size if isinstance(part, FilePart) else len(part) for part in parts)
+        self.is_in_memory = not any(isinstance(part, FilePart) for part in parts)
         self.stored: list[UploadedPart] = []
         self._parts = parts
         self._is_closed = False

@@ -58,6 +58,19 @@ async def test_a_mistake_in_the_settings_is_named(s3_bucket, mistake, cause, tex
     await store.close()
 
 
+async def test_only_a_small_object_is_uploaded_without_a_thread(store):
+    before = set(threading.enumerate())
+
+    def has_new_thread():
+        return any(each.name == "archive-upload" for each in set(threading.enumerate()) - before)
+
+    await store.put("small", b"manifest")
+    assert await store.get("small") == b"manifest"
+    assert not has_new_thread()
+    await store.put("larger", bytes(1024 * 1024))
+    assert has_new_thread()
+
+
 async def test_a_closed_port_is_unreachable(s3_bucket):
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
