@@ -213,7 +213,7 @@ class _CopyAttempt:
         await self._expire(can_refill=True)
         start_offset = self._next.start_offset
         if archive and (
-            archive.head != self._archive_head
+            self._plan.may_share_more(self._archive_head)
             or self._draft.missing(OffsetRange(start_offset, archive.end_offset))
         ):
             is_shared = await update.share_archive(

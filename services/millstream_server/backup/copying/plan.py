@@ -41,6 +41,8 @@ class CopyPlan(Struct, frozen=True, kw_only=True):
     erasures: Sequence[ConfirmedErasure] = ()
     # The partition's manifest in the archive, if the backup has the archive's root.
     archive: ArchivePointer | None = None
+    # False if the result must have no new references to the archive's objects.
+    may_share: bool = True
     # The names of the partition's objects that are known to be missing or corrupt.
     lost: frozenset[str] = frozenset()
     # True if the topic no longer exists, so that no later copy can replace lost entries.
@@ -76,9 +78,13 @@ class CopyPlan(Struct, frozen=True, kw_only=True):
             state.end_offset == backup.end_offset
             and state.log_start_offset <= backup.log_start_offset
             and last_epoch in (None, backup.last_epoch)
-            and (self.archive is None or self.archive.head == backup.archive_head)
+            and not self.may_share_more(backup.archive_head)
             and not self.needs_recopy(backup, state)
         )
+
+    def may_share_more(self, shared_head: str) -> bool:
+        """Return True if sharing is allowed, and the archive has changed since this head."""
+        return self.may_share and self.archive is not None and self.archive.head != shared_head
 
     def needs_recopy(self, backup: PartitionBackup, state: CapturedLogState) -> bool:
         """Return True if the backup has too many records that compaction has removed from the log,

@@ -9,7 +9,7 @@ keeps its own entries, and checks again in the next round. The archiver uploads 
 again, or reports its loss. A segment that replaces nothing is not read.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 
 from millstream_server.archive.integrity import check_object
@@ -85,10 +85,10 @@ async def share(
     draft: ManifestDraft,
     head: ManifestHead,
     is_usable: Callable[[OffsetRange], bool],
-    check: ReplacementCheck,
+    accept: Callable[[PageRef | BackupEntry], Awaitable[Sequence[PageRef | BackupEntry]]],
 ) -> None:
-    """Add the archive's pages and segments whose offsets are usable, and that pass the check.
-    Raises StoreError."""
+    """Add the archive's pages and segments whose offsets are usable. ``accept`` returns the spans
+    that enter the draft for each of them. Raises StoreError."""
     spans: list[PageRef | BackupEntry] = []
     for span in head.spans:
         if isinstance(span, PageRef) and not is_usable(offsets_of(span)):
@@ -100,7 +100,7 @@ async def share(
     for candidate in spans:
         if not is_usable(offsets_of(candidate)):
             continue
-        for accepted in await check.accepted(candidate):
+        for accepted in await accept(candidate):
             if not runs or runs[-1][-1].end_offset != accepted.base_offset:
                 runs.append([])
             runs[-1].append(accepted)

@@ -16,6 +16,7 @@ from millstream_metadata.archive import ArchivePointer
 from millstream_server.archive.manifests.format import ArchivedSegment
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.copying.draft import ManifestDraft
+from millstream_server.backup.copying.duplicates import SegmentDuplicator
 from millstream_server.backup.copying.pieces import ChunkPiece
 from millstream_server.backup.copying.plan import CopyPlan, agreeing_end, open_transactions
 from millstream_server.backup.copying.sharing import ReplacementCheck, ReportDefect, share
@@ -56,6 +57,7 @@ class DraftUpdate:
         state = source.state
         self._state = state
         self._chunk_bytes = plan.limits.chunk_bytes
+        self._may_share = plan.may_share
         # The erased records that the log or its archive may still have.
         self._unwiped = plan.erased(draft.objects.folder, state.erasure)
         self.open_transactions = open_transactions(state)
@@ -94,7 +96,8 @@ class DraftUpdate:
         unshared: Sequence[UnsharedRange],
         report_defect: ReportDefect,
     ) -> bool:
-        """Refer to the archive's segments. Return False if a later copy may share more of them."""
+        """Refer to the archive's segments, or duplicate the new ones if the plan forbids that.
+        Return False if a later copy may share more of them."""
         last_epoch = EpochHistory(self._state.epochs).epoch_of(pointer.end_offset - 1)
         if not pointer.segment_count or last_epoch not in (None, pointer.last_epoch):
             return True
@@ -109,9 +112,13 @@ class DraftUpdate:
             is_lost = any(each.overlaps(offsets) for each in unshared)
             return offsets.start >= start_offset and self._is_final(offsets) and not is_lost
 
+        if not self._may_share:
+            duplicator = SegmentDuplicator(self._objects, self.kept_offset)
+            await share(self._draft, head, is_usable, duplicator.duplicates)
+            return False
         # The draft may already lack a segment whose first records have expired.
         check = ReplacementCheck(ManifestDraft(self._objects, self._old.spans), report_defect)
-        await share(self._draft, head, is_usable, check)
+        await share(self._draft, head, is_usable, check.accepted)
         return (
             self._is_final(OffsetRange(head.start_offset, head.end_offset))
             and not check.has_rejected

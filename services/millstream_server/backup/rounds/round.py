@@ -22,7 +22,7 @@ from millstream_server.backup.copying.plan import CopyPlan
 from millstream_server.backup.format.point import BackupPoint, PartitionBackup
 from millstream_server.backup.rounds.assembly import LostObjects, PointAssembly
 from millstream_server.backup.rounds.checkpoints import CheckpointStore
-from millstream_server.backup.rounds.cut import CUT_EXPIRY_S, Cut
+from millstream_server.backup.rounds.cut import CUT_EXPIRY_S, Cut, CutPartition
 from millstream_server.backup.rounds.progress import RoundProgress
 from millstream_server.storage.model.log_key import LogKey
 
@@ -64,6 +64,8 @@ class CopyTask(Struct, frozen=True):
     force: bool = False
     # False if the continuous backup must add no references to the archive's segments.
     may_share: bool = True
+    # The estimated size of the new records. None: there is no log, or the driver is older.
+    backlog_bytes: int | None = None
 
     def plan(self, common: CopyPlan) -> CopyPlan:
         """Return the plan for this partition."""
@@ -169,7 +171,7 @@ class BackupRound:
                 key = waiting.popleft()
                 topic, partition = partitions[key]
                 size_bytes += min(progress.backlog_bytes(key, partition), _STEP_BYTES)
-                tasks.append(self._task(key, topic, partition.leader_id))
+                tasks.append(self._task(key, topic, partition))
             for key, result in (await self._copy(cut, tasks)).items():
                 if isinstance(result, str):
                     problems[key] = result
@@ -187,14 +189,15 @@ class BackupRound:
             raise ServiceError(Reason.UNAVAILABLE, problems[advanced[0]])
         return problems
 
-    def _task(self, key: LogKey, topic: str, leader_id: int | None) -> CopyTask:
+    def _task(self, key: LogKey, topic: str, partition: CutPartition) -> CopyTask:
         return CopyTask(
             key,
             topic,
             self._progress.newest(key),
-            leader_id,
+            partition.leader_id,
             lost=self._lost.names_in(key),
             checkpointed=self._progress.checkpointed(key),
+            backlog_bytes=self._progress.backlog_bytes(key, partition),
         )
 
     async def _point(self, cut: Cut, copied: Mapping[LogKey, PartitionBackup]) -> BackupPoint:

@@ -115,7 +115,10 @@ class CompactionScheduler:
             # A backup needs the values at its cut, even if newer ones have replaced them.
             while replica.captures:  # noqa: ASYNC110 - an event for each replica costs memory
                 await asyncio.sleep(_CAPTURE_POLL_S)
-            if not await write(log, partial(log.replace_segments, replacement)):
+            replica.is_swapping_compacted = True
+            is_replaced = await write(log, partial(log.replace_segments, replacement))
+            replica.is_swapping_compacted = False
+            if not is_replaced:
                 return
         await write(log, partial(log.note_compacted, compaction))
 

@@ -114,6 +114,8 @@ class Replica:
         self.leader_archived_end = (-1, 0)
         # The last stable offset at each backup's cut that is still being copied.
         self.captures: dict[object, int] = {}
+        # True while the writer may have a job that swaps in compacted segments.
+        self.is_swapping_compacted = False
         self.counters = counters
         # True for internal topics.
         self.internal = False

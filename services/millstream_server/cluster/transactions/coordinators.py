@@ -26,6 +26,8 @@ from millstream_server.runtime.rpc.forwarding import forward
 # How long a request is repeated while its shard has no owner, moves or is being loaded.
 _WAIT_S = dict.fromkeys((Reason.COORDINATOR_LOADING, Reason.NOT_COORDINATOR), 5.0)
 _CALL_TIMEOUT_S = 15.0
+# A hold first waits for commits as long as its trial did. The rest is for its block.
+_HOLD_PER_TRIAL = 4
 _CREATION_TIMEOUT_MS = 5_000
 # These methods affect whichever producer has the id by then. A node without a session does not send
 # them, because it may have been frozen while the client retried on another node.
@@ -172,10 +174,12 @@ class TransactionCoordinators:
         return await retry_while(attempt, _WAIT_S)
 
     @asynccontextmanager
-    async def holding_commits(self, hold_id: bytes, timeout_ms: int) -> AsyncIterator[HeldCommits]:
+    async def holding_commits(
+        self, hold_id: bytes, timeout_ms: int, timeout_ms_max: int
+    ) -> AsyncIterator[HeldCommits]:
         """Run a block during which each transaction is committed in all its partitions or in none.
         Raises ServiceError afterwards if a coordinator may have decided a commit meanwhile, as it
-        does after ``timeout_ms``."""
+        does after ``timeout_ms``. Slow commits extend that time up to ``timeout_ms_max``."""
         image = await self._plane.read_barrier()
         owned: dict[int, dict[int, int]] = {}
         for lease in image.transaction_shards:
@@ -191,8 +195,12 @@ class TransactionCoordinators:
             request = pb.ReleaseCommitsRequest(hold_id=hold_id, shards=owned[node_id])
             return self._call(image.nodes[node_id], "ReleaseCommits", request)
 
+        now_s = asyncio.get_running_loop().time
+        begun_s = now_s()
         # A stalled commit or coordinator fails this trial, which delays no producer.
         await asyncio.gather(*(hold(node_id, b"") for node_id in owned))
+        trial_ms = int(1000 * (now_s() - begun_s))
+        timeout_ms = max(timeout_ms, min(_HOLD_PER_TRIAL * trial_ms, timeout_ms_max))
         try:
             responses = await asyncio.gather(*(hold(node_id, hold_id) for node_id in owned))
             yield HeldCommits(await self._plane.read_barrier() if owned else image, responses)

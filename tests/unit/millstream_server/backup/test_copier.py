@@ -266,7 +266,10 @@ async def change(world, random, erased):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
-async def test_backup_matches_a_randomly_changing_log_after_every_collection(world, seed):
+@pytest.mark.parametrize("always_shares", [True, False])
+async def test_backup_matches_a_randomly_changing_log_after_every_collection(
+    world, seed, always_shares
+):
     random, erased = Random(seed), set()
     world.log.kept_count = 0
     for _ in range(25):
@@ -274,7 +277,7 @@ async def test_backup_matches_a_randomly_changing_log_after_every_collection(wor
         for _ in range(random.randrange(8)):
             await change(world, random, erased)
         world.now_ms += random.randrange(300)
-        await world.copy()
+        await world.copy(may_share=always_shares or random.random() < 0.3)
         await delete_all(world.store, await find_garbage(world.loader, FOLDER.root, [world.point]))
         expected = {item for item in world.log.committed().items() if item[1] not in erased}
         restored = set((await world.restored()).items())

@@ -4,6 +4,7 @@ import pytest
 
 from millstream_server.archive.manifests.format import ArchivedSegment
 from millstream_server.backup.format.manifest import BackupChunk
+from millstream_server.backup.format.names import is_backup_object
 from millstream_server.backup.garbage import delete_all, find_garbage
 from millstream_server.backup.integrity.defects import first_defect
 from millstream_server.backup.integrity.verification import verify
@@ -71,6 +72,38 @@ async def test_a_trimmed_segment_does_not_expire_in_favor_of_a_missing_rest(worl
     world.now_ms += RETENTION_MS
     await world.copy()
     assert list(await world.restored()) == list(range(4, 10))
+
+
+async def copy_without_sharing(world):
+    """Return the types of the entries, none of which may refer to the archive."""
+    await world.copy(may_share=False)
+    await assert_restorable(world)
+    entries = await world.entries()
+    assert not [ref for each in entries for ref in each.objects if not is_backup_object(ref.name)]
+    return [type(entry) for entry in entries]
+
+
+@pytest.mark.parametrize("segment_count", [1, 8])
+async def test_new_segments_are_duplicated_until_they_may_be_shared(world, segment_count):
+    await archive_after_copy(world, 1)
+    for start in range(2, 2 + 2 * segment_count, 2):
+        world.append(2)
+        await world.upload(start, start + 2)
+    assert await copy_without_sharing(world) == [BackupChunk] + [ArchivedSegment] * segment_count
+    await world.copy()
+    assert (await world.manifest()).spans == list(world.archive.head.spans)
+
+
+@pytest.mark.parametrize("is_intact", [False, True])
+async def test_only_an_intact_duplicate_replaces_a_chunk(world, is_intact):
+    world.append(2)
+    await world.copy()
+    world.append(2)
+    await world.upload(0, 4)
+    if not is_intact:
+        key = FOLDER.key(world.archive.head.segments[0].parquet.name)
+        world.bucket.put(key, bytes(len(world.bucket.objects.pop(key))))
+    assert set(await copy_without_sharing(world)) == {ArchivedSegment if is_intact else BackupChunk}
 
 
 async def test_a_shared_segment_is_not_read_again(world):

@@ -2,10 +2,14 @@
 
 from collections.abc import AsyncIterator
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
 from millstream.record import decode_records, iterate_frames, parse_header
+from millstream_server.backup.broker.cuts import captured_log
+from millstream_server.broker.maintenance import compaction
+from millstream_server.broker.replicas.writer_jobs import run_on_writer
 from millstream_server.broker.resources.runs import from_within, measure
 from tests.fakes.broker_node import BrokerNode, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
@@ -51,6 +55,24 @@ async def test_old_values_go_and_the_newest_stay(node: BrokerNode) -> None:
         b"2": b"59",
     }
     assert node.scrape("millstream_log_compacted_bytes_total") > 200_000
+
+
+async def test_a_backup_waits_for_the_writer_only_during_a_swap(node, monkeypatch) -> None:
+    waited = {}
+
+    async def back_up_and_write(writer, log, job):
+        wait = AsyncMock()
+        monkeypatch.setattr(captured_log, "run_on_writer", wait)
+        cut = captured_log.CapturedLog(node.app.replicas, node.replica("state"), 0, is_final=True)
+        await cut.aborted(0, 1)
+        cut.release()
+        waited[job.func.__name__] = wait.called
+        return await run_on_writer(writer, log, job)
+
+    monkeypatch.setattr(compaction, "run_on_writer", back_up_and_write)
+    await fill(node, await node.lead("state", **COMPACTED), 60)
+    await until(lambda: len(waited) == 2)
+    assert waited == {"replace_segments": True, "note_compacted": False}
 
 
 async def test_a_follower_whose_end_is_within_a_new_batch_gets_the_rest(node: BrokerNode) -> None:

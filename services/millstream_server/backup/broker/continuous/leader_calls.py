@@ -37,7 +37,8 @@ class LeaderCalls:
     ) -> CopyResults:
         """Run each task on its leader, or on this broker if it has none."""
         by_node: dict[int, list[CopyTask]] = {}
-        for task in tasks:
+        # The longest copies begin first, so that the others overlap with them.
+        for task in sorted(tasks, key=lambda task: task.backlog_bytes or 0, reverse=True):
             node_id = self._context.node_id if task.leader_id is None else task.leader_id
             by_node.setdefault(node_id, []).append(task)
         parts = await asyncio.gather(*(self._copy_on(common, *item) for item in by_node.items()))

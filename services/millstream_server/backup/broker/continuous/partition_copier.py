@@ -18,6 +18,7 @@ from millstream_server.archive.manifests.format import ArchivedSegment
 from millstream_server.archive.manifests.names import ObjectStem, PartitionFolder, root_of
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.backup.blockages import lost_records_problem
+from millstream_server.backup.broker.continuous.copy_slots import CopySlots
 from millstream_server.backup.broker.continuous.failures import reason_of
 from millstream_server.backup.broker.continuous.store_retries import StoreRetries
 from millstream_server.backup.broker.cuts.captures import LogCaptures
@@ -32,9 +33,6 @@ from millstream_server.broker.resources.jobs import run_job
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.storage.model.log_key import LogKey
 
-# Each copy holds a few chunks in memory.
-_PARTITIONS_AT_ONCE = 4
-
 
 class PartitionCopier:
     """Copies the logs that this broker has captured, and updates manifests that have no log."""
@@ -48,7 +46,7 @@ class PartitionCopier:
             context.pins.loader, offload, context.random, self._rewrite, self._report_defect
         )
         self._comparison = LogComparison(context.pins.loader, offload)
-        self._slots = asyncio.Semaphore(_PARTITIONS_AT_ONCE)
+        self._slots = CopySlots()
 
     async def copy(self, request: pb.CopyPartitionsRequest) -> pb.CopyPartitionsResponse:
         """Return the result of each task. Raises ServiceError if none can run."""
@@ -72,10 +70,13 @@ class PartitionCopier:
         )
 
         async def run(encoded: bytes) -> bytes:
-            async with self._slots:
+            task = json.decode(encoded, type=CopyTask)
+            folder = PartitionFolder(root_of(image), task.topic, *task.key)
+            # An erasure or a repair may rewrite any number of chunks.
+            last_erasure = task.previous.erasure if task.previous else 0
+            may_rewrite = task.lost or plan.erased(folder, last_erasure)
+            async with self._slots.holding(None if may_rewrite else task.backlog_bytes):
                 await asyncio.sleep(0)  # Otherwise unchanged partitions would block the event loop.
-                task = json.decode(encoded, type=CopyTask)
-                folder = PartitionFolder(root_of(image), task.topic, *task.key)
                 copy = partial(self._copy, request.cut_id, folder, task, plan)
                 try:
                     return json.encode(await retries.run(copy))
@@ -121,8 +122,9 @@ class PartitionCopier:
         if task.previous and not task.force and has_lost_records(task.previous, source.state):
             raise ServiceError(Reason.VERSION_CONFLICT, lost_records_problem(task.topic))
         status = self._context.broker.archiving.partitions.get(task.key)
-        if task.may_share and not (status and status.conflict):
-            plan = replace(plan, archive=self._cluster.image.archive.pointer(*task.key))
+        if not (status and status.conflict):
+            pointer = self._cluster.image.archive.pointer(*task.key)
+            plan = replace(plan, archive=pointer, may_share=task.may_share)
         with pins.copying(folder, plan.archive):
             resumed = await self._comparison.resumable(folder, task.checkpointed, source)
             backup = await self._copier.copy(folder, resumed or task.previous, source, plan)

@@ -77,7 +77,7 @@ class CapturedLog:
             log.producers.copy(), AbortedIndex(log.aborted_between(end, end))
         )
         self._evicted = EvictedSegments(self._context, log)
-        self._may_be_compacting = log.config.compacted
+        self._may_be_compacting = replica.is_swapping_compacted
         if is_final:
             replica.captures[self] = self._stable_offset
 

@@ -27,6 +27,7 @@ from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.cluster.fan_out import ask_each
+from millstream_server.cluster.node_calls import unless_fenced
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.storage.model.log_key import LogKey
@@ -90,12 +91,14 @@ class ClusterCutter:
 
         async def ask(node: NodeState) -> None:
             stub = self._peers.capture_stub(image, node.node_id)
-            await forward(stub.RenewCaptures, request, None, self._response_limit.ms / 1000)
+            call = forward(stub.RenewCaptures, request, None, self._response_limit.ms / 1000)
+            await unless_fenced(call, node.node_id, lambda: self._cluster.image)
 
         await ask_each((node for node in image.nodes.values() if "broker" in node.roles), ask)
 
     async def _capture_consistently(self, cut_id: bytes) -> tuple[Image, _Captured]:
-        async with self._coordinators.holding_commits(cut_id, self._hold_limit.ms) as held:
+        limit = self._hold_limit
+        async with self._coordinators.holding_commits(cut_id, limit.ms, limit.ms_max) as held:
             image = held.image
             captured: _Captured = {}
             for topics in capture_order(image):
@@ -135,9 +138,8 @@ class ClusterCutter:
             results: Sequence[pb.CaptureLogsResponse.Result]
             try:
                 stub = self._peers.capture_stub(image, node_id)
-                results = (
-                    await forward(stub.CaptureLogs, request, None, timeout_ms / 1000)
-                ).results
+                call = forward(stub.CaptureLogs, request, None, timeout_ms / 1000)
+                results = (await unless_fenced(call, node_id, lambda: self._cluster.image)).results
                 durations_ms.append(self._context.clock.monotonic_ms() - begun_ms)
             except ServiceError as error:
                 problem = f"its leader, broker {node_id}, did not respond: {error.message}"

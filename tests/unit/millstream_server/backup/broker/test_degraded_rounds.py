@@ -1,5 +1,6 @@
 """A round adapts to a slow cluster and to an unreliable archive, and reports its retries."""
 
+import asyncio
 from types import SimpleNamespace
 
 import pytest
@@ -10,6 +11,7 @@ from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import continuous_backup_service_pb2 as pb
 from millstream_server.archive.store.errors import StoreError, StoreErrorCause
+from millstream_server.backup.broker.continuous.copy_slots import CopySlots
 from millstream_server.backup.broker.continuous.leader_calls import LeaderCalls
 from millstream_server.backup.broker.continuous.next_point import NextPoint
 from millstream_server.backup.broker.continuous.store_retries import StoreRetries
@@ -30,6 +32,24 @@ def test_a_time_limit_grows_at_once_and_shrinks_slowly_within_its_bounds():
         limit.note(duration_ms)
         limits_ms.append(limit.ms)
     assert limits_ms == [3_000, 4_000, 3_200, 3_000, 12_000]
+
+
+@pytest.mark.parametrize("large_bytes", [None, 2**30])
+async def test_many_small_copies_overlap_with_a_few_large_ones(large_bytes):
+    slots = CopySlots()
+    running = []
+    finished = asyncio.Event()
+
+    async def copy(size_bytes):
+        async with slots.holding(size_bytes):
+            running.append(size_bytes)
+            await finished.wait()
+
+    copies = asyncio.gather(*map(copy, [large_bytes] * 20 + [100] * 20))
+    await asyncio.sleep(0)
+    assert running == [large_bytes] * 4 + [100] * 12
+    finished.set()
+    await copies
 
 
 class Step:
