@@ -50,7 +50,6 @@ _SHORTHANDS = {
     **dict.fromkeys("Dx", "%m/%d/%y"),
 }
 _TOKEN = re.compile(r"%[-_:\d]?(.?)|[^%]+", re.DOTALL)
-_NUMERIC_DATE = re.compile(r"(?:%d[-/.]%m|%m[-/.]%d)[-/.]%[yY]|%[yY][-/.]%m[-/.]%d")
 #: These test the texts after and before a part of a time.
 may_continue_time = re.compile(
     r"[.:]\d|,\d{3}|Z| ?[-+]\d\d| (?:\d|[AP]M|UTC|MSK|WIB|[A-Z]{2,3}T\b|[A-Z][a-z]+/)"
@@ -76,13 +75,26 @@ def rule_time_ns(rule: ParserRule, text: str, zone: tzinfo, reference_ns: int | 
         found = layout_pattern(rule.time_layout).fullmatch(text)
         if found:
             return _time_ns(found.groupdict(), zone, reference_ns)
-        # A ``whole_time`` has more parts than the layout, but the same order of day and month.
-        order = _NUMERIC_DATE.search(rule.time_layout)
-        return parse_time_ns(
-            text, zone, reference_ns, (order[0].replace("%", ""),) if order else ()
-        )
+        longer = _with_iso_date(text, rule.time_layout, reference_ns)
+        return parse_time_ns(longer, zone, reference_ns)
     except (ValueError, OverflowError):
         return None
+
+
+def _with_iso_date(text: str, layout: str, reference_ns: int | None) -> str:
+    """A ``whole_time`` has more parts than its layout, which still decides how to read a date such
+    as 02/01/26. Raises ValueError."""
+    found = layout_pattern(layout).match(text)
+    parts = found.groupdict() if found else {}
+    if found is None or not parts.get("month", "").isdigit():
+        return text
+    local = {name: part for name, part in parts.items() if name not in ("second", "offset", "zone")}
+    time_ns = _time_ns(local, UTC, reference_ns)
+    if time_ns is None or "epoch" in parts:
+        return text
+    day = datetime.fromtimestamp(time_ns // SECOND_NS, UTC).date()
+    rest = text[found.end("minute") :].lstrip(":.")
+    return f"{day} {int(parts['hour']):02}:{int(parts['minute']):02}:{rest}"
 
 
 def whole_time(line: str, time: str) -> str:

@@ -91,12 +91,22 @@ def test_a_dated_entry_keeps_its_lines_and_its_time(options):
     assert entries_of(dated, parser) == entries_of(dated)
 
 
-def test_the_zone_beside_a_time_applies_with_the_order_of_the_layout():
-    parser = rule(
-        format="<time> <zone> <message>", time_layout="%d/%m/%Y %T", time_zone="Asia/Tokyo"
-    )
-    [(_, time_ms)] = entries_of(["01/02/2026 14:00:00 +0200 paid"], parser)
-    assert time_ms == (SAMPLE_SECOND + 86_400) * 1000
+@pytest.mark.parametrize(
+    ("layout", "time"),
+    [
+        ("%d/%m/%Y %T", "01/02/2026 14:00:00"),
+        ("%-d/%-m/%Y %I:%M:%S %p", "1/2/2026 2:00:00 PM"),
+        ("%D %T", "02/01/26 14:00:00"),
+        ("%Y-%d-%m %T", "2026-01-02 14:00:00"),
+        ("%d-%m %T", "01-02 14:00:00"),
+        ("%d%m%y %H%M%S", "010226 140000"),
+    ],
+)
+def test_the_zone_beside_a_time_applies_with_the_order_of_the_layout(layout, time):
+    parser = rule(format="<time> <zone> <message>", time_layout=layout, time_zone="Asia/Tokyo")
+    for count in (1, 40):
+        entries = entries_of([f"{time} +0200 paid"] * count, parser)
+        assert [time_ms for _, time_ms in entries] == [(SAMPLE_SECOND + 86_400) * 1000] * count
 
 
 @pytest.mark.parametrize("width", range(1, 9))
