@@ -206,6 +206,8 @@ def status_rank(row: AccessFormat, fields: dict[str, Any], message: str | None) 
 
 def _states_level(message: str) -> bool:
     layer = recognize(message)
+    if layer and layer.rank is not None and not layer.format.is_wrapper:
+        return True
     return not _LEVEL_KEYS.isdisjoint(
         [*parse_pairs(message).pairs, *(layer.fields if layer else ())]
     )

@@ -9,6 +9,7 @@ from tests.fakes.odd_lines import Records, check_extraction
 
 NAMES = ("level", "method", "path")
 FAILED = {"request": "GET /cart?id=7 HTTP/1.1", "status": 502}
+KLOG_ERROR = "E0131 12:00:00.000000 1 cart.go:7] no stock"
 CASES = [
     (FAILED, ("ERROR", "GET", "/cart")),
     (FAILED | {"status": "200"}, ("INFO", "GET", "/cart")),
@@ -24,6 +25,7 @@ CASES = [
     (FAILED | {"log": {"level": "debug"}}, ("DEBUG", "GET", "/cart")),
     (FAILED | {"status": 200, "message": "ERROR no stock"}, ("ERROR", "GET", "/cart")),
     (FAILED | {"status": 200, "message": "late level=warn"}, ("WARNING", "GET", "/cart")),
+    (FAILED | {"status": 200, "message": KLOG_ERROR}, ("ERROR", "GET", "/cart")),
     # These are an application's own lines.
     ({"status": 502, "order": 7}, (None, None, None)),
     ({"status": 502, "request": "a1b2"}, (None, None, None)),
