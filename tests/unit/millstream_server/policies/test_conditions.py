@@ -62,6 +62,7 @@ def test_a_drop_needs_both_readings_and_a_mask_either(where, text, is_dropped, i
         ("level=info", ACCESS),
         ("path=/healthz", ACCESS),
         ("level=info", NO_BREAK),
+        ("time=*", '{"time_local": "31/Jan/2026:12:00:00 +0000"}'),
         ("trace_id=e5", f'{{"trace_id": "{0:032}", "traceId": "e5"}}'),
         ("level=info", '{"level": "info",}'),
         ("@duration_ms<9", '{"duration_ms": 5}'),

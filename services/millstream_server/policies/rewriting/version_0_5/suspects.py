@@ -18,6 +18,7 @@ from millstream_server.logs.fields.names import TOPIC
 from millstream_server.logs.fields.numbers import number_in
 from millstream_server.logs.fields.places import Source
 from millstream_server.logs.formats.level_names import LEVELS
+from millstream_server.policies.rewriting.version_0_5.values import has_new_alias
 from millstream_server.search.derived_fields.fields import DerivedField, DurationField, RouteField
 from millstream_server.search.derived_fields.routes import PATH, ROUTE_SOURCES
 from millstream_server.search.scan.selected_rows import HANDFUL, SelectedRows
@@ -76,8 +77,10 @@ def _for_part(term: Term, rows: SelectedRows) -> Mask:
     if isinstance(term, ComparesLevel):
         return _for_level(term, rows.lines)
     is_suspect = _for_field(field.name, rows.lines)
+    column = rows.lines.column(field.name)
+    is_suspect |= column.rows_with(column.where(lambda place, _: has_new_alias(field, place)))
     if isinstance(term, InGroup):  # The text "2.10" was counted under 2.1.
-        cells = rows.lines.column(field.name).cells
+        cells = column.cells
         is_suspect |= cells.test(lambda cell: number_in(cell.value or "") is not None).possible
     return is_suspect
 

@@ -9,7 +9,7 @@ from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.members import as_text
 from millstream_server.logs.fields.occurrences import occurrences_of
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import PAIR_SOURCES, Kind, Occurrence, Role, Source
+from millstream_server.logs.fields.places import PAIR_SOURCES, Kind, Occurrence, Place, Role, Source
 from millstream_server.logs.fields.values import NO_VALUES, LineValues
 from millstream_server.search.derived_fields.fields import (
     DURATION,
@@ -18,6 +18,13 @@ from millstream_server.search.derived_fields.fields import (
     RouteField,
 )
 from millstream_server.search.derived_fields.routes import PATH
+
+_NEW_ALIASES = ("time_iso8601", "time_local")
+
+
+def has_new_alias(field: LineField, place: Place) -> bool:
+    """True if the name at a place did not stand for the field."""
+    return place.alias > 0 and field.names[place.alias] in _NEW_ALIASES
 
 
 def possible_values(field: LineField, line: ParsedLine, *, is_counted: bool) -> list[LineValues]:
@@ -29,6 +36,9 @@ def possible_values(field: LineField, line: ParsedLine, *, is_counted: bool) -> 
     current = field.read(line)
     if isinstance(field, DerivedField) or not field.is_in_record:
         return [current]
+    if any(has_new_alias(field, place) for place, _ in current.occurrences):
+        known = [each for each in current.occurrences if not has_new_alias(field, each[0])]
+        return [as_own(known), *(as_own([each]) for each in known)]
     found = _occurrences(field, line, current)
     if _has_rival_aliases(found) and not (is_counted and field.name in (MESSAGE, "level")):
         return [current, as_own(found), *(as_own([each]) for each in found)]
