@@ -17,7 +17,7 @@ from millstream_server.catalog.topic_permissions import TopicItemPermissions
 from millstream_server.cluster.topic_parsers import decode_rule, records_for
 from millstream_server.parsers.policy_checks import PolicyChecks
 from millstream_server.parsers.trials import Trials
-from millstream_server.parsers.validation import record_of
+from millstream_server.parsers.validation import check_supported, record_of
 from millstream_server.policies.parser_effects import ParserChange
 from millstream_server.policies.previews import PolicyPreviews
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, Resource, always, topics
@@ -68,6 +68,7 @@ class ParserServicer:
                 else:
                     permissions.check_change(old.parser, "ApplyParsers", is_stored=True)
                     response.updated.append(name)
+                check_supported(record, image.metadata_version)
                 record.updated_by = permissions.principal
                 record.updated_ms = self._clock.wall_ms()
                 change.parsers.append(record)

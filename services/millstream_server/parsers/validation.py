@@ -4,10 +4,12 @@ from copy import deepcopy
 
 from millstream.v1 import parser_service_pb2 as pb
 from millstream_metadata.image import INTERNAL_TOPICS
+from millstream_metadata.metadata_version import FIELDS_VERSION
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord
 from millstream_server.catalog.limits import ITEM_BYTES_MAX, PARSER_TOPICS_MAX
 from millstream_server.catalog.names import check_topics, invalid
-from millstream_server.cluster.topic_parsers import encode_rule
+from millstream_server.cluster.topic_parsers import decode_rule, encode_rule
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 
 
@@ -32,3 +34,17 @@ def record_of(requested: pb.Parser) -> ParserRecord:
         return ParserRecord(parser=parser, rule=encode_rule(rule_of(parser)))
     except FormatError as error:
         raise invalid(str(error)) from None
+
+
+def check_supported(record: ParserRecord, metadata_version: int) -> None:
+    """Raise ServiceError UNSUPPORTED for a format that writes JSON, while some leader may have
+    version 0.5.0. Its searches and masks would silently lack the parser's fields."""
+    from millstream_server.logs.formats.parsers.expressions import describes_object
+
+    if metadata_version < FIELDS_VERSION and describes_object(decode_rule(record.rule).expression):
+        raise ServiceError(
+            Reason.UNSUPPORTED,
+            f"parser {record.parser.name}: a format that writes JSON needs metadata version "
+            f"{FIELDS_VERSION}, but the cluster has version {metadata_version}: upgrade all nodes, "
+            "and check their metadata.version.max",
+        )

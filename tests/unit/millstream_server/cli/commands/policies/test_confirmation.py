@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from millstream import Admin, NewTopic, Policy, Producer, UnsupportedError
+from millstream import Admin, NewTopic, Parser, Policy, Producer, UnsupportedError
 from millstream.testing import Cluster
 from millstream_server.cli.main import main
 from tests.cluster.restored import committed_values
@@ -14,6 +14,7 @@ from tests.waiting import wait_until
 pytestmark = pytest.mark.slow
 
 POLICY = Policy("chatty", "logs", where="level=info", drop=True)
+JSON_PARSER = Parser("short", nginx='{"s":$status}')
 ACCESS = b'{"request": "GET / HTTP/1.1", "status": 200}'
 
 
@@ -48,9 +49,12 @@ def test_a_drop_keeps_the_lines_that_gain_a_level_until_it_is_confirmed(tmp_path
         assert "need metadata version 16" in run("policy confirm --yes")
         with pytest.raises(UnsupportedError, match="@duration_ms"):
             admin.apply_policies([replace(POLICY, where="@duration_ms<5")])
+        with pytest.raises(UnsupportedError, match="writes JSON needs metadata version 16"):
+            admin.apply_parsers([JSON_PARSER])
 
     with started(tmp_path, 0) as (address, admin):
         wait_until(lambda: "millstream policy confirm" in run("health"))
+        admin.apply_parsers([JSON_PARSER], validate_only=True)
         assert admin.apply_policies([POLICY]).actions == {"chatty": "unchanged"}
         admin.apply_policies([replace(POLICY, topics="@logs")])
         assert stored_after_sending(address) == [ACCESS]
