@@ -12,6 +12,7 @@ from millstream_server.logs.fields.layers import (
     layers_from,
     recognize,
 )
+from millstream_server.logs.fields.listed_names import NAME_LENGTH_MAX
 from millstream_server.logs.fields.members import NESTED, Fields, as_text
 from millstream_server.logs.fields.names import DECODED_FIELDS
 from millstream_server.logs.fields.pairs import PairReadings, parse_pairs
@@ -23,8 +24,6 @@ from millstream_server.logs.formats.stack_traces import (
     stack_trace_in,
 )
 from millstream_server.logs.formats.text import visible_text
-
-_NAME_LENGTH_MAX = 200
 
 
 class LineParsers(Protocol):
@@ -220,7 +219,7 @@ class ParsedLine:
         while pending:
             prefix, fields = pending.pop()
             for key, value in fields.items():
-                if len(prefix) + len(key) > _NAME_LENGTH_MAX:
+                if len(prefix) + len(key) > NAME_LENGTH_MAX:
                     continue
                 if type(value) is not dict:
                     names.add(prefix + key)

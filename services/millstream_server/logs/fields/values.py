@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from millstream_server.logs.fields.members import as_text
-from millstream_server.logs.fields.places import Kind, Occurrence, Place, Role, Source
+from millstream_server.logs.fields.places import Kind, Occurrence, Place, Position, Role, Source
 from millstream_server.logs.fields.precedence import Roles, without_copies
 from millstream_server.logs.formats.level_names import standard_name
 
@@ -48,6 +48,15 @@ class LineValues:
     def own_texts(self) -> list[str]:
         """The own values. Only an array repeats a value. A known level has its standard name."""
         return [own_text(place, value) for place, value in self.own]
+
+    @property
+    def listed_texts(self) -> list[str]:
+        """Like ``own_texts``, but an array's nulls keep their positions among its elements."""
+        if len(self.own) <= 1:
+            return self.own_texts
+        places = {place for place, _ in self.own if place.position is Position.ELEMENT}
+        elements = (each for each in self.occurrences if each[0] in places)
+        return [own_text(*(next(elements) if each[0] in places else each)) for each in self.own]
 
     @property
     def main_text(self) -> str | None:

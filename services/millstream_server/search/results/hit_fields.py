@@ -32,4 +32,4 @@ def _value_of(field: LineField, line: ParsedLine) -> str | None:
     values = field.read(line)
     if len(values.own) <= 1 or field.name in CORE_NAMES:
         return values.main_text
-    return ", ".join(values.own_texts) if values.exists(with_mentions=False) else None
+    return ", ".join(values.listed_texts) if values.exists(with_mentions=False) else None

@@ -61,6 +61,9 @@ class _Rewriter:
     def order_rows(self, node: _Node) -> None:
         """Rewrite the ``order by`` of a query, a window or an aggregate."""
         columns = node.get("select_list", [])
+        replaced = (each["key"] for column in columns for each in column.get("replace_list", ()))
+        if "level" in map(folded, replaced):  # A key would refer to the original column.
+            return
         clauses = [*node.get("modifiers", ()), node.get("order_bys") or {}]
         if node.get("class") == "WINDOW":
             clauses.append(node)

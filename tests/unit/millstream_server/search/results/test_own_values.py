@@ -110,6 +110,10 @@ def test_an_export_has_the_own_values_as_they_are_written():
     assert exported == ["tea", "5, 5", "1.50", None]
 
 
+def test_an_export_keeps_the_order_of_an_array_with_nulls():
+    assert values_of(line_of('{"v":[null,1,null,2]}'), ["v"], ()) == {"v": "null, 1, null, 2"}
+
+
 def test_a_second_scan_keeps_a_group_that_an_older_broker_names_by_its_number():
     counter = GroupCounter([LineField("v")], plan_for(), LineLimits(9), [series_of(["2.1"])])
     counter.add_line(None, 0, line_of("v=2.10"))

@@ -243,6 +243,11 @@ def test_a_condition_that_may_miss_the_intended_levels_is_reported(run, conditio
         ("select level, count(*) from logs group by 1 order by all limit 2", ["INFO", "WARNING"]),
         ("select max(level) m from logs group by service order by m", ["WARNING", "ERROR", None]),
         ("select level from logs group by level order by level limit 1", ["INFO"]),
+        (
+            "select * replace (-length(level) as level) from (select distinct level from logs) "
+            "order by level",
+            [-7, -5, -4, None],
+        ),
         ("select first(level order by level) from logs", ["INFO"]),
         ("select max(level) from (select 2 * length(level) as level from logs)", [14]),
     ],
