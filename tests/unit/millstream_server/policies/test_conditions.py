@@ -31,11 +31,12 @@ def unaffected(rule, texts, parsers=b"", headers=()):
     return [value.decode() for _, _, own_key, value, _ in records if own_key == key]
 
 
-def effects(where, text, parsers=b"", **options):
+def effects(where, text, parsers=b"", headers=(), **options):
     """Return whether a drop and a mask affect a line, which must not depend on the batch's size."""
     rules = [PolicyRule("p", where, 0.0, **options), PolicyRule("p", where, 1.0, MASK, **options)]
     [found] = {
-        tuple(not unaffected(rule, [text] * count, parsers) for rule in rules) for count in (1, 60)
+        tuple(not unaffected(rule, [text] * count, parsers, headers) for rule in rules)
+        for count in (1, 60)
     }
     return found
 
@@ -99,6 +100,19 @@ def test_an_old_policy_ignores_the_levels_that_a_parser_has_gained(text):
     assert effects("level=warning", text, parsers) == (True, True)
     for where in ("level=warning", "level!=warning"):
         assert effects(where, text, parsers, uses_own_values=False) == (False, True)
+
+
+@pytest.mark.parametrize(
+    ("where", "text", "headers"),
+    [
+        ("level=info", "probe", [("severity", b"error"), ("level", b"info")]),
+        ("level=*nf*", '{"level": "audit"}', [("severity", b"info")]),
+    ],
+)
+def test_an_old_policy_allows_for_the_former_order_of_level_headers(where, text, headers):
+    assert effects(where, text, headers=headers) == (True, True)
+    for query in (where, f"NOT {where}"):
+        assert effects(query, text, headers=headers, uses_own_values=False) == (False, True)
 
 
 def test_an_old_policy_takes_a_text_for_a_number_as_before():

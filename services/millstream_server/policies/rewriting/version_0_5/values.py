@@ -43,7 +43,7 @@ def possible_values(field: LineField, line: ParsedLine, *, is_counted: bool) -> 
     if _has_rival_aliases(found) and not (is_counted and field.name in (MESSAGE, "level")):
         return [current, as_own(found), *(as_own([each]) for each in found)]
     if not is_counted:
-        return [current, as_own(found)]
+        return [current, as_own(found), as_own(_without_hidden_headers(found))]
     if field.name == MESSAGE and (messages := line.message_and_trace() or line.messages()):
         return [LineValues.computed(messages[0])]
     if _is_from_program(field, line, current):
@@ -125,6 +125,13 @@ def _has_rival_aliases(found: list[Occurrence]) -> bool:
     return (
         len({place.alias for place, _ in found if has_zero_id or place.source in PAIR_SOURCES}) > 1
     )
+
+
+def _without_hidden_headers(found: list[Occurrence]) -> list[Occurrence]:
+    """Even a layer's custom level hid the text of a header with an alias as its name."""
+    if not any(place.source is Source.LAYER for place, _ in found):
+        return found
+    return [each for each in found if not (each[0].source is Source.HEADER and each[0].alias)]
 
 
 def _levels(found: list[Occurrence]) -> list[LineValues]:
