@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterable
 from decimal import Decimal
 
-#: This field precedes the others, so a sealed segment's column for it can supply the duration.
-USUAL_NAME = "duration_ms"
+# This field precedes the others.
+_USUAL_NAME = "duration_ms"
 #: RE2 expressions for a request without such a field. Each group is named after its unit.
 IN_TEXT = {
     # nginx's $request_time, after the fields of its default format
@@ -26,6 +26,8 @@ _NAME = re.compile(
 )
 _WORD_BOUNDARY = re.compile(r"[._-]|(?<=[a-z])(?=[A-Z])")
 _QUANTITY = re.compile(r"([0-9]{1,20}(?:\.[0-9]+)?(?:[eE][-+]?[0-9]{1,2})?) ?([a-zµ]*)")
+# Go writes a minute or more as 1m30.5s.
+_GO_DURATION = re.compile(r"(?:([0-9]{1,9})h)?([0-9]{1,2})m([0-9]{1,2}(?:\.[0-9]{1,9})?)s")
 # The power of ten that converts each unit to milliseconds.
 _EXPONENTS = {
     **dict.fromkeys(("ns", "nanos", "nanoseconds"), -6),
@@ -47,7 +49,7 @@ def duration_names(names: Iterable[str]) -> list[str]:
     """Return the names that may hold a duration, in the order in which they are tried. A longer
     name, such as ``db_latency_ms``, tends to measure only a part of the work."""
     found = {name for name in names if _NAME.search(name) and "upstream" not in name.lower()}
-    return sorted(found, key=lambda name: (name != USUAL_NAME, len(name), name))
+    return sorted(found, key=lambda name: (name != _USUAL_NAME, len(name), name))
 
 
 def durations_in(name: str, texts: Iterable[str]) -> list[str | None]:
@@ -57,6 +59,9 @@ def durations_in(name: str, texts: Iterable[str]) -> list[str | None]:
 
 
 def _milliseconds(text: str, default_unit: str) -> str | None:
+    if parts := _GO_DURATION.fullmatch(text):
+        hours, minutes, seconds = map(Decimal, parts.groups("0"))
+        text = f"{(hours * 60 + minutes) * 60 + seconds}s"
     found = _QUANTITY.fullmatch(text)
     if found is None:
         return None

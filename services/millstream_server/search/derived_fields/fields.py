@@ -7,13 +7,14 @@ a query's name its field, and ``field_named`` turns the name of a column into th
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from functools import cached_property, lru_cache
+from itertools import product
 
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.members import as_text
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import Place, Source
+from millstream_server.logs.fields.places import PAIR_SOURCES, Source
 from millstream_server.logs.fields.possible_names import is_listed, possible_names
 from millstream_server.logs.fields.values import LineValues
 from millstream_server.logs.formats.level_names import rank_of
@@ -35,6 +36,8 @@ PATTERN = "@pattern"
 BYTES = "@bytes"
 INTERNAL_PREFIX = "\0derived:"
 _SEPARATOR = "\0"
+_STRUCTURE = frozenset(Source).difference(PAIR_SOURCES)
+_TEXT = frozenset((Source.PAIR, Source.EMBEDDED))
 
 
 class DerivedField(LineField, ABC):
@@ -76,14 +79,18 @@ class ExtractedField(DerivedField):
 class RequestField(DerivedField):
     """A property of a request, from the first of several fields that has it."""
 
+    #: All fields are tried in the first of these sets of sources, and then in the next set. A
+    #: visitor chooses the parameters of a URL, so they describe no request.
+    tiers: Sequence[Set[Source]] = (_STRUCTURE | _TEXT,)
+
     @abstractmethod
     def values_in(self, name: str, texts: Iterable[str]) -> list[str | None]:
         """Return the value that each text of a source gives."""
 
     def _first_in(self, sources: Mapping[str, LineField], line: ParsedLine) -> str | None:
-        for name, source in sources.items():
+        for tier, (name, source) in product(self.tiers, sources.items()):
             own = source.read(line).own
-            texts = [as_text(value) for place, value in own if describes_request(place)]
+            texts = [as_text(value) for place, value in own if place.source in tier]
             if texts and (found := next(filter(None, self.values_in(name, texts)), None)):
                 return found
         return None
@@ -110,6 +117,8 @@ class RouteField(RequestField):
 class DurationField(RequestField):
     """``@duration_ms``. The text counts only in a line with a route, because "retrying in 500 ms"
     reports no duration."""
+
+    tiers = (_STRUCTURE, _TEXT)
 
     def __init__(self, extractions: Sequence[Extraction]) -> None:
         self.route = RouteField(extractions)
@@ -211,11 +220,6 @@ def derived_field(name: str) -> DerivedField | None:
         return None
     field = field_for(shown_name, extractions)
     return field if isinstance(field, DerivedField) and field.name == name else None
-
-
-def describes_request(place: Place) -> bool:
-    """``GET /files?path=/etc`` has the field ``path``, but that is not the request's path."""
-    return place.source is not Source.PARAMETER
 
 
 def _own_or_extracted(name: str, extractions: Sequence[Extraction]) -> LineField:

@@ -2,13 +2,12 @@
 
 An extraction runs as one call of RE2 on the messages, and one more for each depth of the texts
 around those that did not match. A route or a duration is computed once for each distinct value. If
-a sealed segment has a column for ``path`` or ``duration_ms``, its lines are not read for that.
+a sealed segment has a column for ``path``, its lines are not read for their routes.
 """
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from itertools import repeat
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence, Set
+from itertools import product, repeat
 from operator import attrgetter
-from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -30,8 +29,7 @@ from millstream_server.logs.fields.bulk.names import LineNames
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.levels import usual_name
 from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.places import Role
-from millstream_server.search.derived_fields.durations import USUAL_NAME
+from millstream_server.logs.fields.places import Role, Source
 from millstream_server.search.derived_fields.extractions import Extraction
 from millstream_server.search.derived_fields.fields import (
     DerivedField,
@@ -41,28 +39,13 @@ from millstream_server.search.derived_fields.fields import (
     RouteField,
     SizeField,
     derived_field,
-    describes_request,
 )
 from millstream_server.search.derived_fields.routes import PATH
 
-
-class _StoredSource(NamedTuple):
-    """The first source of a field, which decides wherever it has a value."""
-
-    field: RequestField
-    name: str
-    #: A query for the lines in which the source may be a URL's parameter, since a stored cell has
-    #: no place. The search index needs six characters without a question mark.
-    parameter_query: str
-
-
-_STORED_SOURCES = {
-    source.field.name: source
-    for source in (
-        _StoredSource(RouteField(()), PATH, '"path=/" OR "path=http" OR "path=ws"'),
-        _StoredSource(DurationField(()), USUAL_NAME, f'"{USUAL_NAME}="'),
-    )
-}
+_PLAIN_ROUTE = RouteField(())
+# Finds the lines whose `path` may be a parameter of a URL. The search index needs six characters
+# without a question mark.
+_PATH_PARAMETER_QUERY = '"path=/" OR "path=http" OR "path=ws"'
 # Each source costs a pass over all lines. With more, the lines are read one by one.
 _SOURCES_MAX = 64
 
@@ -77,27 +60,25 @@ def table_of(lines: ParsedLines, names: Sequence[str]) -> FieldTable:
 
 def has_stored_source(names: Collection[str]) -> bool:
     """True if one of these fields can be derived from a stored column."""
-    return not _STORED_SOURCES.keys().isdisjoint(names)
+    return _PLAIN_ROUTE.name in names
 
 
 def stored_sources(names: Collection[str]) -> set[str]:
     """Return the stored fields that supply these fields."""
-    return {_STORED_SOURCES[name].name if name in _STORED_SOURCES else name for name in names}
+    return {PATH if name == _PLAIN_ROUTE.name else name for name in names}
 
 
-def with_derived(
-    stored: FieldTable, names: Collection[str], may_match: Callable[[str], bool]
-) -> FieldTable:
-    """Add these derived fields to a table of their ``stored_sources``. A line without a value there
-    is irregular, because another field may have one. ``may_match`` tries a query on the index."""
-    columns = dict(stored.columns)
-    for field, name, parameter_query in _STORED_SOURCES.values():
-        if field.name in names and name in columns and not may_match(parameter_query):
-            values = _converted(field, name, columns[name].distinct)
-            values[identical_to(values, None)] = IRREGULAR
-            codes, distinct = Cells.of(values.tolist())
-            columns[field.name] = Cells(codes[columns[name].codes], distinct)
-    return stored._replace(columns=columns)
+def with_derived(stored: FieldTable, may_match: Callable[[str], bool]) -> FieldTable:
+    """Add the routes to a table of ``stored_sources``. A line without a path there is irregular,
+    because another field may have its route. ``may_match`` tries a query on the index."""
+    if PATH not in stored.columns or may_match(_PATH_PARAMETER_QUERY):
+        return stored
+    paths = stored.columns[PATH]
+    routes = _converted(_PLAIN_ROUTE, PATH, paths.distinct)
+    routes[identical_to(routes, None)] = IRREGULAR
+    codes, distinct = Cells.of(routes.tolist())
+    cells = Cells(codes[paths.codes], distinct)
+    return stored._replace(columns={**stored.columns, _PLAIN_ROUTE.name: cells})
 
 
 class _Derivation:
@@ -179,23 +160,23 @@ class _Derivation:
     ) -> Objects:
         """Return a column in which some rows have the value of the first source that gives one."""
         values = self._no_values()
-        for name, source in sources.items():
+        for tier, (name, source) in product(field.tiers, sources.items()):
             if not len(rows):
                 break
-            codes, distinct = self._source_cells(source)
+            codes, distinct = self._source_cells(source, tier)
             used, indexes = np.unique(codes[rows], return_inverse=True)
             found = _converted(field, name, [distinct[code] for code in used.tolist()])
             values[rows] = found[indexes]
             rows = rows[identical_to(found, None)[indexes]]
         return values
 
-    def _source_cells(self, source: LineField) -> Cells:
+    def _source_cells(self, source: LineField, tier: Set[Source]) -> Cells:
         if isinstance(source, ExtractedField):
             return self._extracted(source)
         column = self._lines.column(source.name)
         codes, distinct = column.counted_cells
         is_ignored = column.rows_with(
-            column.where(lambda place, role: role is Role.OWN and not describes_request(place))
+            column.where(lambda place, role: role is Role.OWN and place.source not in tier)
         )
         return Cells(np.where(is_ignored, len(distinct), codes), [*distinct, None])
 

@@ -162,7 +162,7 @@ class SearchedSegment:
         if has_stored_source(names):
             table = self.fields(groups, stored_sources(names), as_numbers)
             return with_derived(
-                table, names, lambda query: bool(self.may_match(ScanFilter(query), list(groups)))
+                table, lambda query: bool(self.may_match(ScanFilter(query), list(groups)))
             )
         if extracted := {name for name in names if name.startswith(JSON_PREFIX)}:
             rows = self._row_labels(groups)
