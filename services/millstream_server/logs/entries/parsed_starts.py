@@ -126,7 +126,7 @@ class ParsedStarts:
             if not matches.texts:
                 continue
             texts = without(texts, matches.texts)
-            times = _whole_times(matches)
+            times = _whole_times(compiled, matches)
             timed = self._read_times(compiled, matches, times)
             counts = matches.field(MILLISECONDS_FIELD)
             self._milliseconds |= mapped(milliseconds_in, without(counts, counts.keys() - timed))
@@ -151,7 +151,7 @@ class ParsedStarts:
         return (leading & self._timed).union(peeked_ms)
 
 
-def _whole_times(matches: RuleMatches) -> dict[int, str]:
+def _whole_times(compiled: CompiledRule, matches: RuleMatches) -> dict[int, str]:
     """Return ``whole_time`` for the lines that have the field ``time``."""
     times = matches.field("time")
     parts = list(map(str.partition, map(matches.texts.__getitem__, times), times.values()))
@@ -160,7 +160,11 @@ def _whole_times(matches: RuleMatches) -> dict[int, str]:
         *compress(times, map(may_continue_time, map(itemgetter(2), parts))),
     }
     texts = where(any_time().search, without(matches.texts, matches.texts.keys() - doubtful))
-    return times | {index: whole_time(text, times[index]) for index, text in texts.items()}
+    columns = {name: matches.field(name) for _, name in compiled.rule.groups} if texts else {}
+    for index, text in texts.items():
+        fields = {name: column[index] for name, column in columns.items() if index in column}
+        times[index] = whole_time(text, fields)
+    return times
 
 
 def _keeps_usual_times(compiled: CompiledRule) -> bool:

@@ -113,8 +113,8 @@ class SourceParsers:
             return None
         rule = compiled.rule
         time_ms = None
-        if time := fields.get("time"):
-            time = whole_time(text, time)
+        if fields.get("time"):
+            time = whole_time(text, fields)
             if usual_ms and text.startswith(time) and not (rule.time_layout or rule.time_zone):
                 time_ms = usual_ms
             else:

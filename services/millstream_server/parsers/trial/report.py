@@ -81,10 +81,10 @@ def _selected_lines(task: TrialTask) -> Iterator[tuple[ParsedLine, int]]:
 def _time_ms(
     rule: ParserRule, match: matching.RuleMatch, zone: tzinfo, timestamp_ms: int
 ) -> int | None:
-    text = match.fields.get("time")
-    if not text:
+    if not match.fields.get("time"):
         return None
-    time_ns = rule_time_ns(rule, whole_time(match.text, text), zone, timestamp_ms * _NS_PER_MS)
+    text = whole_time(match.text, match.fields)
+    time_ns = rule_time_ns(rule, text, zone, timestamp_ms * _NS_PER_MS)
     if time_ns is None:
         return None
     if counts_milliseconds(rule):

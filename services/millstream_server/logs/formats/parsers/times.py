@@ -6,7 +6,7 @@ part occurs at most once and all other text is escaped, which bounds the cost of
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from functools import cache, lru_cache
@@ -55,6 +55,13 @@ may_continue_time = re.compile(
     r"[.:]\d|,\d{3}|Z| ?[-+]\d\d| (?:\d|[AP]M|UTC|MSK|WIB|[A-Z]{2,3}T\b|[A-Z][a-z]+/)"
 ).match
 may_precede_time = re.compile(r"(?:\d,?[ T_:-]{1,3}|\A\[[A-Z]{2,3}[TC] )\Z").search
+# One unmistakable part after a time. A group has the text that could also be another field.
+_FURTHER_PART = re.compile(
+    r"\.(\d+)|,(\d{3}|\d{6}|\d{9})(?![\d,])|:(\d{2,3})(?!\d)"
+    r"| ?[-+](?:\d\d:\d\d|0\d(?:00|30|45))\b| ?([-+](?:1[0-4](?:00|30|45)|0\d))\b|([-+]1[0-4])\b"
+    r"| (WES?T\b|[AP]M(?=:))|Z\b| [A-Z][A-Za-z]*(?:/[\w/+-]+)?"
+)
+_TIME_FIELDS = ("time", "date", "zone", "timezone", "tz", "fraction", MILLISECONDS_FIELD)
 _LEAP_YEAR_GAP_MAX = 8
 #: A time without a year or a date may be this far after the reference.
 _YEARLESS_LEAD_S = 2 * 86_400
@@ -97,16 +104,36 @@ def _with_iso_date(text: str, layout: str, reference_ns: int | None) -> str:
     return f"{day} {int(parts['hour']):02}:{int(parts['minute']):02}:{rest}"
 
 
-def whole_time(line: str, time: str) -> str:
+def whole_time(line: str, fields: Mapping[str, object]) -> str:
     """Return a line's field ``time``, with any date, fraction or zone that the format has left
-    beside it."""
+    beside it. A number that starts another field, such as a process id, is never such a part."""
+    time = str(fields["time"])
     before, _, after = line.partition(time)
-    if may_continue_time(after) or may_precede_time(before):
-        for found in any_time().finditer(line):
-            if found.start() <= len(before) and found.end() >= len(before) + len(time):
-                zoned = f"{found[0]} {line[1 : found.start()].strip()}"  # Monit's zone comes first.
-                return zoned if any_time().fullmatch(zoned) else found[0]
+    if not (may_continue_time(after) or may_precede_time(before)):
+        return time
+    others = [str(value) for name, value in fields.items() if name not in _TIME_FIELDS]
+    end = len(before) + len(time)
+    for found in any_time().finditer(line, 0, _end_of_parts(line, end, others)):
+        if found.start() <= len(before) and found.end() >= end:
+            day = before[found.start() :].rstrip(" -")
+            if day.isdigit() and any(value.endswith(day) for value in others):
+                break
+            zone = line[1 : found.start()].strip()  # Monit's zone comes first.
+            zoned = f"{found[0]} {zone}"
+            return zoned if zone.isalpha() and any_time().fullmatch(zoned) else found[0]
     return time
+
+
+def _end_of_parts(line: str, end: int, values: list[str]) -> int:
+    """Return how far a time may extend beyond ``end``, given the values of the other fields."""
+    while part := _FURTHER_PART.match(line, end):
+        if group := part.lastindex:
+            for text in (part[group], part[group].lstrip("+-")):
+                rest = line[part.end(group) - len(text) :]
+                if any(value.startswith(text) and rest.startswith(value) for value in values):
+                    return end
+        end = part.end()
+    return end
 
 
 @cache

@@ -144,3 +144,33 @@ def test_a_python_format_that_writes_json_also_reads_the_lines_that_are_invalid(
 
 def test_a_parser_sees_the_whole_text_of_an_object_with_a_trailing_comma():
     check_fields(['{"n":7},'], rule(format='{"n":<order>},'), [{"order": "7", "n": "7"}])
+
+
+@pytest.mark.parametrize(
+    ("pattern", "layout", "text"),
+    [
+        ("<time> <message>", "%F %T", "2026-01-31 12:00:00 +10 points"),
+        ("<time> <message>", "%F %T", "2026-01-31 12:00:00 +1000 points"),
+        ("<time> <_> <message>", "%F %T", "2026-01-31 12:00:00 -12 points"),
+        ("<time> <change> <message>", "%F %T", "2026-01-31 12:00:00 -1200 points"),
+        ("<time> <region> <message>", "%F %T", "2026-01-31 12:00:00 WEST paid"),
+        ("<time>-<worker> <message>", "%F %T", "2026-01-31 12:00:00-03 paid"),
+        ("<time>,<status> <message>", "%F %T", "2026-01-31 12:00:00,200 paid"),
+        ("<time> <pid> <message>", "%a %b %d %T", "Sat Jan 31 12:00:00 2011 paid"),
+        ("<time> <_> <message>", "%a %b %d %T", "Sat Jan 31 12:00:00 2011 paid"),
+        ("<time> <message>", "%a %b %d %T", "Sat Jan 31 13:00:00 CET 2011 paid"),
+        ("<time> <zone> <message>", "%F %T", "2026-01-31 22:00:00 +1000 paid"),
+        ("<time> <_> <message>", "%F %T", "2026-01-31 22:00:00 +1000 paid"),
+        ("<time> <message>", "%F %T", "2026-01-31 22:00:00 +10:00 paid"),
+    ],
+)
+def test_a_time_includes_only_the_unmistakable_text_after_it(pattern, layout, text):
+    parser = rule(format=pattern, time_layout=layout, time_zone="UTC")
+    for count in (1, 40):
+        assert entries_of([text] * count, parser) == [(text, SAMPLE_SECOND * 1000)] * count
+
+
+def test_a_process_id_before_a_time_of_day_is_no_date():
+    parser = rule(format="<pid> <time> <message>", time_layout="%T", time_zone="UTC")
+    entries = entries_of(["1012 12:00:00 paid", "7 12:00:00 paid"] * 20, parser)
+    assert {time_ms for _, time_ms in entries} == {(SAMPLE_SECOND + 9 * 86_400) * 1000}
