@@ -72,6 +72,8 @@ def _candidates(layer: Layer) -> Iterator[tuple[int | None, str]]:
     """Yield the possible levels of a layer, the most reliable first."""
     fields = layer.fields
     name = fields.get(LEVEL_NAME.name)
+    if type(name) is str and layer.implied is not None and layer.rank != rank_of(name):
+        yield layer.rank, ""  # An access line has both only if the name is its ``fixed_level``.
     if type(name) is str and (layer.format is JSON or layer.rank is None):
         yield rank_of(name), name
     if layer.implied is None:

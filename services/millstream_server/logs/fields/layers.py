@@ -199,7 +199,10 @@ def object_layer(fields: dict[str, Any]) -> Layer:
 
 def status_rank(row: AccessFormat, fields: dict[str, Any], message: str | None) -> int | None:
     """Return the rank for the status of an access line in JSON, unless the line states a level."""
-    if not _LEVEL_KEYS.isdisjoint(fields) or (message and _states_level(visible_text(message))):
+    stated = fields.keys() & _LEVEL_KEYS
+    if row.fixed_level and fields.get("level") == row.fixed_level:
+        stated.remove("level")
+    if stated or (message and _states_level(visible_text(message))):
         return None
     return rank_of_code(row.name, str(fields[row.codes.group]))
 

@@ -86,6 +86,8 @@ class AccessFormat(Format, frozen=True, kw_only=True):
     request_keys: tuple[str, ...]
     method_keys: tuple[str, ...] = ()
     time_keys: tuple[str, ...] = ()
+    #: The ``level`` that the server writes for every request. The status overrides it.
+    fixed_level: str = ""
 
 
 class DecodedField(NamedTuple):

@@ -65,6 +65,7 @@ class AccessDefinition(_Definition, frozen=True):
     request_keys: tuple[str, ...]
     method_keys: tuple[str, ...]
     time_keys: tuple[str, ...]
+    fixed_level: str = ""
 
 
 class LevelName(_Definition, frozen=True):
@@ -156,6 +157,7 @@ def _access_definition(row: AccessFormat) -> AccessDefinition:
         request_keys=row.request_keys,
         method_keys=row.method_keys,
         time_keys=row.time_keys,
+        fixed_level=row.fixed_level,
     )
 
 

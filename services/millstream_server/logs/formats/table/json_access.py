@@ -72,11 +72,12 @@ ROWS: tuple[Format, ...] = (
         request_keys=("RequestPath",),
         method_keys=("RequestMethod",),
         time_keys=("StartUTC",),
+        fixed_level="info",
         samples=(
             FormatSample(
                 '{"DownstreamStatus":502,"RequestMethod":"GET","RequestPath":"/cart?id=7",'
                 '"level":"info"}',
-                "info",
+                "error",
                 _REQUEST,
             ),
         ),

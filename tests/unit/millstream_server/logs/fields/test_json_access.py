@@ -9,6 +9,7 @@ from tests.fakes.odd_lines import Records, check_extraction
 
 NAMES = ("level", "method", "path")
 FAILED = {"request": "GET /cart?id=7 HTTP/1.1", "status": 502}
+TRAEFIK = {"DownstreamStatus": 502, "RequestMethod": "GET", "RequestPath": "/a", "level": "info"}
 KLOG_ERROR = "E0131 12:00:00.000000 1 cart.go:7] no stock"
 CASES = [
     (FAILED, ("ERROR", "GET", "/cart")),
@@ -18,7 +19,12 @@ CASES = [
     (FAILED | {"message": "Internal Server Error"}, ("ERROR", "GET", "/cart")),
     ({"remote_addr": "::1", "request": "\x16\x03", "status": 400}, ("WARNING", None, None)),
     (FAILED | {"request": {"method": "PUT", "uri": "/a?b"}}, ("ERROR", "PUT", "/a")),  # Caddy
+    (TRAEFIK, ("ERROR", "GET", "/a")),
+    (TRAEFIK | {"DownstreamStatus": 404, "msg": ""}, ("WARNING", "GET", "/a")),
+    (TRAEFIK | {"DownstreamStatus": 200}, ("INFO", "GET", "/a")),
     # A stated level comes first.
+    (TRAEFIK | {"level": "debug"}, ("DEBUG", "GET", "/a")),
+    (FAILED | {"level": "info"}, ("INFO", "GET", "/cart")),
     (FAILED | {"severity": "info"}, ("INFO", "GET", "/cart")),
     (FAILED | {"level": 30}, ("INFO", "GET", "/cart")),
     (FAILED | {"level": "AUDIT"}, ("AUDIT", "GET", "/cart")),
