@@ -14,9 +14,10 @@ Sealed segments store the results. After a change, follow the steps in ``version
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
 
+from millstream_server.logs.fields.json_object import JsonNumber
 from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.members import ROOT_KEYS, as_text
-from millstream_server.logs.fields.numbers import in_plain_notation
+from millstream_server.logs.fields.numbers import in_plain_notation, plain_number
 from millstream_server.logs.fields.places import (
     PAIR_SOURCES,
     Kind,
@@ -83,16 +84,18 @@ def least_role(name: str, place: Place) -> Role | None:
 
 def without_copies(own: Iterable[Occurrence]) -> list[Occurrence]:
     """Omit the own values that only repeat an earlier one, so that a sum has them once. The equal
-    elements of an array remain. A collector may copy 0.250 into a header as 0.25."""
+    elements of an array remain. A collector may copy 0.250 into a header as 0.25. The JSON numbers
+    1 and 1.0 are equal, but the strings "2.1" and "2.10" are not."""
     kept = []
     texts: set[str] = set()
     in_plain: set[str] = set()
     for place, value in own:
         text = as_text(value)
-        is_copy = text in texts or (place.source is Source.HEADER and text in in_plain)
+        forms = {text, plain_number(text)} if type(value) is JsonNumber else {text}
+        is_copy = bool(forms & texts) or (place.source is Source.HEADER and text in in_plain)
         if place.position is Position.ELEMENT or not is_copy:
             kept.append((place, value))
-            texts.add(text)
+            texts |= forms
             in_plain.add(in_plain_notation(text))
     return kept
 

@@ -16,6 +16,9 @@ SYSLOG = "Jan 31 12:00:00 web sshd[7]: "
 
 # The field, the line, its headers, its own values, and its other texts that only mentions have.
 CASES = [
+    ("v", {"v": 1, "extra": {"v": 1.0}}, {}, ["1"], set()),
+    ("v", {"v": 1.0, "extra": {"v": 1}}, {}, ["1.0"], set()),
+    ("v", {"v": "2.1", "extra": {"v": "2.10"}}, {}, ["2.1", "2.10"], set()),
     ("status", {"status": 503, "message": "expected status=200"}, {}, ["503"], {"200"}),
     ("status", {"status": 503, "message": '{"status":200}'}, {}, ["503"], {"200"}),
     ("status", {"status": {"code": 503}, "message": "not status=200"}, {}, [], {"200"}),
