@@ -24,12 +24,21 @@ _KEY = (
 )
 # The members of a call with its function and its arguments. They depend on the version of DuckDB.
 _CALL_MEMBERS = ("function_name", "qualified_name", "arguments", "children")
-_ORDERED_LEVEL = re.compile(r"\b(?:(?:min|max)\s*\(|order\s+by\b)[^();]*\blevel\b", re.IGNORECASE)
-_WARNING = "level is ordered alphabetically; only a plain SELECT orders it by severity"
+_BY_SECOND_ARGUMENT = re.compile(r"arg_?(?:min|max)(?:_null)?|(?:min|max)_by")
+_ORDERING = rf"(?:min|max|greatest|least|{_BY_SECOND_ARGUMENT.pattern})"
+_ORDERED_LEVEL = re.compile(rf"\b(?:{_ORDERING}\s*\(|order\s+by\b)[^();]*\blevel\b", re.IGNORECASE)
+_CHAINED_CALL = re.compile(r'\blevel"?\s*\.\s*(?:min|max|greatest|least)\s*\(', re.IGNORECASE)
+_LEVEL_COLUMN = re.compile(r'level|(?:min|max)\((?:\w+\.)?"?level"?\)', re.IGNORECASE)
+_WARNING = (
+    "level is ordered alphabetically; only min(level), max(level) and ORDER BY level in a plain "
+    "SELECT order it by severity"
+)
 
 
 def with_level_order(text: str, database: Database, warn: Callable[[str], None]) -> str:
     """Return SQL that orders levels by severity. Raises duckdb.Error."""
+    if _CHAINED_CALL.search(text):
+        warn(_WARNING)
     tree = database.parse(text)
     if tree is None:
         if _ORDERED_LEVEL.search(text):
@@ -37,6 +46,8 @@ def with_level_order(text: str, database: Database, warn: Callable[[str], None])
         return text
     original = repr(tree)
     rewriter = _Rewriter(database)
+    if any(rewriter.stays_alphabetical(node) for node in nodes_of(tree)):
+        warn(_WARNING)
     for node in list(nodes_of(tree)):
         rewriter.order_rows(node)
     for node in list(nodes_of(tree)):
@@ -57,6 +68,25 @@ class _Rewriter:
 
     def __init__(self, database: Database) -> None:
         self._database = database
+
+    def stays_alphabetical(self, node: _Node) -> bool:
+        """True if a node may order levels in a way that is not rewritten."""
+        function = folded(node.get("function_name", ""))
+        if function in ("greatest", "least", "min", "max"):
+            return not _is_extreme(node) and any(map(_is_level, _arguments(node)))
+        if "select_list" in node and not any(map(_is_star, node["select_list"])):
+            return False
+        clauses = node.get("modifiers", ())
+        orders = [each["expression"] for clause in clauses for each in clause.get("orders", ())]
+        numbers = [self._text(order) for order in orders if order["class"] == "CONSTANT"]
+        is_all = any(map(_is_star, orders))
+        if not numbers and not is_all:
+            return False
+        names = self._column_names(node)
+        return names is None or any(
+            _LEVEL_COLUMN.fullmatch(name) and (is_all or str(number) in numbers)
+            for number, name in enumerate(names, 1)
+        )
 
     def order_rows(self, node: _Node) -> None:
         """Rewrite the ``order by`` of a query, a window or an aggregate."""
@@ -82,18 +112,34 @@ class _Rewriter:
                 order["expression"] = self._expression(_KEY.format(level))
 
     def order_extremes(self, node: _Node) -> None:
-        """Rewrite ``min`` and ``max``. The columns of a query keep their names."""
+        """Rewrite ``min``, ``max`` and ``arg_max``. The columns of a query keep their names."""
         for column in node.get("select_list", ()):
             if (
                 not column["alias"]
                 and not _is_star(column)
-                and any(map(_is_extreme, nodes_of(column)))
+                and any(_is_extreme(each) or _is_by_level(each) for each in nodes_of(column))
             ):
                 column["alias"] = self._text(column)
         if _is_extreme(node):
             level = self._text(_arguments(node)[0])
             call = self._expression(f"arg_{node['function_name']}({level}, {_KEY.format(level)})")
             node.update({member: call[member] for member in _CALL_MEMBERS if member in call})
+        elif _is_by_level(node):
+            argument = _arguments(node)[1]
+            key = self._expression(_KEY.format(self._text(argument)))
+            argument.clear()
+            argument.update(key)
+
+    def _column_names(self, query: _Node) -> list[str] | None:
+        """Return None for a subquery that is not valid on its own."""
+        tree = self._database.parse("SELECT 0")
+        assert tree is not None
+        tree["statements"][0]["node"] = query
+        try:
+            relation = self._database.query(self._database.text_of(tree))
+        except duckdb.Error:
+            return None
+        return None if relation is None else relation.columns
 
     def _selected(self, order: _Node, columns: list[_Node]) -> _Node:
         """Return the column that an expression names by its number or alias, or the expression."""
@@ -130,6 +176,12 @@ def _is_extreme(node: _Node) -> bool:
     if folded(node.get("function_name", "")) not in ("min", "max"):
         return False
     return len(_arguments(node)) == 1 and _is_level(_arguments(node)[0])
+
+
+def _is_by_level(node: _Node) -> bool:
+    if not _BY_SECOND_ARGUMENT.fullmatch(folded(node.get("function_name", ""))):
+        return False
+    return any(_is_level(each) and not _is_extreme(each) for each in _arguments(node)[1:2])
 
 
 def _is_star(column: _Node) -> bool:

@@ -248,6 +248,8 @@ def test_a_condition_that_may_miss_the_intended_levels_is_reported(run, conditio
             "order by level",
             [-7, -5, -4, None],
         ),
+        ("select arg_max(lower(level), level) from logs", ["error"]),
+        ("select min_by(level, level) from logs", ["INFO"]),
         ("select first(level order by level) from logs", ["INFO"]),
         ("select max(level) from (select 2 * length(level) as level from logs)", [14]),
     ],
@@ -266,6 +268,24 @@ def test_the_worst_level_keeps_the_name_of_its_column(run):
 )
 def test_an_alphabetical_order_of_levels_is_reported(run, sql):
     assert "ordered alphabetically" in run(f"{sql} from logs")[2]
+
+
+@pytest.mark.parametrize(
+    ("sql", "warning_count"),
+    [
+        ("select * from (select level, service from logs) order by 1", 1),
+        ("select * from (select level, service from logs) order by 2", 0),
+        ("select * from (select level from logs) order by all", 1),
+        ("select level from logs union select level from logs order by 1", 1),
+        ("select greatest(level, 'INFO') from logs", 1),
+        ("select level.max() from logs", 1),
+        ("select level.max(), max(level, 2) from logs", 1),
+        ("select arg_max(level, bytes), max(level) from logs", 0),
+    ],
+)
+def test_an_order_that_is_not_rewritten_is_reported_only_for_levels(run, sql, warning_count):
+    code, _, err = run(sql)
+    assert (code, err.count("ordered alphabetically")) == (0, warning_count)
 
 
 def test_a_level_name_that_plain_text_matches_causes_no_warning(run):
