@@ -150,60 +150,61 @@ def check_supported(version: int) -> None:
 
 def check_transactions_allowed(version: int) -> None:
     """Raise ServiceError UNSUPPORTED if a cluster with this version cannot have transactions."""
-    _check_allowed("transactions", TRANSACTIONS_VERSION, version)
+    check_allowed("transactions", TRANSACTIONS_VERSION, version)
 
 
 def check_backups_allowed(version: int) -> None:
     """Raise ServiceError UNSUPPORTED if this version has no backups, restores and erasures."""
-    _check_allowed("backups, restores and erasures", BACKUP_VERSION, version)
+    check_allowed("backups, restores and erasures", BACKUP_VERSION, version)
 
 
 def check_parsers_allowed(version: int) -> None:
     """Raise ServiceError UNSUPPORTED if a cluster with this version cannot store parsers."""
-    _check_allowed("parsers", PARSERS_VERSION, version)
+    check_allowed("parsers", PARSERS_VERSION, version)
 
 
 def check_policies_allowed(version: int) -> None:
     """Raise ServiceError UNSUPPORTED if a cluster with this version cannot store policies."""
-    _check_allowed("policies", POLICIES_VERSION, version)
+    check_allowed("policies", POLICIES_VERSION, version)
 
 
 def check_policy_confirmations_allowed(version: int) -> None:
     """Raise ServiceError UNSUPPORTED if some leader may read lines as version 0.5.0 does."""
-    _check_allowed("confirmations of policies", FIELDS_VERSION, version)
+    check_allowed("confirmations of policies", FIELDS_VERSION, version)
 
 
 def check_alert_options_allowed(options: str, version: int) -> None:
     """Raise ServiceError UNSUPPORTED if this version cannot store the named options of alerts."""
-    _check_allowed(options, ALERT_OPTIONS_VERSION, version)
+    check_allowed(options, ALERT_OPTIONS_VERSION, version)
 
 
 def check_drilldown_allowed(version: int) -> None:
     """Raise ServiceError UNSUPPORTED if some leader may not know the scans for Logs Drilldown."""
-    _check_allowed("Loki's volumes, detected labels and patterns", DRILLDOWN_VERSION, version)
+    check_allowed("Loki's volumes, detected labels and patterns", DRILLDOWN_VERSION, version)
 
 
 def check_single_sign_on_allowed(features: str, version: int) -> None:
     """Raise ServiceError UNSUPPORTED if this version has no groups of users and no such logins."""
-    _check_allowed(features, SINGLE_SIGN_ON_VERSION, version)
+    check_allowed(features, SINGLE_SIGN_ON_VERSION, version)
 
 
 def check_dashboards_allowed(version: int) -> None:
     """Raise ServiceError UNSUPPORTED if a cluster with this version cannot store dashboards."""
-    _check_allowed("dashboards", DASHBOARDS_VERSION, version)
+    check_allowed("dashboards", DASHBOARDS_VERSION, version)
 
 
 def check_queues_allowed(version: int) -> None:
     """Raise ServiceError UNSUPPORTED if a cluster with this version cannot have queues."""
-    _check_allowed("queues", QUEUES_VERSION, version)
+    check_allowed("queues", QUEUES_VERSION, version)
 
 
 def check_clock_jumps_allowed(version: int) -> None:
     """Raise ServiceError UNSUPPORTED if this version cannot store the jumps of a clock."""
-    _check_allowed("backups of a cluster whose clock has jumped", CLOCK_VERSION, version)
+    check_allowed("backups of a cluster whose clock has jumped", CLOCK_VERSION, version)
 
 
-def _check_allowed(features: str, needed: int, version: int) -> None:
+def check_allowed(features: str, needed: int, version: int) -> None:
+    """Raise ServiceError UNSUPPORTED below the needed version. ``features`` is in the plural."""
     if version < needed:
         raise ServiceError(
             Reason.UNSUPPORTED,

@@ -4,8 +4,7 @@ from copy import deepcopy
 
 from millstream.v1 import parser_service_pb2 as pb
 from millstream_metadata.image import INTERNAL_TOPICS
-from millstream_metadata.metadata_version import FIELDS_VERSION
-from millstream_protocol.errors import Reason, ServiceError
+from millstream_metadata.metadata_version import FIELDS_VERSION, check_allowed
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord
 from millstream_server.catalog.limits import ITEM_BYTES_MAX, PARSER_TOPICS_MAX
 from millstream_server.catalog.names import check_topics, invalid
@@ -41,10 +40,6 @@ def check_supported(record: ParserRecord, metadata_version: int) -> None:
     version 0.5.0. Its searches and masks would silently lack the parser's fields."""
     from millstream_server.logs.formats.parsers.expressions import describes_object
 
-    if metadata_version < FIELDS_VERSION and describes_object(decode_rule(record.rule).expression):
-        raise ServiceError(
-            Reason.UNSUPPORTED,
-            f"parser {record.parser.name}: a format that writes JSON needs metadata version "
-            f"{FIELDS_VERSION}, but the cluster has version {metadata_version}: upgrade all nodes, "
-            "and check their metadata.version.max",
-        )
+    if describes_object(decode_rule(record.rule).expression):
+        features = f"parser {record.parser.name}: formats that write JSON"
+        check_allowed(features, FIELDS_VERSION, metadata_version)

@@ -51,10 +51,8 @@ class FormerLine(ParsedLine):
 
     def _take(self, layers: list[Layer]) -> None:
         self._layers = _former_layers(layers, self.text)
-        self._outermost = next(iter(self._layers), None)
-        self.json = (
-            self._outermost if self._outermost and is_object(self._outermost.format) else None
-        )
+        outermost = next(iter(self._layers), None)
+        self.json = outermost if outermost and is_object(outermost.format) else None
         self._shape = self._pair_text = self._pairs = None
 
 

@@ -49,7 +49,6 @@ class ParsedLine:
 
     __slots__ = (
         "_layers",
-        "_outermost",
         "_pair_text",
         "_pairs",
         "_shape",
@@ -93,18 +92,6 @@ class ParsedLine:
         except RecursionError:
             self.is_too_deep = True
             self._layers = []
-        self._outermost = self.json
-
-    @property
-    def outermost(self) -> Layer | None:
-        """The first of ``layers``, which is cheaper than all of them."""
-        if self._outermost is None and self._layers is None:
-            if self.parsers is not None:
-                return next(iter(self.layers), None)
-            self._outermost = recognize(self.text)
-            if self._outermost is None:
-                self._layers = []
-        return self._outermost
 
     @property
     def layers(self) -> list[Layer]:
@@ -113,9 +100,8 @@ class ParsedLine:
             return self._layers
         if self.parsers is not None:
             self._layers = self.parsers.layers_of(self.without_parsers())
-            self._outermost = next(iter(self._layers), None)
         else:
-            self._layers = layers_from(self.outermost)
+            self._layers = layers_from(self.json or recognize(self.text))
         return self._layers
 
     @property
@@ -134,7 +120,6 @@ class ParsedLine:
         plain.value = self.value
         plain.text = self.text
         plain.json = self.json
-        plain._outermost = self.json
         return plain
 
     @property

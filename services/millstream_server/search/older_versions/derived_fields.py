@@ -2,8 +2,12 @@
 
 from collections.abc import Collection
 
-from millstream_metadata.metadata_version import FIELDS_VERSION, PARSERS_VERSION, POLICIES_VERSION
-from millstream_protocol.errors import Reason, ServiceError
+from millstream_metadata.metadata_version import (
+    FIELDS_VERSION,
+    PARSERS_VERSION,
+    POLICIES_VERSION,
+    check_allowed,
+)
 from millstream_server.search.derived_fields.fields import (
     BYTES,
     DURATION,
@@ -30,24 +34,14 @@ def check_derived_fields(
     if term := parse_query(query):
         used.update(shown_name_of(condition.field.name) for condition in term.conditions())
     for name, needed in _NEEDED_VERSIONS.items():
-        if name in used and metadata_version < needed:
-            raise _unsupported(f"{name} needs", needed, metadata_version)
-    is_derived = ROUTE in used or PATTERN in used or has_derived_fields(query)
-    if is_derived and metadata_version < PARSERS_VERSION:
-        raise _unsupported(
-            "extractions, @route and groups by @pattern need", PARSERS_VERSION, metadata_version
+        if name in used:
+            check_allowed(f"searches with {name}", needed, metadata_version)
+    if ROUTE in used or PATTERN in used or has_derived_fields(query):
+        check_allowed(
+            "extractions, @route and groups by @pattern", PARSERS_VERSION, metadata_version
         )
 
 
 def check_hit_fields(metadata_version: int) -> None:
     """Raise ServiceError UNSUPPORTED if some node may not know ``SearchRequest.fields``."""
-    if metadata_version < PARSERS_VERSION:
-        raise _unsupported("the fields of hits need", PARSERS_VERSION, metadata_version)
-
-
-def _unsupported(subject: str, needed: int, metadata_version: int) -> ServiceError:
-    return ServiceError(
-        Reason.UNSUPPORTED,
-        f"{subject} metadata version {needed}, but the cluster has version "
-        f"{metadata_version}: upgrade all nodes, and check their metadata.version.max",
-    )
+    check_allowed("the fields of hits", PARSERS_VERSION, metadata_version)

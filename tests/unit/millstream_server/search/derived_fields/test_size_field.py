@@ -100,11 +100,11 @@ async def test_hits_and_lists_of_fields_have_the_size_on_request():
 )
 def test_the_size_needs_a_cluster_without_older_nodes(search):
     check_derived_fields(POLICIES_VERSION, *search)
-    with pytest.raises(ServiceError, match="@bytes needs metadata version 12"):
+    with pytest.raises(ServiceError, match="@bytes need metadata version 12"):
         check_derived_fields(POLICIES_VERSION - 1, *search)
 
 
 def test_only_alert_rules_with_the_size_are_rejected_during_an_upgrade():
     check_supported(AlertRule(query="@route=/a bytes>9"), POLICIES_VERSION - 1)
-    with pytest.raises(ServiceError, match="@bytes needs"):
+    with pytest.raises(ServiceError, match="@bytes need"):
         check_supported(AlertRule(statistic="sum(@bytes)"), POLICIES_VERSION - 1)

@@ -19,7 +19,7 @@ from millstream_server.search.older_versions.fields_0_5 import (
 )
 from tests.fakes.memory_search import MemoryCluster
 
-NEEDS_UPGRADE = "@duration_ms needs metadata version 16"
+NEEDS_UPGRADE = "@duration_ms need metadata version 16"
 
 
 @pytest.mark.parametrize(

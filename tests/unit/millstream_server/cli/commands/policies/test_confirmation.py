@@ -49,7 +49,7 @@ def test_a_drop_keeps_the_lines_that_gain_a_level_until_it_is_confirmed(tmp_path
         assert "need metadata version 16" in run("policy confirm --yes")
         with pytest.raises(UnsupportedError, match="@duration_ms"):
             admin.apply_policies([replace(POLICY, where="@duration_ms<5")])
-        with pytest.raises(UnsupportedError, match="writes JSON needs metadata version 16"):
+        with pytest.raises(UnsupportedError, match="write JSON need metadata version 16"):
             admin.apply_parsers([JSON_PARSER])
 
     with started(tmp_path, 0) as (address, admin):
