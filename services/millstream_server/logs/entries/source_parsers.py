@@ -188,7 +188,14 @@ def _selected(parsers: ParserSet, prefix: str, headers: Headers) -> tuple[Compil
 
 
 def _for_starts(rule: ParserRule) -> CompiledRule:
-    """Return a rule that decodes only the fields that ``start_in`` needs."""
-    needed = (*_START_FIELDS, MILLISECONDS_FIELD) if counts_milliseconds(rule) else _START_FIELDS
+    """Return a rule that decodes only the fields that ``start_in`` needs. These include the
+    neighbours of the time, which ``whole_time`` must not take for its date, fraction or zone."""
+    needed = set(_START_FIELDS)
+    names = [name for _, name in rule.groups]
+    for index, name in enumerate(names):
+        if name == "time":
+            needed.update(names[max(index - 1, 0) : index + 3])
+    if not counts_milliseconds(rule):
+        needed.discard(MILLISECONDS_FIELD)
     groups = tuple((group, name) for group, name in rule.groups if name in needed)
     return compiled_rule(replace(rule, groups=groups))
