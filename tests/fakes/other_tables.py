@@ -115,6 +115,7 @@ def _install(table):
             request_keys=each.request_keys,
             method_keys=each.method_keys,
             time_keys=each.time_keys,
+            fixed_level=each.fixed_level,
             **shown,
         )
         for number, each in enumerate(table.access_formats)

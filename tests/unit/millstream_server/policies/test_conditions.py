@@ -17,6 +17,7 @@ from tests.fakes.stored_batches import records_in, stored_batch
 MASK = MaskRule("p", ("email",), (), (), b"")
 FAILURE = '{"path": "/healthz", "status": 503, "message": "expected status=200"}'
 ACCESS = '{"remote_addr": "::1", "request": "GET /healthz HTTP/1.1", "status": 200}'
+TRAEFIK = '{"DownstreamStatus":502,"RequestMethod":"GET","RequestPath":"/","level":"info"}'
 NO_BREAK = "2026-01-31 12:00:00\xa0INFO probe"
 
 
@@ -47,6 +48,7 @@ def effects(where, text, parsers=b"", headers=(), **options):
         ("path=/healthz status=200", FAILURE, False, True),
         ("status!=200", FAILURE, False, True),
         ("status=503", FAILURE, True, True),
+        ("level=info", TRAEFIK, False, True),
         ("status=404", FAILURE, False, False),
         ("status=200", "probe gave status=200", True, True),
         ("level=debug", "GET /admin/logs?level=debug 500", False, True),
@@ -61,6 +63,7 @@ def test_a_drop_needs_both_readings_and_a_mask_either(where, text, is_dropped, i
     ("where", "text"),
     [
         ("level=info", ACCESS),
+        ("level>=warning", TRAEFIK),
         ("path=/healthz", ACCESS),
         ("level=info", NO_BREAK),
         ("time=*", '{"time_local": "31/Jan/2026:12:00:00 +0000"}'),
