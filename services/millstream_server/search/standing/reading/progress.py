@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 
 from millstream_metadata.image import Image, TopicState
-from millstream_metadata.metadata_version import ALERT_OPTIONS_VERSION
+from millstream_metadata.metadata_version import ALERT_OPTIONS_VERSION, FIELDS_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.rpc.access import Access
@@ -55,6 +55,7 @@ class StandingProgress:
         self.selections: Mapping[bytes, LineSelection] = {}
         # The leaders of an older release cannot survey.
         self._may_survey = False
+        self._may_have_older_fields = False
         # The image by which each query's topics were selected.
         self._selected: dict[str, Image] = {}
         self._has_removals = False
@@ -95,6 +96,7 @@ class StandingProgress:
             return []
         selection = TopicSelection(image, self._log_topics)
         self._reload_for_parsers(selection)
+        self._reload_after_upgrade(image)
         for name in stale:
             series = self.series[name]
             self._selected[name] = image
@@ -200,6 +202,14 @@ class StandingProgress:
             if parsers != partition.parsers:
                 partition.parsers = parsers
                 self._reset_readers_of(partition)
+
+    def _reload_after_upgrade(self, image: Image) -> None:
+        """Discard the counts that leaders of version 0.5.0 may have given, with their fields."""
+        is_upgraded = image.metadata_version >= FIELDS_VERSION
+        if is_upgraded and self._may_have_older_fields:
+            for name in self.series:
+                self._reset(name)
+        self._may_have_older_fields = not is_upgraded
 
     def _select(self, series: StandingSeries, selection: TopicSelection) -> None:
         topics, gaps = selection.select(series.query.topics, series.access)

@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from millstream_metadata.metadata_version import FIELDS_VERSION
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.search.standing.service import past_series
@@ -156,3 +157,14 @@ async def test_a_window_is_counted_again_only_when_its_parsers_change(leaders):
         leaders.image.catalog = catalog_with(ParserSet(rules))
         assert outcome(series.window(await leaders.tick())) == (count,)
     assert len(leaders.requests) == 4
+
+
+async def test_a_window_is_counted_again_once_all_leaders_have_the_corrected_fields(leaders):
+    leaders.add_partition().append(START_MS, "ERROR lost")
+    series = leaders.put(query="level=error")
+    older = FIELDS_VERSION - 1
+    for version, scans in ((older, 1), (older, 1), (FIELDS_VERSION, 2), (FIELDS_VERSION, 2)):
+        leaders.publish_metadata()
+        leaders.image.metadata_version = version
+        assert outcome(series.window(await leaders.tick())) == (1,)
+        assert len(leaders.requests) == scans
