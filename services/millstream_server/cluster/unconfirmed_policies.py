@@ -38,9 +38,9 @@ def policy_findings(image: Image) -> Iterator[Finding]:
     """Yield a finding if any policy can be confirmed. ACLs may hide the names."""
     count = sum(map(is_unconfirmed, image.catalog.policies.values()))
     if count and image.metadata_version >= FIELDS_VERSION:
-        subject = "1 policy keeps" if count == 1 else f"{count} policies keep"
+        subject = "1 policy still uses" if count == 1 else f"{count} policies still use"
         text = (
-            f"{subject} every line that version 0.5.0 would have kept; run "
+            f"{subject} the field rules of version 0.5.0; run "
             "`millstream policy confirm` to review the effect of the corrected fields"
         )
         yield Finding(FindingCode.POLICIES_UNCONFIRMED, Severity.OK, text, advisory=True)

@@ -30,6 +30,8 @@ from millstream_server.search.terms.levels import ComparesLevel
 _RETENTION_FACTOR = 2
 _CONDITION_LENGTH_MAX = 200
 _DESCRIBED_DEFINITIONS_MAX = 3
+# A change reads the clock twice: for the end of one period, and for the start of the next.
+_CHANGE_MS = 1000
 
 
 class _Period(NamedTuple):
@@ -94,7 +96,7 @@ class Removals:
             ):
                 periods_by_name[policy.name].append(period)
         for name, periods in periods_by_name.items():
-            yield RemovingPolicy(name=name, description=_description(periods))
+            yield RemovingPolicy(name=name, description=_description(_joined(periods)))
         ended = image.catalog.ended_policies
         if len(ended) >= ENDED_POLICIES_MAX and first_ms <= ended[0].end_ms:
             description = (
@@ -150,6 +152,19 @@ def _possible_levels(query: str) -> frozenset[str]:
         if all(test.matches(line) for test in tests):
             possible.add(level)
     return frozenset(possible)
+
+
+def _joined(periods: Sequence[_Period]) -> list[_Period]:
+    """Join adjacent periods with the same definition, such as those around a confirmation."""
+    joined = [periods[0]]
+    for period in periods[1:]:
+        later = joined[-1]
+        is_adjacent = period.end_ms is not None and abs(later.start_ms - period.end_ms) < _CHANGE_MS
+        if is_adjacent and period.policy == later.policy:
+            joined[-1] = later._replace(start_ms=period.start_ms)
+        else:
+            joined.append(period)
+    return joined
 
 
 def _description(periods: Sequence[_Period]) -> str:

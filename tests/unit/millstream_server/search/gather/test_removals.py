@@ -146,3 +146,10 @@ def test_a_followed_search_notices_new_policies_and_new_topics():
     image = image_of(current(name="all", topics=["orders"]), current(topics=["orders.new"]))
     assert names(image) == ["all"]
     assert names(after(image, add_topic(5, (1,), name="orders.new"))) == ["all", "noise"]
+
+
+def test_a_confirmation_does_not_divide_a_period_but_a_pause_does():
+    assert mentioned(image_of(current(1), ended=[former(5, 4), former(3, 1)])) == {
+        "noise": "The policy noise has dropped all lines since 2026-01-28 12:00 UTC, and dropped "
+        "all lines from 2026-01-26 12:00 UTC to 2026-01-27 12:00 UTC."
+    }
