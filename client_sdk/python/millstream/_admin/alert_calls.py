@@ -18,7 +18,7 @@ from millstream._admin.alerts.types import (
 )
 from millstream._admin.catalog_calls import Feature, call_for
 from millstream._admin.operation import Operation
-from millstream._admin.quorum import describe_quorum
+from millstream._admin.quorum import WITHOUT_DURATION, describe_quorum
 from millstream._client.methods import Method
 from millstream._errors import (
     InvalidRequestError,
@@ -35,7 +35,6 @@ _ALERTS = Feature("alerts and saved searches", "0.3.0")
 _UNKNOWN_FIELD = "does not know field"
 # The metadata versions that have alerts, but no derived fields.
 _WITHOUT_DERIVED_FIELDS = range(7, 11)
-_WITHOUT_DURATION = range(7, 16)
 
 
 async def apply_alerts(
@@ -180,7 +179,7 @@ async def _check_derived_fields(operation: Operation, rules: Iterable[pb.AlertRu
         quorum = await describe_quorum(operation)
     except PermissionDeniedError:
         return  # Such a broker still warns that no line has the field.
-    if needs_duration and quorum.metadata_version in _WITHOUT_DURATION:
+    if needs_duration and quorum.metadata_version in WITHOUT_DURATION:
         raise UnsupportedError(
             "a rule can use @duration_ms only if all nodes are newer than version 0.5.0: upgrade "
             "them, and check their metadata.version.max"

@@ -6,8 +6,10 @@ from millstream._admin.catalog_calls import Feature, actions_by_name, call_for, 
 from millstream._admin.operation import Operation
 from millstream._admin.policies import messages
 from millstream._admin.policies.types import Policy, PolicyChanges, PolicyInfo, PolicyTrial
+from millstream._admin.quorum import WITHOUT_DURATION, describe_quorum
 from millstream._client.methods import method_of
-from millstream._errors import UnknownResourceError
+from millstream._errors import PermissionDeniedError, UnknownResourceError, UnsupportedError
+from millstream._search.newer_terms import has_duration
 from millstream._search.request import Time, time_text
 from millstream.v1 import policy_service_pb2 as pb
 
@@ -32,6 +34,10 @@ async def apply_policies(
 ) -> PolicyChanges:
     """Create and replace policies atomically."""
     definitions = list(map(messages.policy_message, policies))
+    if confirm:
+        await _check_upgraded(operation, "confirmations of policies")
+    elif any(has_duration(definition.where, ()) for definition in definitions):
+        await _check_upgraded(operation, "policies with @duration_ms")
     response = await call_for(
         _FEATURE,
         operation,
@@ -97,3 +103,17 @@ async def delete_policy(operation: Operation, name: str) -> None:
 async def hash_value(operation: Operation, name: str, value: str) -> str:
     """Return the text with which a policy replaces a value."""
     return (await call_for(_FEATURE, operation, _HASH, name=name, value=value)).replacement
+
+
+async def _check_upgraded(operation: Operation, features: str) -> None:
+    """Raise UnsupportedError if a broker of version 0.5.0 could accept a change and misread it."""
+    try:
+        version = (await describe_quorum(operation)).metadata_version
+    except PermissionDeniedError:
+        return  # A newer broker still checks the version itself.
+    if version in WITHOUT_DURATION:
+        raise UnsupportedError(
+            f"the cluster's upgrade is unfinished: {features} need metadata version "
+            f"{WITHOUT_DURATION.stop}, but it has version {version}. Upgrade all nodes, and check "
+            "their metadata.version.max"
+        )

@@ -8,6 +8,9 @@ from millstream.v1 import metadata_service_pb2 as pb
 
 _PAUSE_MS = 100
 
+#: The metadata versions with which a broker may accept ``@duration_ms``, but not know it.
+WITHOUT_DURATION = range(7, 16)
+
 
 async def describe_quorum(operation: Operation) -> QuorumDescription:
     """Return the state of the metadata quorum."""

@@ -170,6 +170,8 @@ class SearchStream:
         if isinstance(error, InvalidRequestError) and "position" in error.details:
             return QuerySyntaxError(error.message, details=error.details)
         if isinstance(error, UnsupportedError):
+            if "need metadata version" in error.message:  # This broker is not the older node.
+                return self._unsupported_error(f"reports that {error.message}")
             return self._unsupported_error(f"{self.state.unsupported} ({error.message})")
         # Version 0.3.0 takes the name for a topic, which is either missing or forbidden.
         if _LOG_TOPICS in (error.details.get("topic"), error.details.get("resource")):

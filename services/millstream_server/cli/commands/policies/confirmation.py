@@ -34,8 +34,9 @@ def confirm(
         infos = [admin.describe_policy(name)] if name else admin.list_policies()
         policies = [info.policy for info in infos if info.unconfirmed and (name or info.editable)]
         names = [policy.name for policy in policies]
+        # This also reports an unfinished upgrade, in which an older broker lists no such policies.
+        changes = admin.apply_policies(policies, confirm=True, validate_only=True)
         if policies:
-            changes = admin.apply_policies(policies, confirm=True, validate_only=True)
             for policy in policies:
                 output.note(f"previewing policy {policy.name}")
                 deadline_s = time.monotonic() + limit_s(invocation, TEST_S)

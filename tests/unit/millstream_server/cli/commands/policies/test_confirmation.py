@@ -45,15 +45,18 @@ def test_a_drop_keeps_the_lines_that_gain_a_level_until_it_is_confirmed(tmp_path
 
     with started(tmp_path, 15) as (address, admin):
         admin.create_topics([NewTopic("logs", 1)])
+        assert "upgrade is unfinished" in run("policy confirm --yes")
+        assert "reports that searches with @duration_ms need" in run("search logs @duration_ms<5")
         admin.apply_policies([POLICY])
         assert "need metadata version 16" in run("policy confirm --yes")
-        with pytest.raises(UnsupportedError, match="@duration_ms"):
+        with pytest.raises(UnsupportedError, match="unfinished: policies with @duration_ms"):
             admin.apply_policies([replace(POLICY, where="@duration_ms<5")])
         with pytest.raises(UnsupportedError, match="write JSON need metadata version 16"):
             admin.apply_parsers([JSON_PARSER])
 
     with started(tmp_path, 0) as (address, admin):
         wait_until(lambda: "millstream policy confirm" in run("health"))
+        assert "1 policy still uses the field rules" in run("health")
         admin.apply_parsers([JSON_PARSER], validate_only=True)
         assert admin.apply_policies([POLICY]).actions == {"chatty": "unchanged"}
         admin.apply_policies([replace(POLICY, topics="@logs")])
@@ -66,3 +69,4 @@ def test_a_drop_keeps_the_lines_that_gain_a_level_until_it_is_confirmed(tmp_path
         assert "would drop 1 of 1 line" in run("policy confirm chatty --yes")
         assert stored_after_sending(address) == [ACCESS]
         assert "confirm" not in run("health") + run("policy list")
+        assert "nothing to confirm" in run("policy confirm")
