@@ -20,7 +20,7 @@ from millstream_server.catalog.store import CatalogStore
 from millstream_server.catalog.topic_permissions import TopicItemPermissions
 from millstream_server.cluster.topic_parsers import decode_rule, rules_for
 from millstream_server.logs.formats.parsers.rule import ParserRule
-from millstream_server.parsers.trial.task import LINES_MAX, TrialLine, TrialTask
+from millstream_server.parsers.trial.task import LINES_MAX, SEARCH_STOPPED, TrialLine, TrialTask
 from millstream_server.runtime.rpc.account import SEARCH_TIME
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import Clock
@@ -145,7 +145,7 @@ class Trials:
                         break
         except TimeoutError:
             found.warnings.append(
-                f"The search for lines stopped after {_SEARCH_S} seconds. To test older lines, "
+                f"{SEARCH_STOPPED} after {_SEARCH_S} seconds. To test older lines, "
                 "choose an earlier time range."
             )
         return found

@@ -23,7 +23,7 @@ from millstream_server.cluster.unconfirmed_policies import is_unconfirmed
 from millstream_server.policies.definitions import mentions_for, query_of, topic_rules
 from millstream_server.policies.records import PlainRecord, rewritten_records
 from millstream_server.policies.rewriting.messages import RewriteWorkers, TopicRules
-from millstream_server.policies.risks import ERRORS_QUERY, risks_of
+from millstream_server.policies.risks import ERRORS_QUERY, error_risk, risks_of
 from millstream_server.runtime.rpc.account import SEARCH_TIME
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import Clock
@@ -90,13 +90,17 @@ class PolicyPreviews:
         names = [topic.name for topic in scope.topics(self._plane.image)]
         records = [PlainRecord(None, text.encode()) for text in texts]
         with self._searches.admitted():
-            rules = self._rules(record, min(names, default=""))
-            examples = _examples("", records, await self.rewritten(rules, records, caller))
+            topic = min(names, default="")
+            stored = await self.rewritten(self._rules(record, topic), records, caller)
+            dropped = [line for line, after in zip(records, stored, strict=True) if after is None]
+            error_count = await self._error_count(dropped, topic, caller) if dropped else 0
+        examples = _examples("", records, stored)
         return pb.TestPolicyResponse(
             tested_lines=len(records),
             affected_lines=len(examples),
             examples=examples[:_EXAMPLES_MAX],
             query=query_of(record.policy),
+            risks=[error_risk(error_count)] if error_count else [],
         )
 
     async def rewritten(
@@ -111,6 +115,12 @@ class PolicyPreviews:
             raise invalid(f"the test took more than {_WORKER_S} seconds") from None
         finally:
             caller.account.charge(SEARCH_TIME, (self._clock.monotonic_ms() - started_ms) / 1000)
+
+    async def _error_count(self, records: Sequence[PlainRecord], topic: str, caller: Caller) -> int:
+        """Count errors by dropping them in a worker, which also applies the topic's parsers."""
+        policy = pb.Policy(name="errors", where=ERRORS_QUERY, drop=pb.DropAction())
+        rules = self._rules(PolicyRecord(policy=policy, uses_own_values=True), topic)
+        return (await self.rewritten(rules, records, caller)).count(None)
 
     def _as_policy_reads(self, query: str, policy: pb.Policy) -> str:
         """Older leaders know only the reading of a search, which may find further lines."""

@@ -33,7 +33,12 @@ def risks_of(policy: pb.Policy, preview: pb.TestPolicyResponse) -> Iterator[str]
         yield f"would also drop most lines of {counted(len(others), 'other topic')}"
     if error_count := sum(counts.selected_error_lines for counts in preview.topics):
         part = f"{100 * share:g}% of " if is_sample else ""
-        yield (
-            f"would drop {part}{counted(error_count, 'error line')}. To keep errors, add "
-            f"`NOT {ERRORS_QUERY}` to its condition"
-        )
+        yield error_risk(error_count, part)
+
+
+def error_risk(error_count: int, part: str = "") -> str:
+    """Return the phrase for dropped errors. ``part`` precedes the count, such as ``90% of``."""
+    return (
+        f"would drop {part}{counted(error_count, 'error line')}. To keep errors, add "
+        f"`NOT {ERRORS_QUERY}` to its condition"
+    )

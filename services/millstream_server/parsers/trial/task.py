@@ -6,6 +6,8 @@ from millstream_server.logs.formats.parsers.rule import ParserRule
 
 #: The number of lines that one trial tests.
 LINES_MAX = 1000
+#: Starts the warning by which the command line recognizes a timeout.
+SEARCH_STOPPED = "The search for lines stopped"
 
 
 class TrialLine(Struct, frozen=True):

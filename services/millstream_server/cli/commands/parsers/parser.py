@@ -155,7 +155,7 @@ def try_parser(
     if file and (since or until):
         raise UsageError("--since and --until select stored lines, and cannot be used with --file")
     since_ms, until_ms = time_range_of(since, until, now_ms())
-    start = sample_file.start_of(file) if file else None
+    start, _ = sample_file.start_of(file) if file else (None, False)
     parser = Parser(name or "")
     with invocation.admin() as admin:
         is_stored = any(info.name == name for info in admin.list_parsers())
@@ -167,10 +167,8 @@ def try_parser(
         trial = admin.test_parser(parser, since=since_ms, until=until_ms, lines=lines)
     invocation.output.show(document(trial))
     reports.print_trial(invocation.output, trial)
-    if not trial.tested_lines and parser.where and not file:
-        raise CommandError(f"no line meets the condition {parser.where}")
     if not trial.matched_lines:
-        raise CommandError("the parser matches no line")
+        raise CommandError(reports.failure_of(trial, "" if file else parser.where))
 
 
 def list_parsers(

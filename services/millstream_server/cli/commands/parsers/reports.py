@@ -70,6 +70,18 @@ def print_trial(output: Output, trial: "ParserTrial") -> None:
         output.warn(wrapped_for(output.stderr, visible(f"warning: {warning}")))
 
 
+def failure_of(trial: "ParserTrial", condition: str) -> str:
+    """Return the reason why a trial has no matching line."""
+    from millstream_server.parsers.trial.task import SEARCH_STOPPED
+
+    if not trial.tested_lines:
+        if any(warning.startswith(SEARCH_STOPPED) for warning in trial.warnings):
+            return "the search for lines timed out; narrow it with --topics, --since or --until"
+        if condition:
+            return f"no line meets the condition {condition}"
+    return "the parser matches no line"
+
+
 def _print_fields(output: Output, sample: "ParserSample") -> None:
     values = {name: _first_line(value) for name, value in sample.fields.items()}
     if sample.time_ms is not None:

@@ -19,14 +19,16 @@ _ENTRIES_MAX = 1000
 _BYTES_MAX = 512 * 1024
 
 
-def start_of(path: str) -> bytes:
-    """Return the first lines of a file, or of stdin for ``-``. Raises UsageError or OSError."""
+def start_of(path: str) -> tuple[bytes, bool]:
+    """Return the first lines of a file, or of stdin for ``-``, and whether more follow.
+    Raises UsageError or OSError."""
     with nullcontext(sys.stdin.buffer) if path == "-" else open(path, "rb") as file:
         start = file.read(_BYTES_MAX)
+        has_more = len(start) == _BYTES_MAX and bool(file.read(1))
     if b"\0" in start:
         raise UsageError(f"{path} is not UTF-8 text: decompress or convert it first")
     whole_lines = start.rpartition(b"\n")[0]
-    return whole_lines if whole_lines and len(start) == _BYTES_MAX else start
+    return (whole_lines if whole_lines and has_more else start), has_more
 
 
 def entries_in(data: bytes, parser: Parser) -> list[str]:

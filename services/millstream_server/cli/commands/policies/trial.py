@@ -15,6 +15,7 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_policy, complete_topic
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.invocation.wrapping import terminal_width
+from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 
 # The most that a broker accepts.
@@ -78,7 +79,7 @@ def try_policy(
     if file and (since or until):
         raise UsageError("--since and --until select stored lines, and cannot be used with --file")
     since_ms, until_ms = time_range_of(since, until, now_ms())
-    lines = _lines_in(file) if file else None
+    lines, has_more = _lines_in(file) if file else (None, False)
     policy = Policy(name or "", LOG_TOPICS)
     with invocation.admin() as admin:
         is_stored = any(info.name == name for info in admin.list_policies())
@@ -100,6 +101,10 @@ def try_policy(
         source = "from the file" if file else f"in {', '.join(policy.topics)}"
         output.line(reports.effect_of(policy, trial, source))
         output.stdout.flush()
+        if has_more:
+            tested = counted(trial.tested_lines, "line")
+            output.note(f"The file is longer: the test is limited to its first {tested}.")
+        reports.warn(output, (f"The policy {risk}." for risk in trial.risks))
         reports.note_example_hashes(output, policy, trial)
         if is_stored and not file:
             output.note("`millstream policy list` counts the lines that it has already affected.")
@@ -111,11 +116,13 @@ def try_policy(
         raise CommandError("the counts are incomplete, because some partitions could not be read")
 
 
-def _lines_in(path: str) -> list[str]:
-    """Return the first entries of a file, joined as ``ship`` would join them."""
+def _lines_in(path: str) -> tuple[list[str], bool]:
+    """Return the first entries of a file, joined as ``ship`` would, and whether more follow."""
     from millstream_server.cli.commands.parsers.sample_file import start_of
     from millstream_server.logs.entries.reader import EntryReader
 
     reader = EntryReader()
-    entries = reader.feed(start_of(path), now_ms()) + reader.finish(now_ms())
-    return [entry.value.decode() for entry in entries[:_FILE_LINES_MAX]]
+    start, has_more = start_of(path)
+    entries = reader.feed(start, now_ms()) + reader.finish(now_ms())
+    lines = [entry.value.decode() for entry in entries[:_FILE_LINES_MAX]]
+    return lines, has_more or len(entries) > len(lines)

@@ -270,6 +270,17 @@ def test_a_draft_is_tried_on_a_file(run, admin):
     assert admin.list_policies() == []
 
 
+def test_a_test_of_a_file_reports_its_limit_and_the_dropped_errors(run):
+    command = "test --where paid --drop --file -"
+    printed = run(command, "INFO paid\nERROR paid\nERROR lost\nINFO sent\n" * 300)
+    assert "limited to its first 1,000 lines" in printed
+    assert "would drop 250 error lines" in printed
+    assert "limited to its first" in run(command, f"INFO {'paid ' * 200}\n" * 600)
+    printed = run(command, "INFO paid\nERROR lost\n" * 500)
+    assert "limited" not in printed
+    assert "error line" not in printed
+
+
 def test_a_test_shows_a_masked_key(run, address, topic):
     send(address, topic, ["paid"], key=b"ann@example.com")
     assert "  paid\n+   key: MASKED-m\n" in run(f"test m {topic} --mask email")
