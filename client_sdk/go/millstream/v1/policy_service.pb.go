@@ -936,7 +936,7 @@ type TestPolicyResponse struct {
 	// The counts of each topic that has tested lines, sorted by name. Empty for the lines of the request.
 	Topics []*PolicyTopicCounts `protobuf:"bytes,7,rep,name=topics,proto3" json:"topics,omitempty"`
 	// The reasons to ask a user before storing a drop or a sample. Each continues the words "The policy", such as "would drop most lines
-	// of logs.shop: 3 of 4". Empty for a mask, and for the lines of the request.
+	// of logs.shop: 3 of 4". Empty for a mask. For the lines of the request, only dropped errors are reported.
 	Risks         []string `protobuf:"bytes,8,rep,name=risks,proto3" json:"risks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -503,7 +503,7 @@ class TestPolicyResponse(_message.Message):
     @_builtins.property
     def risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The reasons to ask a user before storing a drop or a sample. Each continues the words "The policy", such as "would drop most lines
-        of logs.shop: 3 of 4". Empty for a mask, and for the lines of the request.
+        of logs.shop: 3 of 4". Empty for a mask. For the lines of the request, only dropped errors are reported.
         """
 
     def __init__(

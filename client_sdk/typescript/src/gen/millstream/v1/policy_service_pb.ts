@@ -545,7 +545,7 @@ export type TestPolicyResponse = Message<"millstream.v1.TestPolicyResponse"> & {
 
   /**
    * The reasons to ask a user before storing a drop or a sample. Each continues the words "The policy", such as "would drop most lines
-   * of logs.shop: 3 of 4". Empty for a mask, and for the lines of the request.
+   * of logs.shop: 3 of 4". Empty for a mask. For the lines of the request, only dropped errors are reported.
    *
    * @generated from field: repeated string risks = 8;
    */
