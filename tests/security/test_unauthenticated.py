@@ -80,9 +80,9 @@ async def test_a_connection_without_a_login_holds_little_memory(port, monkeypatc
     reset) and CVE-2024-27316 (CONTINUATION). Measures Python's allocations in the node."""
     count, data, logins, log_in = 2, TRAFFIC[case], [], Authenticator.log_in
 
-    async def log_in_slowly(self, caller, authorization):
+    async def log_in_slowly(self, caller, authorization, **options):
         if authorization is None:
-            return await log_in(self, caller, None)
+            return await log_in(self, caller, None, **options)
         logins.append(caller)
         return await asyncio.sleep(HELD_S)
 
