@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from millstream_server.alerts.decisions.rule import EvaluatedRule
-from millstream_server.logs.fields.numbers import plain_number
+from millstream_server.logs.fields.numbers import without_padding
 from millstream_server.search.standing.windows.model import Key, LineRef, StandingQuery
 from millstream_server.search.terms.values import digest
 
@@ -108,7 +108,7 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
         alerts = chain(self.pending.items(), self.alerts.items())
         groups = {**{key: alert.labels for key, alert in alerts}, **(self.expected or {})}
         merges_notations = any(
-            plain_number(label) != label and digest(plain_number(label)) == part
+            without_padding(label) != label and digest(without_padding(label)) == part
             for key, labels in groups.items()
             for part, label in zip(key, labels, strict=False)
         )

@@ -1,14 +1,15 @@
 """The texts under which values are counted.
 
-The JSON numbers ``1``, ``1.0`` and ``1e0`` all count as ``1``. Any other value counts as it is
-written, because the versions ``"2.1"`` and ``"2.10"`` differ.
+A value counts as it is written, and a group has all notations of a number, such as ``1`` and
+``1.0``. The versions ``"2.1"`` and ``"2.10"`` are different groups, so the JSON number ``2.10``
+counts as ``2.1``.
 """
 
 from typing import Any
 
 from millstream_server.logs.fields.json_object import JsonNumber
 from millstream_server.logs.fields.members import as_text
-from millstream_server.logs.fields.numbers import plain_number
+from millstream_server.logs.fields.numbers import without_padding
 from millstream_server.logs.fields.values import LineValues
 
 
@@ -19,7 +20,7 @@ def is_json_number(value: Any) -> bool:
 
 def counted_text(value: Any) -> str:
     """Return the text for a value other than a known level or an object."""
-    return plain_number(value) if type(value) is JsonNumber else as_text(value)
+    return without_padding(value) if type(value) is JsonNumber else as_text(value)
 
 
 def counted_texts(values: LineValues) -> list[str]:

@@ -5,6 +5,7 @@ from decimal import Decimal
 
 _NUMBER = re.compile(r"-?[0-9]++(\.[0-9]++)?([eE][-+]?[0-9]++)?")
 _DECIMAL = re.compile(r"-?[0-9]++\.[0-9]++")
+_PADDED = re.compile(r"-?[0-9]++\.0*+[1-9][0-9]*+")
 # Programs write one digit before the point. Other forms, such as 120e3 and 1e03, are more often
 # hexadecimal IDs, which must not equal one another.
 _SCIENTIFIC = re.compile(
@@ -31,11 +32,18 @@ def in_plain_notation(folded: str) -> str:
     return folded
 
 
-def plain_number(text: str) -> str:
-    """Like ``in_plain_notation``, for a text in any letter case."""
-    lower = text.lower()
-    plain = in_plain_notation(lower)
-    return str(text) if plain == lower else plain
+def without_padding(text: str) -> str:
+    """Return 2.1 for 2.10. Any other text is returned unchanged, including 2.0."""
+    return text.rstrip("0") if _is_padded(text) else str(text)
+
+
+def in_group_notation(folded: str) -> str:
+    """Like ``in_plain_notation``, but 2.10 is unchanged, because it may be a version."""
+    return folded if _is_padded(folded) else in_plain_notation(folded)
+
+
+def _is_padded(text: str) -> bool:
+    return text.endswith("0") and _PADDED.fullmatch(text) is not None
 
 
 def scientific_parts(plain: str) -> list[str]:

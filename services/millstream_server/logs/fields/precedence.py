@@ -17,7 +17,7 @@ from functools import lru_cache
 from millstream_server.logs.fields.json_object import JsonNumber
 from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.members import ROOT_KEYS, as_text
-from millstream_server.logs.fields.numbers import in_plain_notation, plain_number
+from millstream_server.logs.fields.numbers import in_plain_notation
 from millstream_server.logs.fields.places import (
     PAIR_SOURCES,
     Kind,
@@ -91,7 +91,7 @@ def without_copies(own: Iterable[Occurrence]) -> list[Occurrence]:
     in_plain: set[str] = set()
     for place, value in own:
         text = as_text(value)
-        forms = {text, plain_number(text)} if type(value) is JsonNumber else {text}
+        forms = {text, in_plain_notation(text.lower())} if type(value) is JsonNumber else {text}
         is_copy = bool(forms & texts) or (place.source is Source.HEADER and text in in_plain)
         if place.position is Position.ELEMENT or not is_copy:
             kept.append((place, value))

@@ -8,7 +8,7 @@ from collections.abc import Container
 
 from millstream_server.logs.fields.counted_texts import counted_texts
 from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.numbers import plain_number
+from millstream_server.logs.fields.numbers import without_padding
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.logs.formats.text import without_surrogates
@@ -44,7 +44,7 @@ def condition_for(field: LineField, label: str, is_ambiguous: bool = False) -> s
 def may_find_numbers(label: str, labels: Container[str] | None) -> bool:
     """True if ``===`` may also find the JSON numbers in another group, as ``===1.50`` does in the
     group 1.5. ``labels`` are those of all groups, if they are known."""
-    plain = plain_number(label)
+    plain = without_padding(label)
     return plain != label and (labels is None or label_for(plain) in labels)
 
 

@@ -11,7 +11,7 @@ from millstream_server.logs.fields.counted_texts import is_json_number
 from millstream_server.logs.fields.levels import usual_name
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.members import as_text
-from millstream_server.logs.fields.numbers import number_in, plain_number
+from millstream_server.logs.fields.numbers import number_in, without_padding
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.places import Place
 from millstream_server.logs.fields.spelling.requirements import Requirements
@@ -31,13 +31,13 @@ if TYPE_CHECKING:
 
 
 class InGroup(OwnValueTerm):
-    """``field===label``. A JSON number matches in any notation, and a text only in that of the
-    label. An abbreviation finds just the group with its digest."""
+    """``field===label``. A JSON number matches in any notation, but the texts 2.1 and 2.10
+    differ. An abbreviation finds just the group with its digest."""
 
     def __init__(self, field: LineField, label: str) -> None:
         self._label = usual_name(label) if field.is_level else label
         self._digest = digest(self._label)
-        self._number_digest = digest(plain_number(self._label))
+        self._number_digest = digest(without_padding(self._label))
         self._may_be_number = is_abbreviated(label) or number_in(label) is not None
         kernel = None
         if not field.is_level and not is_abbreviated(label):
@@ -84,7 +84,7 @@ class InGroup(OwnValueTerm):
         return self._accepts_number(text) if is_number else self._accepts(text)
 
     def _accepts_number(self, text: str) -> bool:
-        return digest(plain_number(text)) == self._number_digest
+        return digest(without_padding(text)) == self._number_digest
 
     def _accepts(self, text: str) -> bool:
         return digest(label_for(usual_name(text) if self.field.is_level else text)) == self._digest

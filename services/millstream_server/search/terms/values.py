@@ -8,7 +8,7 @@ import re
 from hashlib import blake2b
 
 from millstream_server.logs.columns.text_tests import TextPattern, escaped
-from millstream_server.logs.fields.numbers import in_plain_notation, number_in
+from millstream_server.logs.fields.numbers import in_group_notation, in_plain_notation, number_in
 from millstream_server.logs.formats.folding import fold
 
 #: An abbreviation has at most this many characters.
@@ -36,8 +36,8 @@ def pattern_of_equals(value: str) -> TextPattern:
 
 def digest(text: str) -> str:
     """Return a short text that the values of a group and their abbreviations have in common. It
-    ignores letter case, but not the notation of a number."""
-    text = fold(text)
+    ignores letter case, and the notation of a number other than the padding in 2.10."""
+    text = in_group_notation(fold(text))
     if found := _digest_in(text):
         return found
     return blake2b(text.encode("utf-8", "surrogatepass"), digest_size=_DIGEST_BYTES).hexdigest()

@@ -32,7 +32,7 @@ from millstream_server.search.results.counts.steps import (
     sorted_in_steps,
 )
 from millstream_server.search.results.counts.table import GroupTable
-from millstream_server.search.scan.counting.bulk import add_counts, other_notations
+from millstream_server.search.scan.counting.bulk import add_counts, padded_numbers
 from millstream_server.search.statistics.partial import plan_for
 from millstream_server.search.statistics.usage import total_usage, usage_warnings
 from millstream_server.search.terms.groups import condition_for, may_find_numbers
@@ -72,7 +72,7 @@ class CountTotals:
         self._favourites: set[str] = set()
         # The series of the second scan with their highest possible scores, best first.
         self._candidates: dict[str, float] = {}
-        self._has_other_notations = False
+        self._has_padded_numbers = False
         self._omitted_max = NO_SCORE
         self._total_series: int | None = None
         #: Set by ``pieces`` if the result omits series.
@@ -82,7 +82,7 @@ class CountTotals:
         """Ask a scan for the groups and statistics that are still needed."""
         asked = request.counts
         asked.counting.CopyFrom(self._counting)
-        if not self._has_other_notations:  # A leader of 0.5.0 has other names for such series.
+        if not self._has_padded_numbers:  # A leader of 0.5.0 has other names for such series.
             asked.series.extend(self._candidates)
         asked.groups_max = (
             _LABELS_PER_SCAN // len(self._fields) if self._fields else _BUCKETS_PER_SCAN
@@ -114,7 +114,7 @@ class CountTotals:
         return self._ranking is None or bool(self._favourites)
 
     def _add_groups(self, groups: ScannedGroups) -> Steps[None]:
-        self._has_other_notations |= any(map(other_notations, groups.spellings))
+        self._has_padded_numbers |= any(map(padded_numbers, groups.spellings))
         if self._ranking is not None:
             yield from self._ranking.add(groups.series, groups.counts, groups.partials)
         if not self._has_table:

@@ -1,5 +1,6 @@
 """Counts IDs and timestamps without keeping a Python object for each of them."""
 
+import re
 from collections import Counter
 from collections.abc import Sequence
 
@@ -7,6 +8,8 @@ import numpy as np
 
 # At these lengths, a text fills a word of 64 bits, and is not abbreviated.
 _LENGTHS = range(8, 65)
+# Two notations of a number with such a length need a decimal point.
+_DECIMAL = re.compile(r"\n-?[0-9]++\.[-+eE0-9]++\n")
 _CASE_BITS = np.uint64(0x2020202020202020)
 _HASH_FACTOR = np.uint64(0x9E3779B97F4A7C15)
 
@@ -45,7 +48,7 @@ class PackedIds:
         joined = "".join(self._pieces)
         length = self._length
         step = self._length + 1
-        if self.count <= limit:
+        if self.count <= limit or ("." in joined and _DECIMAL.search(f"\n{joined}")):
             return self.counts(), 0
         # Each array has eight characters of every text. The last two arrays may overlap.
         data = joined.encode()

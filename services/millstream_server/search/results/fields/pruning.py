@@ -4,7 +4,9 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
+from millstream_server.logs.fields.numbers import in_group_notation
 from millstream_server.logs.formats.folding import fold
+from millstream_server.search.scan.counting.bulk import with_other_forms
 from millstream_server.search.terms.values import digest
 
 FIELDS_MAX = 1000
@@ -51,9 +53,13 @@ def values_per_field(sizes: Iterable[int], total: int) -> int:
 
 def identity(label: str) -> str:
     """Return a text that the spellings of a value have in common."""
-    return f"…{digest(label)}" if "…" in label else fold(label)
+    return f"…{digest(label)}" if "…" in label else in_group_notation(fold(label))
 
 
 def identities(labels: Iterable[str]) -> list[str]:
     """Return ``identity`` for each label."""
-    return [label.lower() if label.isascii() else identity(label) for label in labels]
+    texts = list(labels)
+    found = list(map(str.lower, texts))
+    for index in with_other_forms(texts):
+        found[index] = identity(texts[index])
+    return found

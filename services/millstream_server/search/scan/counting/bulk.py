@@ -10,7 +10,7 @@ from itertools import compress, count, repeat
 from operator import add, not_
 from typing import TypeVar
 
-from millstream_server.logs.fields.numbers import plain_number
+from millstream_server.logs.fields.numbers import in_group_notation, without_padding
 from millstream_server.search.terms.groups import label_for
 from millstream_server.search.terms.values import ABBREVIATION_LENGTH, digest
 
@@ -24,18 +24,29 @@ def digests_of(texts: Sequence[str]) -> list[str]:
     """Return ``digest`` for each text."""
     encoded = map(str.encode, map(str.lower, texts), repeat("utf-8"), repeat("replace"))
     digests = list(map(blake2b.hexdigest, map(_hash, encoded)))
-    for index in _outside_ascii(texts):
+    for index in with_other_forms(texts):
         digests[index] = digest(texts[index])
     return digests
 
 
-def other_notations(texts: Sequence[str]) -> list[int]:
-    """Return the indexes of the numbers that are not in plain notation, such as 2.10 and 1e3."""
+def with_other_forms(texts: Sequence[str]) -> list[int]:
+    """Return the indexes of the texts whose group is not identified by their lower case."""
+    lowered = map(str.lower, texts) if _may_have_fractions(texts) else ()
+    numbers = [index for index, text in enumerate(lowered) if in_group_notation(text) != text]
+    return [*numbers, *_outside_ascii(texts)]
+
+
+def padded_numbers(texts: Sequence[str]) -> list[int]:
+    """Return the indexes of the numbers such as 2.10, whose group depends on their type."""
+    if not _may_have_fractions(texts):
+        return []
+    return [index for index, text in enumerate(texts) if without_padding(text) != text]
+
+
+def _may_have_fractions(texts: Sequence[str]) -> bool:
     joined = "\n".join(["", *texts, ""]).encode("utf-8", "replace")
     remains = joined.lower().translate(None, b"-0123456789")
-    if not any(start in remains for start in _NUMBER_REMAINS):
-        return []
-    return [index for index, text in enumerate(texts) if plain_number(text) != text]
+    return any(start in remains for start in _NUMBER_REMAINS)
 
 
 def labels_for(texts: Sequence[str]) -> list[str]:

@@ -14,7 +14,7 @@ from millstream_server.logs.fields.bulk.origins import label_fields
 from millstream_server.logs.fields.streams import LABEL_OR_METADATA_PREFIX, PUSHED_FIELD
 from millstream_server.sealing.columns.summaries import CountSummaries
 from millstream_server.search.derived_fields.fields import derived_field
-from millstream_server.search.scan.counting.bulk import add_counts, labels_for, other_notations
+from millstream_server.search.scan.counting.bulk import add_counts, labels_for, padded_numbers
 from millstream_server.search.scan.counting.counter import (
     FineBorders,
     Group,
@@ -46,7 +46,7 @@ def needs_occurrences(name: str, cells: Cells, as_numbers: Collection[str]) -> M
     whether that is a JSON number, which a cell does not show."""
     is_open = cells.irregular()
     if name not in as_numbers and has_occurrences(name):
-        is_open |= np.isin(cells.codes, other_notations(_values_in(cells.distinct)))
+        is_open |= np.isin(cells.codes, padded_numbers(_values_in(cells.distinct)))
     return is_open
 
 

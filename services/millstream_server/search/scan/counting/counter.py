@@ -18,7 +18,7 @@ from millstream_server.search.language.series import series_of
 from millstream_server.search.scan.counting.bulk import (
     add_counts,
     digests_of,
-    other_notations,
+    padded_numbers,
     series_names,
 )
 from millstream_server.search.statistics.partial import PartialStatistics, StatisticsPlan
@@ -118,7 +118,7 @@ class GroupCounter:
             if (
                 self._series
                 and series_of(values) not in self._series
-                and not other_notations(values)
+                and not padded_numbers(values)
             ):
                 self.excluded[bucket_ms or 0] += 1
                 continue
@@ -155,7 +155,7 @@ class GroupCounter:
         columns = list(zip(*map(itemgetter(1), groups), strict=True))
         series = series_names(list(map(digests_of, columns)), len(groups))
         is_wanted = list(map(self._series.__contains__, series))
-        for index in chain.from_iterable(map(other_notations, columns)):
+        for index in chain.from_iterable(map(padded_numbers, columns)):
             is_wanted[index] = True
         is_excluded = list(map(not_, is_wanted))
         buckets = list(map(itemgetter(0), compress(groups, is_excluded)))

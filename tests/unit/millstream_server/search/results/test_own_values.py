@@ -62,12 +62,13 @@ def line_of(text, headers=()):
     [
         (NUMBERS, {"1": 3}),
         (VERSIONS, {"2.1": 2, "2.10": 3}),
-        ([*NUMBERS, '{"v":"1.0"}', '{"v":"1"}'], {"1": 4, "1.0": 1}),
-        (['{"v":[5,5.0,7]}'], {"5": 1, "7": 1}),
+        (['{"v":12.0}', '{"v":1e-05}'], {"12.0": 1, "1e-05": 1}),
+        (['{"v":2.10}', '{"v":2.1}', '{"v":"2.10"}'], {"2.1": 2, "2.10": 1}),
+        (['{"v":[5,5.0,5,7]}'], {"5": 1, "7": 1}),
         ([ACCESS.format(*urls) for urls in URLS], {"tea": 3}),
         (['{"v":503,"msg":"expected v=200"}', "got v=200"], {"503": 1, "200": 1}),
     ],
-    ids=["numbers", "versions", "numbers and texts", "array", "parameters", "mention"],
+    ids=["numbers", "versions", "spellings", "numbers and texts", "array", "parameters", "mention"],
 )
 async def test_counts_conditions_and_the_list_of_fields_have_the_same_groups(
     log_of, texts, expected
