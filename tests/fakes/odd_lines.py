@@ -6,8 +6,8 @@ from typing import NamedTuple
 import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, as_readings
+from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
 from millstream_server.logs.fields.cells import cell_of
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine

@@ -6,8 +6,8 @@ from millstream.v1 import parser_service_pb2 as pb
 from millstream_metadata.catalog import Catalog
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord
 from millstream_server.cluster.topic_parsers import encode_rule
+from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.formats.parsers.definition import rule_of

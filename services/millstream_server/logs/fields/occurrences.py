@@ -1,4 +1,4 @@
-"""Lists the occurrences of a field in one line. ``bulk.occurrences`` does so for many lines."""
+"""Lists the occurrences of a field in one line. ``bulk.extraction`` does so for many lines."""
 
 from collections.abc import Sequence
 

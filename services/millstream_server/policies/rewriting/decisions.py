@@ -13,7 +13,7 @@ from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.fields.split_lines import KEPT_ID_PREFIX, SPLIT_HEADER
 from millstream_server.logs.masking.columns import RecordColumns, mask_columns
 from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
-from millstream_server.policies.rewriting.sampling import sample_positions
+from millstream_server.policies.rewriting.sampling.positions import sample_positions
 from millstream_server.policies.rewriting.version_0_5.rows import (
     former_positions,
     may_have_differed,

@@ -16,9 +16,9 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, as_readings
 from millstream_server.logs.columns.table import Cells
+from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.name_counts import count_names
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
 from millstream_server.sealing.columns.notes import kind_of
 from millstream_server.sealing.columns.schema import FIXED_KINDS, FieldColumn, Kind, columns_for
 

@@ -13,9 +13,13 @@ from millstream_server.logs.columns.buffers import Strings, headers_of, string_a
 from millstream_server.logs.columns.cells import CellReadings, Mask
 from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.columns.texts import matching
+from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
-from millstream_server.logs.fields.corrections import Correction, any_spelling, corrections_of
+from millstream_server.logs.fields.version_1.corrections import (
+    Correction,
+    any_spelling,
+    corrections_of,
+)
 
 
 def corrected_cells(stored: FieldTable, lines: RawLines, is_changed: Mask) -> dict[str, Mask]:

@@ -18,12 +18,12 @@ from msgspec import ValidationError
 from millstream_server.logs.columns.cells import CellReadings, CellTable, Mask
 from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.fields.bulk.layers.chains import LayerChains
+from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
-from millstream_server.logs.fields.corrections import has_corrections
 from millstream_server.logs.fields.parsers.compiled_rule import STATUS_FORMAT
 from millstream_server.logs.fields.parsers.conditions import has_value
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.fields.version_1.corrections import has_corrections
 from millstream_server.logs.formats.parsers.rule import FieldTest, ParserRule
 from millstream_server.sealing.format.manifest import ParserRecord
 from millstream_server.sealing.format_changes.changes import TableChange, changes_since

@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from msgspec import json, msgpack
 
-from millstream_server.logs.fields.corrections import has_corrections
 from millstream_server.logs.fields.version import PARSER_VERSION
+from millstream_server.logs.fields.version_1.corrections import has_corrections
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.summaries import LAYOUT_VERSION

@@ -1,7 +1,7 @@
 """Converts rows to the forms that the bulk parser and the search index take."""
 
 from millstream_server.logs.columns.buffers import listed
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.groups import RecordRows
 

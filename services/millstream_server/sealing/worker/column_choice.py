@@ -14,8 +14,8 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from millstream_server.logs.columns.table import Cells
+from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.columns.choice import choose_columns

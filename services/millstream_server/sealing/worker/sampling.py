@@ -19,7 +19,7 @@ from millstream_server.logs.columns.buffers import (
     taken,
 )
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.format.jobs import PlainSource, RewriteJob, SealedSource
 from millstream_server.sealing.parquet.reader import SealedFile

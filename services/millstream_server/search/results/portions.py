@@ -16,8 +16,8 @@ import pyarrow as pa
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.buffers import binary_array
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.search.scan.collectors import LineCollector
 from millstream_server.search.scan.selected_rows import HANDFUL, SelectedRows

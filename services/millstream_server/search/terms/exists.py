@@ -9,7 +9,7 @@ from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.search.terms.field_term import FieldTerm
 
 if TYPE_CHECKING:
-    from millstream_server.logs.fields.bulk.table import FieldOccurrences
+    from millstream_server.logs.fields.bulk.model.table import FieldOccurrences
 
 
 class Exists(FieldTerm):

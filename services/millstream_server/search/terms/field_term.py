@@ -22,7 +22,7 @@ from millstream_server.search.terms.derived_literals import required_for
 from millstream_server.search.terms.term import FieldCondition, Term, ValueKind
 
 if TYPE_CHECKING:
-    from millstream_server.logs.fields.bulk.table import FieldOccurrences
+    from millstream_server.logs.fields.bulk.model.table import FieldOccurrences
 
 
 class FieldTerm(Term):

@@ -27,7 +27,7 @@ from millstream_server.search.terms.values import (
 )
 
 if TYPE_CHECKING:
-    from millstream_server.logs.fields.bulk.table import FieldOccurrences
+    from millstream_server.logs.fields.bulk.model.table import FieldOccurrences
 
 
 class InGroup(OwnValueTerm):

@@ -10,7 +10,7 @@ from millstream_server.search.terms.equals import Equals
 from millstream_server.search.terms.term import FieldCondition
 
 if TYPE_CHECKING:
-    from millstream_server.logs.fields.bulk.table import FieldOccurrences
+    from millstream_server.logs.fields.bulk.model.table import FieldOccurrences
 
 
 class HasMember(Equals):

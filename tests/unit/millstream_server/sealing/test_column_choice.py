@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.sealing.columns.schema import COLUMNS_MAX
 from millstream_server.sealing.parquet.derived import field_columns
 from millstream_server.sealing.worker import sampling

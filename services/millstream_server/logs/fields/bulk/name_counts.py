@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.listed_names import STANDARD_NAMES
 from millstream_server.logs.fields.pairs import WHOLE_LOGFMT
 from millstream_server.logs.fields.parsed_line import ParsedLine

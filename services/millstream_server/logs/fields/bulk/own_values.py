@@ -15,9 +15,9 @@ from millstream_server.logs.columns.lists import Objects, are_texts, mask_of, nu
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.text_column import accepted_texts
 from millstream_server.logs.columns.text_tests import NumberBound, TextTest
+from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
+from millstream_server.logs.fields.bulk.model.table import FieldOccurrences
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
-from millstream_server.logs.fields.bulk.table import FieldOccurrences
 from millstream_server.logs.fields.counted_texts import counted_text, counted_texts
 from millstream_server.logs.fields.json_object import JsonNumber
 from millstream_server.logs.fields.keys import MESSAGE

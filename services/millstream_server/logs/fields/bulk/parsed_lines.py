@@ -21,11 +21,7 @@ from millstream_server.logs.columns.lists import (
     numbered,
 )
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
-from millstream_server.logs.fields.bulk.layers.chains import LayerChains
-from millstream_server.logs.fields.bulk.layers.groups import is_json, selected_layers
-from millstream_server.logs.fields.bulk.members.pairs import TextPairs, may_name
-from millstream_server.logs.fields.bulk.messages import LineMessages
-from millstream_server.logs.fields.bulk.occurrences import (
+from millstream_server.logs.fields.bulk.extraction.occurrences import (
     in_headers,
     in_keys,
     in_layers,
@@ -33,6 +29,16 @@ from millstream_server.logs.fields.bulk.occurrences import (
     layer_levels,
     of_single_lines,
     shapes_of,
+)
+from millstream_server.logs.fields.bulk.layers.chains import LayerChains
+from millstream_server.logs.fields.bulk.layers.groups import is_json, selected_layers
+from millstream_server.logs.fields.bulk.members.pairs import TextPairs, may_name
+from millstream_server.logs.fields.bulk.messages import LineMessages
+from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
+from millstream_server.logs.fields.bulk.model.table import (
+    FieldOccurrences,
+    LineShapes,
+    PlacedValues,
 )
 from millstream_server.logs.fields.bulk.origins import (
     RowOrigins,
@@ -43,8 +49,6 @@ from millstream_server.logs.fields.bulk.origins import (
 from millstream_server.logs.fields.bulk.parsers.carriers import Carriers
 from millstream_server.logs.fields.bulk.parsers.inherited_levels import with_inherited_levels
 from millstream_server.logs.fields.bulk.parsers.parser_layers import parser_layers, source_cells
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
-from millstream_server.logs.fields.bulk.table import FieldOccurrences, LineShapes, PlacedValues
 from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.fields.line_field import LineField

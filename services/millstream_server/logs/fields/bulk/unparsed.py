@@ -7,9 +7,13 @@ import pyarrow as pa
 
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.fields.bulk.occurrences import in_headers, in_keys
+from millstream_server.logs.fields.bulk.extraction.occurrences import in_headers, in_keys
+from millstream_server.logs.fields.bulk.model.table import (
+    FieldOccurrences,
+    LineShapes,
+    PlacedValues,
+)
 from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
-from millstream_server.logs.fields.bulk.table import FieldOccurrences, LineShapes, PlacedValues
 from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.names import KEY, FieldName
 from millstream_server.logs.fields.places import LineShape, Place, Source

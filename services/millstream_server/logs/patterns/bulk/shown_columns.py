@@ -29,11 +29,11 @@ from millstream_server.logs.columns.lists import (
 )
 from millstream_server.logs.columns.table import Integers, group_rows
 from millstream_server.logs.columns.texts import visible_texts
+from millstream_server.logs.fields.bulk.extraction.occurrences import level_keys
 from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup, is_json, rows_in
 from millstream_server.logs.fields.bulk.members.flat import MISSING
-from millstream_server.logs.fields.bulk.occurrences import level_keys
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.core_fields import EXCEPTION
 from millstream_server.logs.fields.places import Position
 from millstream_server.logs.formats.stack_traces import stack_trace_in

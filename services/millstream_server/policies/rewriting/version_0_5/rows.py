@@ -4,12 +4,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.fields.former_line import FormerLine
 from millstream_server.logs.fields.ids import normalized_id
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.split_lines import SPLIT_HEADER
-from millstream_server.policies.rewriting.sampling import sample_positions
+from millstream_server.logs.fields.version_1.former_line import FormerLine
+from millstream_server.policies.rewriting.sampling.positions import sample_positions
 from millstream_server.policies.rewriting.version_0_5.conditions import may_have_been
 from millstream_server.policies.rewriting.version_0_5.suspects import (
     suspects_for_fields,

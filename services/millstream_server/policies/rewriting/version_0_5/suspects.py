@@ -11,12 +11,12 @@ from millstream_server.logs.columns.cells import CellReadings, Mask, as_cell
 from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.columns.texts import matching
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines, has_cells
-from millstream_server.logs.fields.corrections import corrected_spelling
 from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.names import TOPIC
 from millstream_server.logs.fields.numbers import number_in
 from millstream_server.logs.fields.places import Source
+from millstream_server.logs.fields.version_1.corrections import corrected_spelling
 from millstream_server.logs.formats.level_names import LEVELS
 from millstream_server.policies.rewriting.version_0_5.values import has_new_alias
 from millstream_server.search.derived_fields.fields import DerivedField, DurationField, RouteField

@@ -11,8 +11,8 @@ import numpy as np
 import pyarrow as pa
 
 from millstream_server.logs.columns.cells import Mask, MatchVerdict
+from millstream_server.logs.fields.bulk.model.table import PlacedValues
 from millstream_server.logs.fields.bulk.spelling.nested_names import has_spelled_path, may_have_path
-from millstream_server.logs.fields.bulk.table import PlacedValues
 from millstream_server.logs.fields.bulk.unparsed import (
     always_seen,
     in_envelopes,

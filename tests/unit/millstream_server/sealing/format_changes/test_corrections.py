@@ -9,10 +9,10 @@ import pytest
 from msgspec.structs import astuple
 
 from millstream_server.logs.columns.cells import IRREGULAR
-from millstream_server.logs.fields import corrections
 from millstream_server.logs.fields.cells import cell_of
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.version import PARSER_VERSION
+from millstream_server.logs.fields.version_1 import corrections
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names
 from millstream_server.sealing.format.jobs import VerifyJob
 from millstream_server.sealing.parquet.derived import stored_columns

@@ -4,8 +4,8 @@ import pytest
 
 from millstream.v1.search_fields_pb2 import FieldList, ListFieldsRequest
 from millstream_server.logs.columns.cells import IRREGULAR
+from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.streams import derived_label, label_field

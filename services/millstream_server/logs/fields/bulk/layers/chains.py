@@ -38,7 +38,7 @@ from millstream_server.logs.fields.bulk.members.json_decoding import (
     decode_objects,
 )
 from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
+from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.json_object import parse_object, repaired_object
 from millstream_server.logs.fields.layers import LAYERS_MAX, LOGFMT, TIMED_TEXT
 from millstream_server.logs.fields.parsers.own_texts import is_carrier

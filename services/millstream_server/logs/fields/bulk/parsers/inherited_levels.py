@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 import numpy as np
 
 from millstream_server.logs.columns.table import Integers, group_rows
-from millstream_server.logs.fields.bulk.table import FieldOccurrences, PlacedValues
+from millstream_server.logs.fields.bulk.model.table import FieldOccurrences, PlacedValues
 from millstream_server.logs.fields.parsers.inherited_levels import inherited_place
 from millstream_server.logs.fields.places import Place, Role
 

@@ -23,12 +23,16 @@ from millstream_server.logs.columns.cells import (
 from millstream_server.logs.columns.lists import Objects
 from millstream_server.logs.columns.table import Cells, Integers, group_rows
 from millstream_server.logs.columns.texts import visible
+from millstream_server.logs.fields.bulk.extraction.occurrences import (
+    in_headers,
+    in_layers,
+    shapes_of,
+)
 from millstream_server.logs.fields.bulk.layers.chains import ParserLayers
-from millstream_server.logs.fields.bulk.occurrences import in_headers, in_layers, shapes_of
+from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
+from millstream_server.logs.fields.bulk.model.table import FieldOccurrences
 from millstream_server.logs.fields.bulk.parsers.carriers import Carriers
 from millstream_server.logs.fields.bulk.parsers.rule_groups import rule_groups
-from millstream_server.logs.fields.bulk.raw_lines import RawLines
-from millstream_server.logs.fields.bulk.table import FieldOccurrences
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsers.conditions import (
     condition_texts,

@@ -8,12 +8,12 @@ import pytest
 
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.texts import Texts, matching
+from millstream_server.logs.fields.bulk.extraction.occurrences import in_pairs
 from millstream_server.logs.fields.bulk.layers.relaxed_patterns import relaxed
 from millstream_server.logs.fields.bulk.layers.text_formats import text_groups
 from millstream_server.logs.fields.bulk.layers.text_starts import TextStarts
 from millstream_server.logs.fields.bulk.members.flat import MISSING
 from millstream_server.logs.fields.bulk.members.pairs import TextPairs
-from millstream_server.logs.fields.bulk.occurrences import in_pairs
 from millstream_server.logs.fields.layers import compiled_formats, text_layer
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.pairs import parse_pairs

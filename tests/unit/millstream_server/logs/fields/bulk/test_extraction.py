@@ -11,8 +11,8 @@ from millstream._search.deep_json import DEPTH_MAX
 from millstream.v1.parser_service_pb2 import PARSER_SYNTAX_REGEX
 from millstream_server.logs.columns.cells import IRREGULAR, CellReadings
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.fields.bulk import table
 from millstream_server.logs.fields.bulk.layers import text_formats
+from millstream_server.logs.fields.bulk.model import table
 from millstream_server.logs.fields.bulk.nanos import line_nanos
 from millstream_server.logs.fields.bulk.origins import RowOrigins
 from millstream_server.logs.fields.bulk.parsers.rule_groups import rule_groups

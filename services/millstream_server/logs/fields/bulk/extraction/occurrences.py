@@ -21,7 +21,7 @@ from millstream_server.logs.columns.table import Integers, group_rows
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup
 from millstream_server.logs.fields.bulk.members.pairs import TextPairs
-from millstream_server.logs.fields.bulk.table import LineShapes, PlacedValues
+from millstream_server.logs.fields.bulk.model.table import LineShapes, PlacedValues
 from millstream_server.logs.fields.layer_levels import (
     CODED_LEVELS,
     DEFAULT_LEVEL_KEYS,
