@@ -115,7 +115,7 @@ async def test_a_parameter_named_path_is_not_the_route_of_a_sealed_line(tmp_path
     assert await counts_by(log, "", "@route") == {"/a": 200, "/x": 400}
 
 
-async def test_routes_and_durations_come_from_stored_columns(tmp_path, monkeypatch):
+async def test_routes_come_from_stored_columns(tmp_path, monkeypatch):
     log = sealed_log(
         tmp_path,
         [{"path": f"/{'ab'[row % 2]}/{row % 20}", "duration_ms": 2.5} for row in range(400)],
@@ -129,6 +129,7 @@ async def test_routes_and_durations_come_from_stored_columns(tmp_path, monkeypat
 
     monkeypatch.setattr(SealedFile, "read_groups", noting)
     assert await counts_by(log, '@route="/b/<*>"', "@route") == {"/b/<*>": 200}
-    assert await counts_by(log, "@duration_ms>2", "@duration_ms") == {"2.5": 400}
     assert columns
     assert "value" not in columns
+    # A cell does not show whether its duration came from a sentence, so this reads the lines.
+    assert await counts_by(log, "@duration_ms>2", "@duration_ms") == {"2.5": 400}
