@@ -23,9 +23,6 @@ from tests.fakes.sealed_search import ArchivedLog, UnsealedLog
 from tests.fakes.stored_segments import GOLDEN, Work, check_segment, golden, opened
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("prompt_examinations")]
-needs_corrections = pytest.mark.skipif(
-    not corrections.has_corrections(1), reason="the columns of parser version 1 are ignored"
-)
 
 LINES = Records(VALUES, HEADERS)
 BATCHES = Batches().add(VALUES, headers=HEADERS, base_timestamp_ms=TIME_MS)
@@ -67,7 +64,6 @@ async def test_an_archived_file_gives_the_results_of_unsealed_lines(version, tmp
             assert (found.hits, found.counts) == (expected.hits, expected.counts), search
 
 
-@needs_corrections
 @pytest.mark.parametrize("version", [1, 2])
 def test_cells_streams_and_nanoseconds_are_current_before_and_after_a_rewrite(version):
     disk = Disk(group_bytes=GROUP_BYTES)
@@ -79,7 +75,6 @@ def test_cells_streams_and_nanoseconds_are_current_before_and_after_a_rewrite(ve
     check_segment(disk, rewritten, LINES)
 
 
-@needs_corrections
 def test_a_correction_leaves_the_other_fields_of_its_line_in_use():
     disk = Disk()
     table = opened(disk, golden(disk, "parser-1", len(VALUES))).fields([0, 1], ["n", "level"])
@@ -87,7 +82,6 @@ def test_a_correction_leaves_the_other_fields_of_its_line_in_use():
     assert not table.cells("level").irregular()[: len(USUAL) + 1].any()
 
 
-@needs_corrections
 async def test_unaffected_lines_are_read_once_and_never_parsed(tmp_path, monkeypatch):
     log = archived(tmp_path, 1)
     work = Work(monkeypatch)
