@@ -13,7 +13,7 @@ from millstream_server.logs.columns.text_tests import CellTest
 from millstream_server.logs.formats.folding import fold
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.terms.in_group import InGroup
-from millstream_server.search.terms.values import abbreviated, normalized
+from millstream_server.search.terms.values import abbreviated
 
 PARTS = (
     "",
@@ -38,7 +38,7 @@ PARTS = (
 
 def odd_cells():
     random = Random(0)
-    texts = sorted({"".join(random.choices(PARTS, k=3)) for _ in range(1500)})
+    texts = sorted({"".join(random.choices(PARTS, k=3)) for _ in range(1500)} | {"5.50"})
     general = [CellReadings(None, ("null",), False), CellReadings("5", ("5", "5,"), True)]
     return Cells.of([*texts, *general, None, IRREGULAR, abbreviated("50")])
 
@@ -46,8 +46,9 @@ def odd_cells():
 @pytest.mark.parametrize(
     "condition",
     [
-        *("=50", "=5.0", "=0.5", "=-0", "=5e2", "=SSi", "=null", "=5*", "=*s*s", "=5xx", "===50"),
-        *('===""', ">50", "<=0.5", ">=9999999999999999", "<1e300", "~^5.?$", "~(?i)SS|i$"),
+        *("=50", "=5.0", "=0.5", "=-0", "=5e2", "=SSi", "=null", "=5*", "=*s*s", "=5xx"),
+        *("===50", "===5.5", '===""'),
+        *(">50", "<=0.5", ">=9999999999999999", "<1e300", "~^5.?$", "~(?i)SS|i$"),
     ],
 )
 def test_a_condition_on_many_distinct_cells_agrees_with_its_function(condition):
@@ -58,9 +59,8 @@ def test_a_condition_on_many_distinct_cells_agrees_with_its_function(condition):
     certain, possible = term.decide(FieldTable(len(expected), {"n": cells}))
     assert certain.tolist() == expected
     undecided = set(cells.at((possible & ~certain).nonzero()[0]))
-    # These belong to the group 50 only if they are JSON numbers.
-    numbers = {cell for cell in cells.distinct if type(cell) is str and normalized(cell) == "50"}
-    assert undecided == {IRREGULAR, *(numbers - {"50"} if condition == "===50" else ())}
+    # This belongs to the group 5.5 only if it is a JSON number.
+    assert undecided == {IRREGULAR, *(["5.50"] if condition == "===5.5" else ())}
 
 
 @pytest.mark.parametrize("condition", [">1000", "=10.*", "=17", "~7$", "===17"])
