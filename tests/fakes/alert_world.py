@@ -12,7 +12,13 @@ from millstream_server.alerts.storage.history_lines import history_line
 from millstream_server.alerts.storage.ledger import AlertLedger
 from millstream_server.logs.patterns.novelty import pattern_id
 from millstream_server.logs.patterns.signatures import Signature
-from millstream_server.search.standing.windows.model import LineRef, QueryWindow, WindowGroup
+from millstream_server.search.standing.arrivals.ranges import FAR_MS
+from millstream_server.search.standing.windows.model import (
+    LineRef,
+    QueryWindow,
+    WindowGap,
+    WindowGroup,
+)
 
 START_MS = 1_800_000_000_000
 STEP_MS = 5000
@@ -43,6 +49,8 @@ class World:
         self.now_ms, self.up_since_ms = START_MS, 0
         self.readable, self.existing = {"logs.a", "logs.b"}, {"logs.a", "logs.b"}
         self.lines, self.gaps, self.rejection = [], (), ""
+        #: Later windows wait for new lines, and earlier windows lack their stored lines.
+        self.read_ms = range(FAR_MS)
         self.parser_fields = set()
         self.unseen_fields = set()
         self.parsers_checksum = 0
@@ -60,6 +68,8 @@ class World:
 
     def window(self, end_ms, baseline_ms=0):
         start_ms, found = end_ms - self.rule.window_ms - baseline_ms, defaultdict(list)
+        if end_ms < self.read_ms.start:
+            return QueryWindow(start_ms, end_ms, {}, (WindowGap("loading", "lines are loading"),))
         for time_ms, arrival_ms, key, labels in self.lines:
             if start_ms <= time_ms < end_ms and arrival_ms <= self.now_ms:
                 found[key, labels].append(time_ms)
@@ -67,7 +77,8 @@ class World:
             key: WindowGroup(labels, len(times), float(len(times)), min(times), max(times))
             for (key, labels), times in found.items()
         }
-        return QueryWindow(start_ms, end_ms, groups, self.gaps)
+        unread = () if end_ms in self.read_ms else (WindowGap("behind", "lines are unread"),)
+        return QueryWindow(start_ms, end_ms, groups, (*self.gaps, *unread))
 
     def lookback(self, end_ms):
         return self.window(end_ms, self.rule.baseline_ms)

@@ -125,7 +125,7 @@ class BacklogReplay:
         which fires a threshold without ``for_ms`` at once."""
         if firing.key in live.alerts:
             return True
-        if self._rule.for_ms:  # ``covered_ms`` also has the groups that were only pending.
+        if self._rule.for_ms:  # The live machine may have seen only the end of the period.
             return False
         judged_ms = max(self._backlog.last_arrival_ms - LATE_MS + self.step_ms, live.floor_ms + 1)
         is_judged = self._rule.kind == "threshold" and firing.until_ms >= judged_ms

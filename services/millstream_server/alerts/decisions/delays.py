@@ -13,7 +13,8 @@ window in which the condition is known to hold fires an alert, and only a comple
 An interruption may be an illusion, because a sender that flushes every 30 seconds leaves the newest
 windows empty. An interrupted group therefore stays in ``RuleState.pending`` for as long as late
 lines count, and continues its period if they fill the first window that seemed to lack them. Late
-lines that fill the windows just before a period make it begin earlier.
+lines that fill the windows just before a period make it begin earlier, and an earlier period that
+has lasted long enough fires.
 """
 
 from collections.abc import Sequence
@@ -87,7 +88,6 @@ class AlertDelays:
         if key in state.pending:
             alert = state.pending[key]
             alert.absent_ms = alert.late_ms + self._step_ms if alert.late_ms else end_ms
-            transitions.covered_ms[key] = alert.absent_ms - self._step_ms
             return
         transitions.covered_ms[key] = covered_ms
         if state.rule.keep_firing_ms:

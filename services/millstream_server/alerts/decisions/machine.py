@@ -229,6 +229,7 @@ class RuleMachine:
             if not unprepared:
                 if earlier is None and not self._must_wait(self._window(values, end_ms).gaps):
                     earlier = yield from self._windows(values, oldest_end_ms, ends[0])
+                    self._await_loading(earlier, now_ms)
                 window = self._window(values, end_ms)
                 gaps = window.gaps
             if self._must_wait(gaps):
@@ -282,6 +283,14 @@ class RuleMachine:
 
     def _must_wait(self, gaps: Sequence[WindowGap]) -> bool:
         return not self._past_step_ms and any(gap.kind in _TEMPORARY for gap in gaps)
+
+    def _await_loading(self, earlier: Sequence[QueryWindow], now_ms: int) -> None:
+        """Older windows load last. They must not expire before their late lines are judged."""
+        state = self.state
+        gaps = (gap for window in earlier if window.end_ms > state.floor_ms for gap in window.gaps)
+        if state.rule.kind != "silence" and self._must_wait(list(gaps)):
+            note_outage(state, state.evaluated_ms, now_ms)
+            self.has_changed = True
 
     def _remind(self, values: RuleValues, end_ms: int) -> None:
         newest_window = cache(partial(values.window, end_ms))

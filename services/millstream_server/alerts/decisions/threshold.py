@@ -5,7 +5,8 @@ percentile, and it resolves nothing. If a sender is 40 seconds behind, only the 
 40 seconds ago exceed the threshold. Its alert is held for as long as such late lines keep arriving.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
+from itertools import groupby
 
 from millstream_server.alerts.decisions.condition import (
     RuleCondition,
@@ -38,12 +39,12 @@ class ThresholdCondition(RuleCondition):
                 newest_ms[key] = judged.end_ms
                 if key not in active and key not in verdict.fired:
                     verdict.fired[key] = alert_for(values, judged, key, judged.groups[key].labels)
-        windows = {judged.end_ms: judged for judged in (*earlier, window)}
         for key, pending in state.pending.items():
-            if period := self._extended_period(key, pending, windows):
+            if period := self._earlier_period(key, pending, (*earlier, window)):
+                is_replayed = window.end_ms < pending.since_ms
                 pending.since_ms = period[0].end_ms
                 verdict.has_changed = True
-                if period[-1].end_ms - pending.since_ms >= state.rule.for_ms:
+                if is_replayed or self._lasts(period):
                     active.pop(key, None)
                     newest_ms[key] = period[-1].end_ms
                     verdict.fired[key] = alert_for(values, period[0], key, pending.labels)
@@ -66,7 +67,9 @@ class ThresholdCondition(RuleCondition):
         if not self._is_evidence(window):
             return
         for key in window.groups:
-            if self._is_above(window, key) and window.end_ms > self._state.covered_ms.get(key, 0):
+            pending = self._state.pending.get(key)
+            precedes_interruption = pending is not None and window.end_ms < pending.absent_ms
+            if self._is_above(window, key) and not precedes_interruption:
                 yield key
 
     def _is_evidence(self, window: QueryWindow) -> bool:
@@ -75,28 +78,31 @@ class ThresholdCondition(RuleCondition):
         return is_reliable and window.end_ms > state.floor_ms
 
     def _is_above(self, window: QueryWindow, key: Key) -> bool:
+        """Return True if a group exceeds the threshold, and no alert has covered the window."""
         group = window.groups.get(key)
-        return (
-            group is not None and group.value is not None and group.value > self._state.rule.above
-        )
+        if group is None or group.value is None or group.value <= self._state.rule.above:
+            return False
+        return window.end_ms > self._state.covered_ms.get(key, 0)
 
-    def _extended_period(
-        self, key: Key, pending: Alert, windows: Mapping[int, QueryWindow]
+    def _earlier_period(
+        self, key: Key, pending: Alert, windows: Sequence[QueryWindow]
     ) -> list[QueryWindow]:
-        """If late lines have filled the windows just before a pending group's period, return the
-        windows of the longer period that exceed the threshold, oldest first."""
+        """Return consecutive windows that exceed the threshold, and begin before a pending group's
+        period. Late lines reveal them, and so does the replay that follows a look ahead. A period
+        that has ended too soon to fire does not count."""
 
-        def exceeds(end_ms: int) -> bool:
-            window = windows.get(end_ms)
-            return window is not None and self._is_evidence(window) and self._is_above(window, key)
+        def exceeds(window: QueryWindow) -> bool:
+            return self._is_evidence(window) and self._is_above(window, key)
 
-        since_ms = pending.since_ms
-        while exceeds(since_ms - self._step_ms):
-            since_ms -= self._step_ms
-        if since_ms == pending.since_ms:
-            return []
-        ends = range(since_ms, pending.absent_ms or max(windows) + 1, self._step_ms)
-        return [windows[end_ms] for end_ms in ends if exceeds(end_ms)]
+        open_ms = min(pending.since_ms - self._step_ms, windows[-1].end_ms)
+        for period in (list(run) for is_above, run in groupby(windows, exceeds) if is_above):
+            is_earlier = period[0].end_ms < pending.since_ms
+            if is_earlier and (period[-1].end_ms >= open_ms or self._lasts(period)):
+                return period
+        return []
+
+    def _lasts(self, period: Sequence[QueryWindow]) -> bool:
+        return period[-1].end_ms - period[0].end_ms >= self._state.rule.for_ms
 
     def _hold(self, alert: Alert, exceeded_ms: int, end_ms: int) -> bool:
         """Keep an alert firing while late lines arrive, because the newest window of a delayed

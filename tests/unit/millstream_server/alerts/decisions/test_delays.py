@@ -6,6 +6,7 @@ import pytest
 
 from millstream_server.alerts.decisions.announcer import ANNOUNCED_MAX
 from millstream_server.alerts.storage.history_lines import event_in
+from millstream_server.search.standing.arrivals.ranges import FAR_MS
 from millstream_server.search.standing.windows.model import WindowGap
 from tests.fakes.alert_world import START_MS, STEP_MS, World
 
@@ -52,6 +53,41 @@ def test_the_transitions_are_those_of_prometheus_in_spite_of_failovers(seed):
     expected = prometheus_transitions(world, 900)
     assert expected
     assert [sent[:3] for sent in world.sent] == expected
+
+
+def has_fired(world):
+    return any(sent.subject == "group" for sent in world.sent)
+
+
+def test_no_period_is_missed_in_whatever_order_its_windows_are_judged():
+    missed = []
+    for seed in range(200):
+        random = Random(seed)
+        world = World(window_ms=10_000, for_ms=random.choice([0, 2_000, 10_000, 15_000]))
+        for _ in range(random.randint(1, 5)):
+            world.log(random.randrange(20, 80), late_s=random.choice([0, random.randrange(55)]))
+        while world.now_ms < START_MS + 150_000:
+            if random.random() < 0.3:
+                world.fail_over(random.choice([0, 10, 40, 65]))
+            edge_ms = world.now_ms - random.choice([0, 10_000, 40_000, 90_000])
+            world.read_ms = random.choice([range(FAR_MS), range(edge_ms), range(edge_ms, FAR_MS)])
+            world.run((world.now_ms - START_MS) // 1000 + random.choice([5, 5, 20]))
+        world.read_ms = range(FAR_MS)
+        world.run(250)
+        if prometheus_transitions(world, 250) and not has_fired(world):
+            missed.append(seed)
+    assert missed == []
+
+
+def test_a_period_fires_although_its_last_window_was_judged_first():
+    world = World(window_ms=10_000, for_ms=2_000)
+    world.log(21)
+    world.run(10)
+    world.fail_over(75)
+    world.read_ms = range(START_MS + 15_000)
+    assert (world.run(90), world.status().pending_total) == ([], 1)
+    world.read_ms = range(FAR_MS)
+    assert world.run(95) == [("firing", "group", 30), ("resolved", "group", 35)]
 
 
 def test_a_pending_group_is_listed_while_its_rule_is_ok():
