@@ -59,6 +59,7 @@ from millstream_server.search.terms.secrets import REGEX_KEYWORD, HasSecret
 from millstream_server.search.terms.status_classes import InStatusClass
 from millstream_server.search.terms.term import Term
 from millstream_server.search.terms.time_values import instant_in
+from millstream_server.search.terms.url_parameters import without_request_parameters
 from millstream_server.search.terms.values import is_abbreviated
 from millstream_server.search.terms.wildcards import MatchesWildcards
 from millstream_server.search.terms.words import WholeWords, Words
@@ -115,6 +116,8 @@ def parse_query(text: str, mentions: Mentions = Mentions.SEARCH) -> Term | None:
     without = parse_query(_READING.sub("", text), Mentions.NOWHERE)
     assert without is not None
     needs_both = parser.mentions is Mentions.BOTH
+    if needs_both:
+        without = without_request_parameters(without)
     if not parser.has_negated_fields:  # Mentions can then only add lines.
         return without if needs_both else term
     return AllOf([without, term]) if needs_both else AnyOf([term, without])

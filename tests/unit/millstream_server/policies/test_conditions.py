@@ -18,6 +18,7 @@ MASK = MaskRule("p", ("email",), (), (), b"")
 FAILURE = '{"path": "/healthz", "status": 503, "message": "expected status=200"}'
 ACCESS = '{"remote_addr": "::1", "request": "GET /healthz HTTP/1.1", "status": 200}'
 TRAEFIK = '{"DownstreamStatus":502,"RequestMethod":"GET","RequestPath":"/","level":"info"}'
+QUOTED_URL = '{"level": "error", "msg": "cannot fetch /probe?path=/healthz&status=200&by=bot"}'
 NO_BREAK = "2026-01-31 12:00:00\xa0INFO probe"
 
 
@@ -47,6 +48,12 @@ def effects(where, text, parsers=b"", headers=(), **options):
     [
         ("path=/healthz status=200", FAILURE, False, True),
         ("status!=200", FAILURE, False, True),
+        ("path=/healthz status=200", QUOTED_URL, False, True),
+        ("path=/healthz status=200", QUOTED_URL.replace("=", r"\u003d"), False, True),
+        ("path===/healthz OR NOT status!=200", QUOTED_URL, False, True),
+        ("status!=200", QUOTED_URL, False, False),
+        ("by=bot", QUOTED_URL, True, True),
+        ("path=/healthz status=200", "path=/healthz status=200 via /?status=200", True, True),
         ("status=503", FAILURE, True, True),
         ("level=info", TRAEFIK, False, True),
         ("status=404", FAILURE, False, False),

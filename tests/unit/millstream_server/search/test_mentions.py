@@ -144,3 +144,12 @@ async def test_searches_agree_with_the_reference_before_and_after_sealing(
             for prefix, holds in (("", query.matches), ("mentions=<both> ", query.drops)):
                 counts = (await log.search(prefix + query.text, count={})).counts
                 assert sum(each.count for each in counts) == sum(map(holds, records)), query.text
+
+
+async def test_the_preview_of_a_drop_ignores_a_status_in_a_url(tmp_path):
+    values = [b"cannot fetch /probe?status=200", b"probe status=200", b'{"status":200}'] * 50
+    batches = [stored_batch([(row, 1000, None, value, []) for row, value in enumerate(values)])]
+    for log in (UnsealedLog(batches), SealedLog(tmp_path, batches)):
+        for query, expected in (("status=200", 150), ("mentions=<both> status=200", 100)):
+            [found] = (await log.search(query, count={})).counts
+            assert found.count == expected
