@@ -2,7 +2,7 @@
 
 The fields ``latency=0.25s``, ``elapsedMillis=250`` and nginx's ``request_time=0.250`` all give 250
 milliseconds. So does the message ``GET /cart took 250 ms``. ``duration=250`` gives nothing, because
-programs disagree about its unit.
+programs disagree about its unit, unless the line is from a known server.
 """
 
 import re
@@ -11,27 +11,40 @@ from decimal import Decimal
 
 # This field precedes the others.
 _USUAL_NAME = "duration_ms"
-#: RE2 expressions for a request without such a field. Each group is named after its unit.
+# The word must not be a URL with a parameter such as `?timeout=5ms`.
+_BEFORE_NUMBER = r"(?:^| )(?:[^ ?]*[(=])?"
+#: RE2 expressions for a request without such a field. A group has its unit, or is named after it.
 IN_TEXT = {
     # nginx's $request_time, after the fields of its default format
     "seconds": (
         r'" \d{3} \d+ (?:"[^"]*" |[^" ]+ )*?(?:rt=|request_time=)?(?P<seconds>\d+\.\d{3})(?: |$)'
     ),
-    # The word must not be a URL with a parameter such as `?timeout=5ms`.
-    "ms": r"(?:^| )(?:[^ ?]*[(=])?(?P<ms>\d+(?:\.\d+)?) ?ms\b",
+    "ms": rf"{_BEFORE_NUMBER}(?P<ms>\d+(?:\.\d+)?) ?ms\b",
+    # Go chooses the unit by the size. Whole seconds, as in "retrying in 5s", are rarely measured.
+    "quantity": (
+        rf"{_BEFORE_NUMBER}(?P<quantity>\d+(?:\.\d+)?(?: ?(?:µ|μ)|u|n)s|(?:\d+[hm])*\d+\.\d+s)\b"
+    ),
+}
+#: The durations of servers that write no unit. Each key ends in the unit. Its value has the name of
+#: the duration, and then the fields by which the server's lines are recognized.
+OF_SERVERS = {
+    "caddy_s": ("duration", "resp_headers", "request.uri"),
+    "envoy_ms": ("duration", "response_code", "response_flags"),
+    "envoy_without_flags_ms": ("duration", "response_code", "upstream_host"),
+    "traefik_ns": ("Duration", "DownstreamStatus"),
 }
 
 _NAME = re.compile(
     r"(?i)duration|latency|elapsed|(?:^|[._])took|(?:request|response|process)[._-]?time|^rt$"
 )
 _WORD_BOUNDARY = re.compile(r"[._-]|(?<=[a-z])(?=[A-Z])")
-_QUANTITY = re.compile(r"([0-9]{1,20}(?:\.[0-9]+)?(?:[eE][-+]?[0-9]{1,2})?) ?([a-zµ]*)")
+_QUANTITY = re.compile(r"([0-9]{1,20}(?:\.[0-9]+)?(?:[eE][-+]?[0-9]{1,2})?) ?([a-zµμ]*)")
 # Go writes a minute or more as 1m30.5s.
 _GO_DURATION = re.compile(r"(?:([0-9]{1,9})h)?([0-9]{1,2})m([0-9]{1,2}(?:\.[0-9]{1,9})?)s")
 # The power of ten that converts each unit to milliseconds.
 _EXPONENTS = {
     **dict.fromkeys(("ns", "nanos", "nanoseconds"), -6),
-    **dict.fromkeys(("us", "µs", "micros", "microseconds"), -3),
+    **dict.fromkeys(("us", "µs", "μs", "micros", "microseconds"), -3),
     **dict.fromkeys(("ms", "msec", "msecs", "millis", "milliseconds"), 0),
     **dict.fromkeys(("s", "sec", "secs", "seconds"), 3),
 }

@@ -7,7 +7,7 @@ a query's name its field, and ``field_named`` turns the name of a column into th
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from functools import cached_property, lru_cache
 from itertools import product
 
@@ -16,9 +16,14 @@ from millstream_server.logs.fields.members import as_text
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.places import PAIR_SOURCES, Source
 from millstream_server.logs.fields.possible_names import is_listed, possible_names
-from millstream_server.logs.fields.values import LineValues
+from millstream_server.logs.fields.values import NO_VALUES, LineValues
 from millstream_server.logs.formats.level_names import rank_of
-from millstream_server.search.derived_fields.durations import IN_TEXT, duration_names, durations_in
+from millstream_server.search.derived_fields.durations import (
+    IN_TEXT,
+    OF_SERVERS,
+    duration_names,
+    durations_in,
+)
 from millstream_server.search.derived_fields.extractions import (
     EXTRACTIONS_MAX,
     Extraction,
@@ -114,6 +119,21 @@ class RouteField(RequestField):
         return max(re.split("[/<*>?\ufffd]", text), key=len)
 
 
+class ServerField(LineField):
+    """A field that is read only in the lines that have all of some other fields, its *markers*."""
+
+    def __init__(self, name: str, *markers: str) -> None:
+        super().__init__(name)
+        self.markers = list(map(LineField, markers))
+
+    def read(self, line: ParsedLine) -> LineValues:
+        is_marked = all(marker.read(line).exists(with_mentions=False) for marker in self.markers)
+        return super().read(line) if is_marked else NO_VALUES
+
+
+_OF_SERVERS = {key: ServerField(*names) for key, names in OF_SERVERS.items()}
+
+
 class DurationField(RequestField):
     """``@duration_ms``. The text counts only in a line with a route, because "retrying in 500 ms"
     reports no duration."""
@@ -126,14 +146,15 @@ class DurationField(RequestField):
         relevant = [each for each in extractions if duration_names(each.names) or each in of_route]
         super().__init__(DURATION, relevant)
 
-    def sources_among(self, names: Iterable[str]) -> dict[str, LineField]:
+    def sources_among(self, names: Collection[str]) -> dict[str, LineField]:
         """Return the fields that may have the duration of lines with these names."""
         tried = duration_names([*names, *extracted_names(self.extractions)])
-        return {
+        named = {
             name: _own_or_extracted(name, self.extractions)
             for name in tried
             if is_listed(name) and not name.startswith(INTERNAL_PREFIX)
         }
+        return named | {key: field for key, field in _OF_SERVERS.items() if field.name in names}
 
     @cached_property
     def text_sources(self) -> dict[str, LineField]:

@@ -37,6 +37,7 @@ from millstream_server.search.derived_fields.fields import (
     ExtractedField,
     RequestField,
     RouteField,
+    ServerField,
     SizeField,
     derived_field,
 )
@@ -178,6 +179,9 @@ class _Derivation:
         is_ignored = column.rows_with(
             column.where(lambda place, role: role is Role.OWN and place.source not in tier)
         )
+        for marker in source.markers if isinstance(source, ServerField) else ():
+            is_marked = self._lines.column(marker.name).exists(with_mentions=False)
+            is_ignored |= ~is_marked & ~column.is_unread
         return Cells(np.where(is_ignored, len(distinct), codes), [*distinct, None])
 
     def _pattern(self) -> Cells:

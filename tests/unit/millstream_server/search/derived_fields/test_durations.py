@@ -1,5 +1,7 @@
 """The derived field ``@duration_ms``."""
 
+from collections import Counter
+
 import pytest
 
 from millstream_server.logs.fields.parsed_line import ParsedLine
@@ -21,6 +23,18 @@ DURATIONS = {
     f"{ACCESS} 0.250": "250",
     "GET /cart took 5 ms": "5",
     '{"path": "/cart", "msg": "served (6ms)"}': "6",
+    "GET /cart took 250µs": "0.25",
+    "GET /cart took 250.5 μs": "0.2505",
+    "GET /cart took 900ns": "0.0009",
+    "GET /cart took 1m1.5s": "61500",
+    '{"response_code": 0, "response_flags": "DC", "duration": 12}': "12",
+    '{"response_code": "200", "upstream_host": "web:80", "duration": "12"}': "12",
+    '{"request": {"uri": "/"}, "status": 200, "duration": 9.2e-05, "resp_headers": {}}': "0.092",
+    '{"request": {"uri": "/"}, "status": 200, "duration": "3ms", "resp_headers": {}}': "3",
+    '{"DownstreamStatus": 200, "Duration": 1500000, "OriginDuration": 1}': "1.5",
+    '{"response_code": 200, "duration": 12}': None,
+    '{"request": {"uri": "/"}, "status": 200, "duration": 12}': None,
+    "GET /cart failed, retrying in 5s for 2 users": None,
     '{"duration": 5, "msg": "duration=5ms"}': None,
     '{"upstream_response_time": "0.100s"}': None,
     '{"request_time": "2026-01-31T12:00:00Z"}': None,
@@ -35,6 +49,13 @@ async def test_a_line_has_the_same_duration_alone_and_among_many(text, expected)
     assert field_for(DURATION, ()).read(line).main_text == expected
     response = await MemoryCluster(logs=[[text] * 60]).search("", count={"fields": [DURATION]})
     assert [(count.values[0], count.count) for count in response.counts] == [(expected or "", 60)]
+
+
+async def test_lines_of_different_servers_keep_their_own_units():
+    cluster = MemoryCluster(logs=[list(DURATIONS) * 3])
+    response = await cluster.search("@duration_ms=*", count={"fields": [DURATION]})
+    expected = Counter(filter(None, list(DURATIONS.values()) * 3))
+    assert {count.values[0]: count.count for count in response.counts} == expected
 
 
 async def test_an_extraction_can_supply_the_duration():
