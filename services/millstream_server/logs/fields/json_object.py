@@ -9,8 +9,8 @@ import msgspec
 
 from millstream._search.deep_json import decode_json
 from millstream_server.logs.fields.keys import BYTES_KEY
-from millstream_server.logs.formats.table.shared import QUOTED
-from millstream_server.logs.formats.text import NO_BREAK_SPACES, without_colours
+from millstream_server.logs.formats.json_flaws import without_flaws
+from millstream_server.logs.formats.text import without_colours
 
 
 class JsonNumber(str):
@@ -45,8 +45,6 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 #: The escapes that need the exact decoder.
 COLON_OR_ESCAPE = re.compile(r"\\u00(?:3[aA]|1[bB])")
-_FLAW = re.compile(rf",(?=\s*+(?:[}}\]]|\Z))|[{''.join(NO_BREAK_SPACES)}]")
-_STRING_OR_FLAW = re.compile(rf'("{QUOTED}"?)|{_FLAW.pattern}', re.DOTALL)
 _BYTES_ARRAY = re.compile(rf'{BYTES_KEY}"[\s:]++\[')
 _FAST = msgspec.json.Decoder(float_hook=JsonNumber).decode
 #: Encodes decoded JSON well enough to count its colons.
@@ -85,12 +83,12 @@ def parse_object(text: str) -> dict[str, Any] | None:
 
 
 def repaired_object(text: str) -> dict[str, Any] | None:
-    """Like ``parse_object``, for a text that would be an object without its trailing commas and
-    the no-break spaces between its tokens. A format string with a typo writes such lines."""
+    """Like ``parse_object``, for a text that would be an object without its flaws."""
     # A search could not find the words in a malformed array of bytes.
-    if text.lstrip(" \t")[:1] != "{" or not _FLAW.search(text) or _BYTES_ARRAY.search(text):
+    if text.lstrip(" \t")[:1] != "{" or _BYTES_ARRAY.search(text):
         return None
-    return parse_object(_STRING_OR_FLAW.sub(r"\1 ", text))
+    repaired = without_flaws(text)
+    return None if repaired == text else parse_object(repaired)
 
 
 def _remove_colours(fields: dict[str, Any]) -> None:

@@ -12,6 +12,8 @@ It also looks in the record's *envelope*, which is its key and its headers. A co
 aliases: ``LineField("level")`` finds ``severity`` in a line without ``level``.
 """
 
+from functools import lru_cache
+
 from millstream_server.logs.fields.names import TOPIC, FieldName
 from millstream_server.logs.fields.occurrences import occurrences_of
 from millstream_server.logs.fields.parsed_line import ParsedLine
@@ -31,3 +33,9 @@ class LineField(FieldName):
             return NO_VALUES
         places = frozenset([place for place, _ in found])
         return LineValues(found, roles_of(self.name, line.shape, places))
+
+
+@lru_cache(maxsize=4096)  # A list of fields asks each block for up to a few thousand names.
+def cached_field(name: str) -> LineField:
+    """Return a shared ``LineField``, which is faster than creating one."""
+    return LineField(name)

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from millstream_server.logs.fields.json_object import gathered, parse_object
 from millstream_server.logs.formats.table.shared import QUOTED
-from millstream_server.logs.formats.text import without_colours
+from millstream_server.logs.formats.text import PUNCTUATION, without_colours
 
 # The second kind of quoted value ends in a backslash, as a Windows path may. In `"/?q=" "curl"`,
 # the quote after the parameter closes its URL.
@@ -26,7 +26,6 @@ _WELL_ESCAPED = re.compile(r'(?:[^\\]++|\\["\\nrtuUx])*+')
 PAIR_SEPARATOR = r"[,;&|(\[{]"
 _NEXT_PAIR = re.compile(rf"{PAIR_SEPARATOR}([\w.-]++)=")
 OPENING_BRACKETS = {")": "(", "]": "[", "}": "{", ">": "<"}
-PUNCTUATION = ",;.:!?\"')]}>"
 PUNCTUATION_MAX = 8
 
 

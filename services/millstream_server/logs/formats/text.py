@@ -6,6 +6,8 @@ import re
 COLOUR = re.compile(r"(?:\x1b|#033)(?:\[[0-9;:?]{0,64}[A-Za-z]|\(B)")
 #: These look like spaces. Since version 20, Java writes the second before AM and PM.
 NO_BREAK_SPACES = ("\xa0", "\u202f")
+#: A reader does not take these for a part of the value before them, as in ``user=kim,``.
+PUNCTUATION = ",;.:!?\"')]}>"
 
 
 def with_plain_spaces(text: str) -> str:

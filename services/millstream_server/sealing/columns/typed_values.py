@@ -26,6 +26,7 @@ from millstream_server.logs.columns.lists import (
     objects_of,
 )
 from millstream_server.logs.columns.table import Integers, group_rows
+from millstream_server.logs.formats.text import PUNCTUATION
 from millstream_server.sealing.columns.notes import (
     FLOAT,
     INTEGER,
@@ -37,9 +38,6 @@ from millstream_server.sealing.columns.notes import (
     split_cell,
 )
 from millstream_server.sealing.columns.schema import Kind
-
-# The characters of ``Note.suffix``.
-_PUNCTUATION = ",;.:!?\"')]}>"
 
 
 class TypedValues(NamedTuple):
@@ -109,7 +107,7 @@ def _without_suffixes(cells: Objects) -> tuple[Objects, Objects]:
     found = objects_of(map(str.removeprefix, longer, shorter), len(texts))
     fits = mask_of(map(eq, shorter, map(attrgetter("value"), cells[indexes])))
     fits &= mask_of(map(str.startswith, longer, shorter))
-    fits &= ~mask_of(map(str.strip, found, repeat(_PUNCTUATION)))
+    fits &= ~mask_of(map(str.strip, found, repeat(PUNCTUATION)))
     simple = cells.copy()
     simple[indexes[fits]] = shorter[fits]
     suffixes: Objects = np.full(len(cells), "", object)

@@ -1,9 +1,8 @@
 """Evaluates the conditions that select the lines of a parser."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from functools import lru_cache
 
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.line_field import LineField, cached_field
 from millstream_server.logs.fields.members import as_text
 from millstream_server.logs.fields.occurrences import in_headers, in_layers
 from millstream_server.logs.fields.parsed_line import ParsedLine
@@ -19,14 +18,13 @@ from millstream_server.logs.formats.table import TEXT_FORMATS
 ConditionTexts = Mapping[str, Sequence[str]]
 # A line does not spell the values of these fields, such as the facility of syslog.
 _DECODED_FIELDS = {row.decoded.name for row in TEXT_FORMATS if row.decoded}
-_field_named = lru_cache(maxsize=256)(LineField)
 
 
 def condition_texts(plain: ParsedLine, names: Iterable[str]) -> ConditionTexts:
     """Return the values of some fields in a line without parsers. If the line's source has a field,
     a sentence such as "calling service=billing" does not add a value."""
     texts = {}
-    for field in map(_field_named, names):
+    for field in map(cached_field, names):
         at_source = source_texts(_at_source(field, plain)) if field.is_only_found_by_name else []
         texts[field.name] = at_source or field.read(plain).texts(with_mentions=True)
     return texts

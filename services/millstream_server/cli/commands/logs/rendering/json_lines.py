@@ -7,6 +7,7 @@ from collections.abc import Iterable
 import msgspec
 
 from millstream_server.cli.records.record_format import ReadRecord, record_object
+from millstream_server.logs.formats.json_flaws import JSON_STRING, without_flaws
 from millstream_server.logs.formats.text import without_surrogates
 from millstream_server.runtime.text.control_characters import visible_json
 
@@ -14,10 +15,8 @@ _ENCODER = msgspec.json.Encoder()
 _VALIDATOR = msgspec.json.Decoder(msgspec.Raw)
 # In valid JSON, these can only be white space between tokens.
 _ON_ONE_LINE = bytes.maketrans(b"\n\r\t", b"   ")
-# The parts in which a search accepts more than standard JSON.
-_TOKEN = re.compile(
-    r'"(?:[^"\\]++|\\.)*+"?|(?P<constant>NaN|-?Infinity)|(?P<comma>,)(?=\s*+[]}])', re.DOTALL
-)
+# The values in which a search accepts more than standard JSON.
+_VALUE = re.compile(f"{JSON_STRING}|(?P<constant>NaN|-?Infinity)")
 
 
 def hit_object(record: ReadRecord) -> dict[str, object]:
@@ -27,7 +26,7 @@ def hit_object(record: ReadRecord) -> dict[str, object]:
     text = out.get("value")
     if isinstance(text, str) and record.value and text.lstrip()[:1] == "{":
         data = record.value
-        if _is_valid(data) or _is_valid(data := _TOKEN.sub(_as_standard, text).encode()):
+        if _is_valid(data) or _is_valid(data := _standard_json(text)):
             out["value"] = msgspec.Raw(data.translate(_ON_ONE_LINE).strip())
     return out
 
@@ -40,10 +39,12 @@ def _is_valid(data: bytes) -> bool:
     return True
 
 
+def _standard_json(text: str) -> bytes:
+    return _VALUE.sub(_as_standard, without_flaws(text)).encode()
+
+
 def _as_standard(token: re.Match[str]) -> str:
     """Return a token in a form that every reader accepts. NaN becomes a string, as in a search."""
-    if token["comma"]:
-        return ""
     try:
         text = token["constant"] or json.loads(token[0], strict=False)
     except ValueError:

@@ -26,13 +26,13 @@ from millstream_server.logs.fields.bulk.members.pair_tokens import PairNames, Pa
 from millstream_server.logs.fields.pairs import (
     OPENING_BRACKETS,
     PAIR_SEPARATOR,
-    PUNCTUATION,
     PUNCTUATION_MAX,
     PairReadings,
     parse_pairs,
     trimmed,
 )
 from millstream_server.logs.fields.places import PAIR_SOURCES, Position, Source
+from millstream_server.logs.formats.text import PUNCTUATION
 
 _SEPARATOR = CharacterClass(PAIR_SEPARATOR)
 _URL_SIGN = CharacterClass("[?&]")

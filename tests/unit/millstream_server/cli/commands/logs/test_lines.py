@@ -197,6 +197,8 @@ def test_json_lines_turn_the_objects_that_a_search_accepts_into_standard_json():
     value = b'{"a":NaN,"b":[-Infinity,],"c":"caf\\udce9\tNaN,}","d":%d}' % 10**30
     written = json.loads(json_lines([hit_object(hit(value))]))["value"]
     assert written == {"a": "NaN", "b": ["-Infinity"], "c": "caf?\tNaN,}", "d": 10**30}
+    flawed = '{"a":\xa0"5\xa0kg"},'.encode()
+    assert json.loads(json_lines([hit_object(hit(flawed))]))["value"] == {"a": "5\xa0kg"}
 
 
 def test_context_windows_merge_when_they_touch_and_keep_the_order_of_the_hits():
