@@ -16,8 +16,9 @@ from millstream_server.logs.columns.lists import (
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.texts import visible_texts
 from millstream_server.logs.fields.bulk.layers.chains import LayerChains
-from millstream_server.logs.fields.bulk.layers.groups import is_json
+from millstream_server.logs.fields.bulk.layers.groups import is_json, rows_in
 from millstream_server.logs.fields.layers import JSON
+from millstream_server.logs.fields.priorities import starts_with_pair
 from millstream_server.logs.formats.stack_traces import stack_trace_in
 
 
@@ -42,21 +43,29 @@ class LineMessages:
         for group in filter(is_json, layers.depths[0] if layers.depths else ()):
             is_text[group.rows] = False
             self._has_own_fields[group.rows] = group.format is JSON
-        #: The texts within no layer, within one layer, and so on.
-        self.depths = [RowTexts(np.flatnonzero(is_text), layers.texts[is_text])]
+        self._written = [RowTexts(np.flatnonzero(is_text), layers.texts[is_text])]
         for groups in layers.depths:
-            rows = np.concatenate([group.rows for group in groups])
-            inner = RowTexts(rows, np.concatenate([group.inner for group in groups]))
-            inner = inner.only(~identical_to(inner.texts, None))
-            self.depths.append(RowTexts(inner.rows, visible_texts(inner.texts)[0]))
+            inner = RowTexts(rows_in(groups), np.concatenate([group.inner for group in groups]))
+            self._written.append(inner.only(~identical_to(inner.texts, None)))
+
+    @cached_property
+    def depths(self) -> list[RowTexts]:
+        """The visible texts within no layer, within one layer, and so on."""
+        whole, *inner = self._written
+        return [whole, *(RowTexts(rows, visible_texts(texts)[0]) for rows, texts in inner)]
 
     @cached_property
     def innermost(self) -> RowTexts:
         """The first of ``messages``, for the lines that have any."""
-        texts: Objects = np.full(len(self._free_texts), None, object)
-        for place in self.depths:
-            texts[place.rows] = place.texts
+        texts = self._deepest(self.depths, None)
         return RowTexts(np.arange(len(texts)), texts).only(~identical_to(texts, None))
+
+    def starting_with_pair(self) -> Mask:
+        """Return the lines whose innermost text, as it was written, begins with a pair."""
+        texts = self._deepest(self._written, "")
+        has_pair = containing(texts.tolist(), "=")
+        has_pair[has_pair] = mask_of(map(starts_with_pair, texts[has_pair]))
+        return has_pair
 
     @cached_property
     def traces(self) -> RowTexts:
@@ -73,3 +82,9 @@ class LineMessages:
         parts = objects_of(map(str.rstrip, map(str.removesuffix, wholes, traces)), len(rows))
         is_divided = containing(self._free_texts[rows].tolist(), "\n")
         return RowTexts(rows, parts).only(is_divided & mask_of(parts) & ~self._has_own_fields[rows])
+
+    def _deepest(self, depths: list[RowTexts], default: str | None) -> Objects:
+        deepest: Objects = np.full(len(self._free_texts), default, object)
+        for rows, texts in depths:
+            deepest[rows] = texts
+        return deepest

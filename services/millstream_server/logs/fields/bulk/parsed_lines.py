@@ -7,7 +7,6 @@ field's names in the layers, the pairs and the headers. ``table`` gives each its
 
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property, lru_cache
-from itertools import chain
 
 import numpy as np
 import pyarrow as pa
@@ -57,7 +56,6 @@ from millstream_server.logs.fields.occurrences import occurrences_of
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS
 from millstream_server.logs.fields.places import Place, Source
-from millstream_server.logs.fields.priorities import starts_with_pair
 
 # Each dot in a name doubles the number of places that may hold the field.
 _DOTS_MAX = 7
@@ -180,12 +178,7 @@ class ParsedLines:
     @cached_property
     def shapes(self) -> LineShapes:
         """``ParsedLine.shape`` of each line."""
-        innermost = self.layers.texts.copy()
-        for group in chain.from_iterable(self.layers.depths):
-            innermost[group.rows] = np.where(mask_of(group.inner), group.inner, "")
-        has_pair = containing(innermost.tolist(), "=")
-        has_pair[has_pair] = mask_of(map(starts_with_pair, innermost[has_pair]))
-        codes, distinct = shapes_of(self.layers.depths, has_pair)
+        codes, distinct = shapes_of(self.layers.depths, self.messages.starting_with_pair())
         rows = self._single_rows
         single_codes, single = numbered((self.line(row).shape for row in rows), len(rows))
         codes[rows] = len(distinct) + single_codes
