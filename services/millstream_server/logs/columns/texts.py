@@ -9,7 +9,7 @@ consists of word characters. Each text is followed by a line feed.
 import re
 from collections.abc import Iterable, Sequence
 from functools import cached_property
-from itertools import groupby, repeat
+from itertools import compress, groupby, pairwise, repeat
 from operator import contains, getitem, ne
 from typing import NamedTuple
 
@@ -51,6 +51,11 @@ class CharacterClass:
 
     def __init__(self, pattern: str) -> None:
         self._table = bytes(bool(re.fullmatch(pattern, character)) for character in _LATIN_1)
+
+    @property
+    def regex(self) -> str:
+        """The class in RE2's syntax, for a binary array of codes."""
+        return class_regex(compress(range(256), self._table))
 
     def of(self, codes: Codes) -> Mask:
         """Return which codes belong to the class."""
@@ -98,11 +103,11 @@ class Texts:
         # One wide character would make Python widen all the joined texts.
         wide = self.take(others)
         narrow = str(_codes_of(wide.joined).data, "latin-1")
-        items = self.objects
-        bounds = wide.bounds.tolist()
-        own = map(narrow.__getitem__, map(slice, bounds, (wide.bounds[1:] - 1).tolist()))
-        items[others] = objects_of(own, len(others))
-        return np.frombuffer("\n".join([*items.tolist(), ""]).encode("latin-1"), np.uint8)
+        items = [*self.items, ""]
+        spans = pairwise(wide.bounds.tolist())
+        for index, (start, end) in zip(others.tolist(), spans, strict=True):
+            items[index] = narrow[start : end - 1]
+        return np.frombuffer("\n".join(items).encode("latin-1"), np.uint8)
 
     @cached_property
     def array(self) -> pa.Array:
@@ -132,7 +137,8 @@ class Texts:
 
     def take(self, indexes: Integers) -> "Texts":
         """Return some of the texts."""
-        return Texts(list(map(self.items.__getitem__, indexes.tolist())))
+        items = self.items
+        return Texts([items[index] for index in indexes.tolist()])
 
     def slices(self, starts: Integers, ends: Integers) -> list[str]:
         """Return parts of the texts, given their positions in ``joined``."""

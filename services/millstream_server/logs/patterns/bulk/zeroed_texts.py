@@ -8,7 +8,6 @@ The messages lie in one buffer, in which each is followed by the byte ``END``.
 """
 
 from collections.abc import Sequence
-from itertools import repeat
 
 import numpy as np
 import pyarrow as pa
@@ -32,12 +31,22 @@ _PADDING = END * 8
 
 def zeroed_texts(messages: Sequence[str]) -> pa.Array:
     """Return ``zeroed`` for each message, followed by ``END``."""
-    encoded = map(str.encode, messages, repeat("utf-8"), repeat("replace"))
-    joined = END.join([*encoded, _PADDING])
+    joined = _joined(messages)
     data = np.frombuffer(stringzilla.translate(joined, ZEROS), np.uint8).copy()
     starts, ends = _ids_in(data)
     data[starts[:, np.newaxis] + np.arange(len(ZEROED_ID))] = ord("0")
     return divided(without_ranges(data[: -len(_PADDING)], starts + len(ZEROED_ID), ends))
+
+
+def _joined(messages: Sequence[str]) -> bytes:
+    """Return the messages in UTF-8, each with its ``END``, and the padding. They are joined as
+    texts with a character for each byte, which is much faster than encoding each of them."""
+    texts = [
+        text if text.isascii() else text.encode("utf-8", "replace").decode("latin-1")
+        for text in messages
+    ]
+    texts.append(_PADDING.decode("latin-1"))
+    return END.decode("latin-1").join(texts).encode("latin-1")
 
 
 def divided(data: Codes) -> pa.Array:

@@ -5,9 +5,10 @@ from itertools import repeat
 
 import numpy as np
 
+from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import Objects, mask_of, objects_of
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.columns.texts import Texts
+from millstream_server.logs.columns.texts import CharacterClass, Texts, matching
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup, groups_of
 from millstream_server.logs.fields.bulk.layers.json_formats import with_messages
 from millstream_server.logs.fields.bulk.members.flat import MISSING
@@ -16,10 +17,18 @@ from millstream_server.logs.fields.json_object import RepeatedValues
 from millstream_server.logs.fields.layers import LOGFMT, logfmt_layer
 from millstream_server.logs.fields.pairs import WHOLE_LOGFMT, unescaped
 
+_NAME = CharacterClass(r"[\w.-]").regex
+_BARE = CharacterClass(r'[^\s"]').regex
+_PAIR = rf'{_NAME}+=(?:"(?:[^"\\]|\\(?s:.))*"|{_BARE}*)'
+# ``WHOLE_LOGFMT`` for ``Texts.array``.
+_WHOLE = rf"^{_PAIR}(?: +{_PAIR})* *\n$"
+# Compiling the pattern takes longer than testing fewer texts in Python's engine.
+_RE2_TEXTS_MIN = 512
+
 
 def logfmt_groups(rows: Integers, texts: Texts) -> Iterator[LayerGroup]:
     """Yield the layers of the texts that are logfmt. ``rows`` has the row of each text."""
-    indexes = np.flatnonzero(mask_of(map(WHOLE_LOGFMT.fullmatch, texts.items)))
+    indexes = np.flatnonzero(consist_of_pairs(texts))
     if not len(indexes):
         return
     names = PairNames(texts.take(indexes))
@@ -33,6 +42,13 @@ def logfmt_groups(rows: Integers, texts: Texts) -> Iterator[LayerGroup]:
         yield group.only(has_message)
     others = indexes[needs_parser]
     yield from groups_of(rows[others], list(map(logfmt_layer, texts.take(others).items)))
+
+
+def consist_of_pairs(texts: Texts) -> Mask:
+    """Return the texts that ``WHOLE_LOGFMT`` matches."""
+    if len(texts) < _RE2_TEXTS_MIN:
+        return mask_of(map(WHOLE_LOGFMT.fullmatch, texts.items))
+    return matching(texts.array, _WHOLE)
 
 
 class ExactPairs:

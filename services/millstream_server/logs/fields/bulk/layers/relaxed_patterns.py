@@ -14,7 +14,7 @@ tests. A backreference relaxes to "any text".
 import re
 from collections.abc import Mapping, Sequence
 from functools import cache
-from itertools import product
+from itertools import groupby, product
 
 from millstream_server.logs.columns.texts import ZEROED, class_regex
 from millstream_server.logs.fields.bulk.layers.pattern_tree import (
@@ -49,6 +49,22 @@ def relaxed(pattern: re.Pattern[str]) -> str:
         for are_set in product((False, True), repeat=len(tested))
     ]
     return f"^{_any_of([case.sequence(tree, is_last=True) for case in cases])}"
+
+
+@cache
+def required_literal(pattern: re.Pattern[str]) -> bytes:
+    """Return the longest literal outside all capturing groups, which every match contains. It may
+    be empty."""
+    matched = [
+        _matched_by(node) if isinstance(node, Character) else "" for node in parse_pattern(pattern)
+    ]
+    literals = ("".join(run) for count, run in groupby(matched, len) if count == 1)
+    return max(literals, key=len, default="").encode("latin-1")
+
+
+def for_whole_texts(relaxed_pattern: str) -> str:
+    """Return a relaxed pattern that no longer matches mere starts, which RE2 runs faster."""
+    return relaxed_pattern.replace(f"]{_OR_END})", "])")
 
 
 class _Translation:

@@ -7,11 +7,12 @@ become columns when they are needed.
 
 import re
 from collections.abc import Iterator, Sequence, Set
-from functools import partial
+from functools import cache, partial
 from itertools import compress, repeat
-from operator import attrgetter, getitem, itemgetter
+from operator import attrgetter, itemgetter
 
 import numpy as np
+import stringzilla
 
 from millstream_server.logs.columns.buffers import taken
 from millstream_server.logs.columns.cells import Mask
@@ -20,7 +21,9 @@ from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.texts import Texts, matching
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup, groups_of
 from millstream_server.logs.fields.bulk.layers.relaxed_patterns import (
+    for_whole_texts,
     relaxed,
+    required_literal,
 )
 from millstream_server.logs.fields.bulk.layers.text_starts import TextStarts
 from millstream_server.logs.fields.bulk.members.flat import MISSING
@@ -34,12 +37,17 @@ from millstream_server.logs.fields.layers import (
     text_layer,
 )
 from millstream_server.logs.formats.rows import TextFormat
+from millstream_server.logs.formats.table.shared import QUOTED
 
 # Grouping the starts takes longer than trying all formats on fewer texts in Python's engine.
 _RE2_TEXTS_MIN = 12
 # Arrow compiles a pattern for each call, which only this many times more texts repay.
 _COMPILING_FACTOR = 32
 _SAMPLE_TEXTS = 16
+# Python's engine passes all but one character many times faster than all but two. The next quote
+# closes the text unless a backslash precedes it.
+_TUNED_QUOTED = rf'(?>[^"]*+(?<!\\)|{QUOTED})'
+_NO_BREAK_SPACE = b"\xa0"
 _TEXT = attrgetter("string")
 _AS_MISSING = dict.fromkeys(ABSENT_VALUES, MISSING)
 _parse = partial(text_layer, only_wrappers=False)
@@ -48,7 +56,8 @@ _parse = partial(text_layer, only_wrappers=False)
 def have_no_break_spaces(texts: Texts) -> Mask:
     """Return the texts with a space outside ASCII. All such spaces have the same code."""
     found = np.zeros(len(texts), bool)
-    found[texts.indexes_at(np.flatnonzero(texts.codes == ord("\N{NO-BREAK SPACE}")))] = True
+    if stringzilla.find(texts.codes.data, _NO_BREAK_SPACE) >= 0:
+        found[texts.indexes_at(np.flatnonzero(texts.codes == ord(_NO_BREAK_SPACE)))] = True
     return found
 
 
@@ -68,11 +77,20 @@ def text_groups(rows: Integers, texts: Texts, is_wanted: Mask) -> Iterator[Layer
         if not len(indexes):
             continue
         indexes = _without_hopeless(compiled.pattern, texts, indexes)
-        results = list(map(compiled.pattern.match, texts.take(indexes).items))
+        results = list(map(_tuned(compiled.pattern).match, texts.take(indexes).items))
         indexes = indexes[mask_of(results)]
         if len(indexes):
             is_remaining[indexes] = False
             yield from _groups(compiled, rows[indexes], list(filter(None, results)))
+
+
+@cache
+def _tuned(pattern: re.Pattern[str]) -> re.Pattern[str]:
+    """Return a faster pattern with the same matches. The table itself keeps its spelling, because
+    sealed files record it, and a change would make their lines suspects."""
+    if QUOTED not in pattern.pattern:
+        return pattern
+    return re.compile(pattern.pattern.replace(QUOTED, _TUNED_QUOTED), pattern.flags)
 
 
 def _without_hopeless(pattern: re.Pattern[str], texts: Texts, indexes: Integers) -> Integers:
@@ -82,7 +100,10 @@ def _without_hopeless(pattern: re.Pattern[str], texts: Texts, indexes: Integers)
     sample = texts.take(indexes[:: 1 + len(indexes) // _SAMPLE_TEXTS]).items
     if 2 * mask_of(map(pattern.match, sample)).sum() > len(sample):
         return indexes
-    return indexes[matching(taken(texts.array, indexes), relaxed(pattern))]
+    # RE2 must read a long first word to its end, such as an object that a Java program prints.
+    if stringzilla.find(texts.codes.data, required_literal(pattern)) < 0:
+        return indexes[:0]
+    return indexes[matching(taken(texts.array, indexes), for_whole_texts(relaxed(pattern)))]
 
 
 def _groups(
@@ -117,8 +138,7 @@ def _groups(
 
 def _rests(matches: Sequence[re.Match[str]]) -> Objects:
     """Return the text after each match."""
-    ends = map(slice, map(re.Match.end, matches), repeat(None))
-    return objects_of(map(getitem, map(_TEXT, matches), ends), len(matches))
+    return objects_of([found.string[found.end() :] for found in matches], len(matches))
 
 
 def _ranks(row: TextFormat, matches: Sequence[re.Match[str]]) -> Objects | None:

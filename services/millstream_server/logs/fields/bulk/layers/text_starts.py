@@ -44,12 +44,14 @@ class TextStarts:
         return self._is_possible[:, format_number].take(self._codes)
 
 
-def _possible_formats(start: bytes) -> bytes:
+def _possible_formats(start: bytes) -> bytearray:
     """Return a byte for each format, which is 1 if a text with this start may have it."""
-    numbers = range(len(compiled_formats(only_wrappers=False)))
+    count = len(compiled_formats(only_wrappers=False))
+    flags = bytearray(count + 1)
     # The last pattern matches every text, so only a failure of RE2 gives no result.
-    possible = _pattern_set().Match(start) or numbers
-    return bytes(map(possible.__contains__, numbers))
+    for number in _pattern_set().Match(start) or range(count):
+        flags[number] = 1
+    return flags[:count]
 
 
 @cache

@@ -9,7 +9,7 @@ import pytest
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.texts import Texts, matching
 from millstream_server.logs.fields.bulk.extraction.occurrences import in_pairs
-from millstream_server.logs.fields.bulk.layers.relaxed_patterns import relaxed
+from millstream_server.logs.fields.bulk.layers.relaxed_patterns import relaxed, required_literal
 from millstream_server.logs.fields.bulk.layers.text_formats import text_groups
 from millstream_server.logs.fields.bulk.layers.text_starts import TextStarts
 from millstream_server.logs.fields.bulk.members.flat import MISSING
@@ -59,6 +59,14 @@ def test_a_relaxed_pattern_finds_every_text_of_its_format():
         missed = [text for text, is_found in zip(texts.items, found, strict=True) if not is_found]
         assert not list(filter(pattern.match, missed)), row.name
         assert len(missed) > len(texts) / 2, row.name
+
+
+@pytest.mark.parametrize(
+    ("pattern", "literal"),
+    [(r'\[\d+\] "(get|put) ', b'] "'), ("abc?d", b"ab"), ("up|down", b""), ("(?i)ab", b"")],
+)
+def test_a_required_literal_is_in_every_match(pattern, literal):
+    assert required_literal(re.compile(pattern, re.ASCII)) == literal
 
 
 def test_every_format_can_be_relaxed():
