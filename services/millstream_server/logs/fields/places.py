@@ -97,7 +97,7 @@ class Role(IntEnum):
     #: The line's value, which counts, statistics, exports and the display use.
     OWN = auto()
     #: Another form of an own value, such as ``err`` for the level ERROR, or the whole text around
-    #: a message. Every condition except ``===`` compares it.
+    #: a message, or a later value of a repeated key. Every condition except ``===`` compares it.
     VARIANT = auto()
     #: A value that can add a line to a search, but never hides it.
     MENTION = auto()

@@ -64,7 +64,7 @@ def roles_of(name: str, shape: LineShape, places: frozenset[Place]) -> Roles:
         return _message_roles(shape, found)
     level = _level_place(name, shape, found)
     own = [level] if level else _own_places(name, shape, found)
-    roles = dict.fromkeys(own, Role.OWN)
+    roles = {place: _role_beside(own[0], place) for place in own}
     for place in found:
         if place not in roles and place.source is not Source.LAYER_LEVEL:
             roles[place] = Role.VARIANT if _is_variant(place, level) else Role.MENTION
@@ -216,7 +216,7 @@ def _weakness(place: Place) -> tuple[bool, ...]:
 
 
 def _adds_values(name: str, shape: LineShape, first: Place, place: Place) -> bool:
-    """True if a place is an own one beside the first."""
+    """True if a place is as reliable as the first."""
     is_same_part = _is_same_part(first, place)
     if is_same_part and first.position is place.position is Position.ELEMENT:
         return True
@@ -227,6 +227,16 @@ def _adds_values(name: str, shape: LineShape, first: Place, place: Place) -> boo
         layer = shape.layers[place.depth]
         return layer.is_wrapper or layer.is_parser
     return is_same_part or place.source in (Source.KEY, Source.HEADER)
+
+
+def _role_beside(first: Place, place: Place) -> Role:
+    """A name that a line repeats is not an array, so only its first value counts. In a sentence
+    such as "got status=503, expected status=200", the others are mentions. In logfmt and JSON, a
+    logger has added them, as in ``component=logs component=tailer``, so every condition sees them.
+    Headers have no other way to hold a list."""
+    if place == first or place.position is not Position.REPEATED or place.source is Source.HEADER:
+        return Role.OWN
+    return Role.MENTION if place.source in PAIR_SOURCES else Role.VARIANT
 
 
 def _is_variant(place: Place, level: Place | None) -> bool:

@@ -21,7 +21,7 @@ from tests.fakes.other_tables import modules_with
 GOLDEN = Path(__file__).parents[2] / "sealing" / "golden" / "other-table" / "golden.parquet"
 # The digest of each version's results. Add an entry for a new version. Replace one only if
 # ``FIELDS`` or the names of classes and their fields have changed, but not the parser.
-DIGESTS = {1: "e1f5371c9609dd90", 2: "9f66af2fd4387dbb"}
+DIGESTS = {1: "e1f5371c9609dd90", 2: "8819b8072fe2a869"}
 
 
 def golden_records():

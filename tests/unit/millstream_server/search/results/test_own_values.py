@@ -53,6 +53,20 @@ async def statistic(log, text):
     return group.statistics[0].value
 
 
+async def checked_groups(log):
+    """Return the counts by ``v``, after comparing them with the other readers."""
+    groups = (await log.search("", count={"fields": ["v"]})).counts
+    counts = {group.values[0]: group.count for group in groups}
+    totals, listed = FieldTotals(ListFieldsRequest(fields=["v"])), FieldList()
+    await log.search("", totals, count={})
+    list(totals.write(listed))
+    assert {each.value: each.count for each in listed.fields[0].values} == counts
+    for group in (*groups, *listed.fields[0].values):
+        assert await count(log, group.condition) == group.count, group
+    assert await statistic(log, "distinct(v)") == len(groups) == len(counts)
+    return counts
+
+
 def line_of(text, headers=()):
     return ParsedLine("logs", None, text.encode(), headers)
 
@@ -74,15 +88,7 @@ async def test_counts_conditions_and_the_list_of_fields_have_the_same_groups(
     log_of, texts, expected
 ):
     log, copies = log_of(texts)
-    groups = (await log.search("", count={"fields": ["v"]})).counts
-    assert {group.values[0]: group.count / copies for group in groups} == expected
-    totals, listed = FieldTotals(ListFieldsRequest(fields=["v"])), FieldList()
-    await log.search("", totals, count={})
-    list(totals.write(listed))
-    assert {each.value: each.count / copies for each in listed.fields[0].values} == expected
-    for group in (*groups, *listed.fields[0].values):
-        assert await count(log, group.condition) == group.count, group
-    assert await statistic(log, "distinct(v)") == len(expected)
+    assert await checked_groups(log) == {name: lines * copies for name, lines in expected.items()}
 
 
 async def test_only_three_equals_signs_distinguish_the_notations_of_a_text(log_of):
@@ -103,6 +109,24 @@ async def test_the_condition_of_a_group_finds_numbers_in_headers(values):
 async def test_a_sum_includes_the_equal_elements_of_an_array(log_of):
     log, copies = log_of(['{"v":[5,5,7]}', '{"v":[60.000,60.000]}', '{"v":1.50,"msg":"not v=9"}'])
     assert await statistic(log, "sum(v)") == 138.5 * copies
+
+
+@pytest.mark.parametrize(
+    ("text", "is_mention"),
+    [
+        ("deleting Segment(v=5, a=1),Segment(v=7, a=2)", True),
+        ("failed: >\n\tv=5 a=1\n\tv=7 a=2", True),
+        ("v=5 msg=up v=7", False),
+        ('{"v":5,"v":7}', False),
+    ],
+)
+async def test_every_reader_takes_the_first_value_of_a_repeated_name(log_of, text, is_mention):
+    log, copies = log_of([text])
+    assert await checked_groups(log) == {"5": copies}
+    assert await statistic(log, "sum(v)") == 5 * copies
+    assert values_of(line_of(text), ["v"], ()) == {"v": "5"}
+    expected = {"v=7": 1, "v===7": 0, "v!=5": 0, "v!=7": int(is_mention)}
+    assert {query: await count(log, query) / copies for query in expected} == expected
 
 
 def test_an_export_has_the_own_values_as_they_are_written():
