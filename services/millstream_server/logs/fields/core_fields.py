@@ -8,7 +8,7 @@ fields are ``{"item": "tea"}``, because a member that supplies a core field is n
 
 import re
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any
@@ -28,14 +28,13 @@ from millstream_server.logs.fields.members import Fields, as_text
 from millstream_server.logs.fields.pairs import parse_pairs
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.places import (
-    PAIR_SOURCES,
     Kind,
     Occurrence,
     Place,
     Position,
     Source,
 )
-from millstream_server.logs.fields.precedence import layer_order, shown_layer_count
+from millstream_server.logs.fields.precedence import layer_order, shown_layer_count, shown_times
 from millstream_server.logs.fields.values import LineValues
 from millstream_server.logs.formats.level_names import standard_name
 from millstream_server.logs.formats.rows import TextFormat
@@ -184,14 +183,10 @@ def shown_layers(line: ParsedLine) -> list[Layer]:
 
 def _shown_value(field: LineField, values: LineValues) -> Any:
     """Return the own value of a core field, unless it is an array or a part of the line's text."""
-    found = values.own[:1]
-    if field is _TIME and found and _time(found[0][1]) is None:
-        # A wrapper or a collector may have the time zone that the program has omitted.
-        found = [
-            (place, value)
-            for place, value in reversed(values.found(with_mentions=True))
-            if place.source not in PAIR_SOURCES and isinstance(value, _SCALARS) and _time(value)
-        ]
+    found: Iterable[Occurrence] = values.own[:1]
+    if field is _TIME:
+        times = shown_times(values.own, values.found(with_mentions=True))
+        found = (each for each in times if isinstance(each[1], _SCALARS) and _time(each[1]))
     for place, value in found:
         if place.position is not Position.ELEMENT and place.source not in _TEXT_SOURCES:
             return value

@@ -55,25 +55,36 @@ def level_literals(ranks: Collection[int]) -> list[LevelLiteral]:
     ]
 
 
-def layer_level(layer: Layer) -> tuple[int | None, str]:
-    """Return the rank of a layer's level, and the text that names the level, if any does."""
+class LayerLevel(NamedTuple):
+    """The level of one layer."""
+
+    rank: int | None
+    #: The text that names the level, if any does.
+    text: str = ""
+    #: ``Place.is_implied``.
+    is_implied: bool = False
+
+
+def layer_level(layer: Layer) -> LayerLevel:
+    """Return the level of a layer. Its rank is None if the layer has no known level."""
     for rank, text in _candidates(layer):
         if rank is not None:
-            return rank, text
-    return None, ""
+            return LayerLevel(rank, text or "", is_implied=text is None)
+    return LayerLevel(None)
 
 
 def layer_rank(layer: Layer) -> int | None:
     """Return the rank of a layer's level."""
-    return layer_level(layer)[0]
+    return layer_level(layer).rank
 
 
-def _candidates(layer: Layer) -> Iterator[tuple[int | None, str]]:
-    """Yield the possible levels of a layer, the most reliable first."""
+def _candidates(layer: Layer) -> Iterator[tuple[int | None, str | None]]:
+    """Yield the possible levels of a layer, the most reliable first. The text is None for the
+    level that a status implies."""
     fields = layer.fields
     name = fields.get(LEVEL_NAME.name)
     if type(name) is str and layer.implied is not None and layer.rank != rank_of(name):
-        yield layer.rank, ""  # An access line has both only if the name is its ``fixed_level``.
+        yield layer.rank, None  # An access line has both only if the name is its ``fixed_level``.
     if type(name) is str and (layer.format is JSON or layer.rank is None):
         yield rank_of(name), name
     if layer.implied is None:
@@ -95,7 +106,7 @@ def _candidates(layer: Layer) -> Iterator[tuple[int | None, str]]:
             if isinstance(number, str | int):
                 yield ranks.get(str(number)), first_text
     yield from named[1:]
-    yield layer.rank, ""
+    yield layer.rank, None
     for row, rank in _DEFAULTS:
         if not named and all(map(fields.get, row.keys)):
             yield rank, ""

@@ -59,8 +59,8 @@ def in_headers(field: FieldName, headers: Headers) -> list[Occurrence]:
 
 def _layer_levels(line: ParsedLine) -> list[Occurrence]:
     return [
-        (Place(Source.LAYER_LEVEL, depth, rank=rank), text)
-        for depth, (rank, text) in enumerate(map(layer_level, line.layers))
+        (Place(Source.LAYER_LEVEL, depth, rank=rank, is_implied=is_implied), text)
+        for depth, (rank, text, is_implied) in enumerate(map(layer_level, line.layers))
         if rank is not None
     ]
 

@@ -85,6 +85,8 @@ class Place(NamedTuple):
     kind: Kind = Kind.SCALAR
     #: The rank of the level that the value names, if the field holds levels.
     rank: int | None = None
+    #: The level is only implied by the status of an access line in JSON.
+    is_implied: bool = False
 
 
 #: A place and its value. A number is an ``int`` or a ``JsonNumber``.

@@ -100,6 +100,25 @@ def without_copies(own: Iterable[Occurrence]) -> list[Occurrence]:
     return kept
 
 
+def shown_times(own: Sequence[Occurrence], found: Sequence[Occurrence]) -> list[Occurrence]:
+    """Return the times of which the display shows the first that has a zone. A collector or a
+    wrapper may have the zone that the program has omitted. ``found`` includes the mentions."""
+    if not own or own[0][0].position is Position.ELEMENT:
+        return []
+    return [own[0], *(each for each in reversed(found) if each[0].source not in PAIR_SOURCES)]
+
+
+def first_text(name: str, shape: LineShape, found: Iterable[Occurrence]) -> str:
+    """Return the most reliable text for a line's pattern. Unlike an own value, it is never a flag
+    such as ``"exc_info": true``, and it is empty only if all texts are."""
+    texts = [
+        (place, value)
+        for place, value in found
+        if value and type(value) is str and place.kind is Kind.SCALAR
+    ]
+    return min(texts, key=lambda each: _order(name, shape, each[0]))[1] if texts else ""
+
+
 def layer_order(layers: Sequence[LayerTraits]) -> list[int]:
     """Return the depths of a program's layers from the outside, and then those of its wrappers from
     the inside."""
@@ -244,7 +263,9 @@ def _is_variant(place: Place, level: Place | None) -> bool:
         return place.source not in PAIR_SOURCES
     if level is None or level.source is not Source.LAYER_LEVEL:
         return False
-    return place.source is Source.LAYER and place.depth == level.depth
+    # Another level, such as Traefik's constant info beside the status 502, is a mention.
+    is_same_layer = place.source is Source.LAYER and place.depth == level.depth
+    return is_same_layer and place.rank in (None, level.rank)
 
 
 def _level_place(name: str, shape: LineShape, places: Sequence[Place]) -> Place | None:
@@ -264,6 +285,9 @@ def _level_place(name: str, shape: LineShape, places: Sequence[Place]) -> Place 
         if place.source in PAIR_SOURCES
         and not any(_overrules_level_pair(shape, other, place) for other in places)
     ]
+    if programs and programs[0].is_implied:
+        # The status 200 must not hide a stated error, nor a collector's info the status 502.
+        return max([*programs, *pairs[:1], *headers[:1]], key=lambda place: place.rank or 0)
     return next(iter([*programs, *pairs, *wrappers, *headers]), None)
 
 

@@ -16,10 +16,10 @@ from millstream_server.logs.fields.layers import Layer
 from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.members import Fields
-from millstream_server.logs.fields.occurrences import in_headers
+from millstream_server.logs.fields.occurrences import in_headers, in_layers
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import Kind
-from millstream_server.logs.fields.precedence import layer_order
+from millstream_server.logs.fields.places import Occurrence
+from millstream_server.logs.fields.precedence import first_text
 from millstream_server.logs.formats.level_names import LEVELS
 from millstream_server.logs.formats.text import visible_text
 from millstream_server.logs.patterns.masking import TEXT_LENGTH_MAX, masked, one_line
@@ -139,16 +139,15 @@ def shown_parts(line: ParsedLine) -> ShownParts:
     """Return the texts of a line from which its signature is made."""
     layers = shown_layers(line)
     inner = layers[-1].inner if layers else line.text
-    ordered = [layers[depth] for depth in layer_order(line.shape.layers[: len(layers)])]
-    detailed = [layer for layer in ordered if not _DETAIL_KEYS.isdisjoint(layer.fields)]
-    exception = _first_text((EXCEPTION,), detailed)
-    if not exception and line.headers:
-        exception = next((text for _, text in in_headers(EXCEPTION, line.headers)), "")
+    has_details = any(not _DETAIL_KEYS.isdisjoint(layer.fields) for layer in layers)
+    detailed = layers if has_details else []
+    exceptions = in_layers(EXCEPTION, detailed) + in_headers(EXCEPTION, line.headers)
+    exception = first_text(EXCEPTION.name, line.shape, exceptions)
     body = None
     if inner is None:
         members = layers[-1].fields
         body = members[MESSAGE] if type(members.get(MESSAGE)) is dict else members
-    reason = _first_text(REASONS, detailed)
+    reason = first_text(REASONS[0].name, line.shape, _reasons_in(detailed))
     return ShownParts(len(layers), visible_text(inner or ""), exception, reason, body)
 
 
@@ -176,13 +175,11 @@ def is_telling(key: str) -> bool:
     return key == MESSAGE or key in EXCEPTION.names or _TELLING_KEY.search(key) is not None
 
 
-def _first_text(fields: tuple[LineField, ...], layers: list[Layer]) -> str:
-    for layer in layers:
-        for field in fields:
-            for place, value in field.occurrences_in(layer.fields):
-                if value and type(value) is str and place.kind is Kind.SCALAR:
-                    return value
-    return ""
+def _reasons_in(layers: list[Layer]) -> Iterator[Occurrence]:
+    """Yield the occurrences of ``REASONS``, as if these were the aliases of one field."""
+    for alias, field in enumerate(REASONS):
+        for place, value in in_layers(field, layers):
+            yield place._replace(alias=alias), value
 
 
 def _members(fields: dict[str, Any], parent: str, depth: int) -> Iterator[str]:

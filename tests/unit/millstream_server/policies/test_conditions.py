@@ -56,6 +56,9 @@ def effects(where, text, parsers=b"", headers=(), **options):
         ("path=/healthz status=200", "path=/healthz status=200 via /?status=200", True, True),
         ("status=503", FAILURE, True, True),
         ("level=info", TRAEFIK, False, True),
+        ("level=inf*", TRAEFIK, False, True),
+        ("level=inf*", TRAEFIK.replace("502", "200"), True, True),
+        ("level=inf*", '{"level": "error", "extra": {"level": "info"}}', False, True),
         ("status=404", FAILURE, False, False),
         ("status=200", "probe gave status=200", True, True),
         ("level=debug", "GET /admin/logs?level=debug 500", False, True),
@@ -123,6 +126,13 @@ def test_an_old_policy_allows_for_the_former_order_of_level_headers(where, text,
     assert effects(where, text, headers=headers) == (True, True)
     for query in (where, f"NOT {where}"):
         assert effects(query, text, headers=headers, uses_own_values=False) == (False, True)
+
+
+@pytest.mark.parametrize("uses_own_values", [False, True])
+def test_a_drop_keeps_a_successful_request_with_an_error_header(uses_own_values):
+    options = {"headers": [("level", b"error")], "uses_own_values": uses_own_values}
+    assert effects("level=info", ACCESS, **options) == (False, False)
+    assert effects("level=error", ACCESS, **options) == (True, True)
 
 
 def test_an_old_policy_takes_a_text_for_a_number_as_before():

@@ -50,3 +50,22 @@ def test_an_object_with_a_status_is_an_access_line_only_with_a_request_or_marker
 
 def test_access_lines_among_other_objects_have_the_same_fields_in_bulk():
     check_extraction(NAMES, Records([json.dumps(members).encode() for members, _ in CASES]))
+
+
+@pytest.mark.parametrize(
+    ("members", "header", "expected"),
+    [
+        (FAILED | {"status": 200}, ("level", b"error"), "ERROR"),
+        (FAILED | {"status": 404}, ("severity", b"fatal"), "CRITICAL"),
+        (FAILED, ("level", b"info"), "ERROR"),
+        (TRAEFIK, ("level", b"info"), "ERROR"),
+        (FAILED | {"status": 200, "msg": 'so {"level":"warn"}'}, ("app", b"shop"), "WARNING"),
+        # A level that the line states precedes any header.
+        (FAILED | {"status": 200, "level": "info"}, ("level", b"error"), "INFO"),
+        (FAILED | {"status": 200, "severity_number": 9}, ("level", b"error"), "INFO"),
+    ],
+)
+def test_the_level_of_a_status_yields_to_a_more_severe_one(members, header, expected):
+    records = Records([json.dumps(members).encode()] * 2, [[header], []])
+    assert LineField("level").read(records.line(0)).main_text == expected
+    check_extraction(NAMES, records)

@@ -111,10 +111,10 @@ def layer_levels(
     levels = (layer_level(line_at(row).layers[depth]) for row in group.rows[examples].tolist())
     codes, distinct = numbered(levels, len(examples))
     codes = codes[kinds]
-    for code, (rank, text) in enumerate(distinct):
+    for code, (rank, text, is_implied) in enumerate(distinct):
         if rank is not None:
             rows = group.rows[codes == code]
-            place = Place(Source.LAYER_LEVEL, depth, rank=rank)
+            place = Place(Source.LAYER_LEVEL, depth, rank=rank, is_implied=is_implied)
             yield PlacedValues(place, rows, objects_of(repeat(text), len(rows)))
 
 
