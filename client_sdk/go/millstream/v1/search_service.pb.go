@@ -865,7 +865,7 @@ func (x *LogLine) GetCauseFrame() string {
 }
 
 // The number of hits in one group. Values that differ only in letter case form one group, under their most frequent spelling. So do
-// equal JSON numbers, under their plain notation. A line with several values, as in an array, is in the group of each.
+// equal numbers, except for texts such as "2.1" and "2.10". A line with several values, as in an array, is in the group of each.
 // A level counts as its `LogLine.standard_level`, if it has one.
 type SearchCount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`

@@ -266,6 +266,7 @@ class SearchSpanRequest(_message.Message):
     MAY_OMIT_HITS_FIELD_NUMBER: _builtins.int
     IS_URGENT_FIELD_NUMBER: _builtins.int
     PARSERS_FIELD_NUMBER: _builtins.int
+    ACCEPTS_MARKED_NUMBERS_FIELD_NUMBER: _builtins.int
     QUERY_FIELD_NUMBER: _builtins.int
     LOGQL_FIELD_NUMBER: _builtins.int
     ERASURE_FIELD_NUMBER: _builtins.int
@@ -312,6 +313,10 @@ class SearchSpanRequest(_message.Message):
     """Alerts wait for this scan, so it must not queue behind searches."""
     parsers: _builtins.bytes
     """The compiled parsers of the topic, as `ParserSet` encodes them. The leader's own image may be older than the caller's."""
+    accepts_marked_numbers: _builtins.bool
+    """The labels of groups may have the JSON number 2.10 as 2.10e-00, which distinguishes it from the text "2.10". Version 0.5.0
+    neither sets nor reads this.
+    """
     query: _builtins.str
     """As in `SearchRequest`."""
     logql: _builtins.str
@@ -392,6 +397,7 @@ class SearchSpanRequest(_message.Message):
         may_omit_hits: _builtins.bool = ...,
         is_urgent: _builtins.bool = ...,
         parsers: _builtins.bytes = ...,
+        accepts_marked_numbers: _builtins.bool = ...,
         query: _builtins.str = ...,
         logql: _builtins.str = ...,
         erasure: Global___ErasureFilter | None = ...,
@@ -409,7 +415,7 @@ class SearchSpanRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "counts", b"counts", "erasure", b"erasure", "erasure_matches", b"erasure_matches", "fields", b"fields", "filter", b"filter", "hits", b"hits", "kind", b"kind", "log_entries", b"log_entries", "logql", b"logql", "probes", b"probes", "query", b"query", "samples", b"samples", "signatures", b"signatures", "since_ms", b"since_ms", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "counts", b"counts", "end_offset", b"end_offset", "erasure", b"erasure", "erasure_matches", b"erasure_matches", "fields", b"fields", "filter", b"filter", "hits", b"hits", "hits_max", b"hits_max", "is_archived", b"is_archived", "is_urgent", b"is_urgent", "kind", b"kind", "log_entries", b"log_entries", "logql", b"logql", "may_omit_hits", b"may_omit_hits", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "parsers", b"parsers", "partition", b"partition", "probes", b"probes", "query", b"query", "samples", b"samples", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "split_pieces", b"split_pieces", "standing", b"standing", "start_offset", b"start_offset", "streams", b"streams", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "accepts_marked_numbers", b"accepts_marked_numbers", "after", b"after", "bytes_max", b"bytes_max", "counts", b"counts", "end_offset", b"end_offset", "erasure", b"erasure", "erasure_matches", b"erasure_matches", "fields", b"fields", "filter", b"filter", "hits", b"hits", "hits_max", b"hits_max", "is_archived", b"is_archived", "is_urgent", b"is_urgent", "kind", b"kind", "log_entries", b"log_entries", "logql", b"logql", "may_omit_hits", b"may_omit_hits", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "parsers", b"parsers", "partition", b"partition", "probes", b"probes", "query", b"query", "samples", b"samples", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "split_pieces", b"split_pieces", "standing", b"standing", "start_offset", b"start_offset", "streams", b"streams", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015

@@ -1,15 +1,16 @@
 """The texts under which values are counted.
 
 A value counts as it is written, and a group has all notations of a number, such as ``1`` and
-``1.0``. The versions ``"2.1"`` and ``"2.10"`` are different groups, so the JSON number ``2.10``
-counts as ``2.1``.
+``1.0``. The versions ``"2.1"`` and ``"2.10"`` are different groups, but the JSON number ``2.10``
+belongs to the group of ``2.1``. It therefore counts in the notation of ``marked``, until the broker
+names the finished group.
 """
 
 from typing import Any
 
 from millstream_server.logs.fields.json_object import JsonNumber
 from millstream_server.logs.fields.members import as_text
-from millstream_server.logs.fields.numbers import without_padding
+from millstream_server.logs.fields.numbers import marked
 from millstream_server.logs.fields.values import LineValues
 
 
@@ -20,7 +21,7 @@ def is_json_number(value: Any) -> bool:
 
 def counted_text(value: Any) -> str:
     """Return the text for a value other than a known level or an object."""
-    return without_padding(value) if type(value) is JsonNumber else as_text(value)
+    return marked(value) if type(value) is JsonNumber else as_text(value)
 
 
 def counted_texts(values: LineValues) -> list[str]:

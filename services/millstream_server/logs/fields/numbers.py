@@ -12,6 +12,8 @@ _SCIENTIFIC = re.compile(
     r"-?(?:[1-9](?:\.[0-9]++)?e(?:[-+][0-9]{1,3}|0|[1-9][0-9]{0,2})|0(?:\.0++)?e\+0{1,3})"
 )
 _INTEGER_DIGITS_MAX = 40
+#: An exponent that changes no value, and that neither a version nor a program's number has.
+NUMBER_MARK = "e-00"
 
 
 def number_in(text: str) -> int | float | None:
@@ -37,9 +39,24 @@ def without_padding(text: str) -> str:
     return text.rstrip("0") if _is_padded(text) else str(text)
 
 
+def marked(number: str) -> str:
+    """Return 2.10e-00 for 2.10, which keeps its spelling but cannot be taken for a version. A
+    very long number loses its padding instead, because its label may be abbreviated."""
+    if _is_padded(number) and len(number) <= _INTEGER_DIGITS_MAX:
+        return number + NUMBER_MARK
+    return without_padding(number)
+
+
+def unmarked(text: str) -> str:
+    """Return a result of ``marked`` as it was written. Any other text is returned unchanged."""
+    if text.endswith(NUMBER_MARK) and _is_padded(number := text.removesuffix(NUMBER_MARK)):
+        return number
+    return text
+
+
 def in_group_notation(folded: str) -> str:
     """Like ``in_plain_notation``, but 2.10 is unchanged, because it may be a version."""
-    return folded if _is_padded(folded) else in_plain_notation(folded)
+    return folded if _is_padded(folded) else in_plain_notation(unmarked(folded))
 
 
 def _is_padded(text: str) -> bool:

@@ -13,7 +13,7 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.isolation import READ_COMMITTED, READ_UNCOMMITTED
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.search.broker.chunks import evicted_chunk, in_time_range
-from millstream_server.search.older_versions.fields_0_5 import check_forwarded
+from millstream_server.search.older_versions.fields_0_5 import check_forwarded, unmark_numbers
 from millstream_server.search.older_versions.messages_0_4 import serve_untyped
 from millstream_server.search.workers import Workers
 from millstream_server.storage.log.chunks import FileRange, StoredChunk
@@ -101,9 +101,15 @@ class PartitionSearch:
     ) -> pb.SearchSpanResponse:
         """Scan a chunk, or divide it if it is too large. Raises ServiceError."""
         if request.WhichOneof("kind") is None:
-            return await serve_untyped(self.search, request)
+            return await serve_untyped(self._search_for_caller, request)
         check_forwarded(self._context.cluster.image.metadata_version, request)
-        return await self.search(request)
+        return await self._search_for_caller(request)
+
+    async def _search_for_caller(self, request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
+        response = await self.search(request)
+        if not request.accepts_marked_numbers:
+            unmark_numbers(response)
+        return response
 
     async def search(self, request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
         """Like ``search_span``, for this broker itself."""

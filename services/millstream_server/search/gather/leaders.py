@@ -136,6 +136,7 @@ class Leaders:
         return response
 
     async def _search_at(self, leader: int, request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
+        request.accepts_marked_numbers = True
         if leader == self._routing.node_id:
             return await self._context.local.search_span(request, self._caller)
         image = self._routing.image

@@ -31,6 +31,7 @@ from millstream_server.search.language.parser import has_exact_terms
 from millstream_server.search.older_versions.fields_0_5 import (
     OLDER_FIELDS_WARNING,
     has_older_fields,
+    uses_derived_labels,
 )
 from millstream_server.search.older_versions.leaders_0_3 import interpret_hits, reject_old_scan
 from millstream_server.search.results.aggregation import Aggregation
@@ -323,7 +324,7 @@ class Search:
         self._no_hits.take(response)
         if has_older_fields(response) and OLDER_FIELDS_WARNING not in self._result_warnings:
             lists_fields = request.WhichOneof("kind") in ("fields", "signatures")
-            if lists_fields or self._diagnosis.reads_fields:
+            if lists_fields or self._diagnosis.reads_fields or uses_derived_labels(request):
                 self._result_warnings.append(OLDER_FIELDS_WARNING)
         if request.hits.interpret:
             for _ in interpret_hits(response.hits):

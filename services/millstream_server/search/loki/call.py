@@ -108,7 +108,7 @@ async def _query_range(context: QueryContext, parameters: Parameters) -> Parts:
     warnings = await check_queries(context, query)
     series = await evaluate(context, query, steps_ns)
     warnings += await probed_warnings(context, query, steps_ns)
-    warnings += context.policy_notes
+    warnings += context.notes
     if not isinstance(series, dict):
         series = {(): dict.fromkeys(steps_ns, series)}
     return encoding.wrapped(encoding.result(b"matrix", encoding.matrix(series)), warnings)
@@ -131,7 +131,7 @@ async def _lines(context: QueryContext, query: LogQuery, parameters: Parameters)
     warnings += await probed_warnings(context, query, times)
     streams = encoding.streams(lines.entries, categorized=categorized)
     data = encoding.result(b"streams", streams, categorized=categorized)
-    return encoding.wrapped(data, warnings + lines.warnings + context.policy_notes)
+    return encoding.wrapped(data, warnings + lines.warnings + context.notes)
 
 
 async def _query(context: QueryContext, parameters: Parameters) -> Parts:
@@ -143,7 +143,7 @@ async def _query(context: QueryContext, parameters: Parameters) -> Parts:
     steps_ns = range(time_ns, time_ns + 1)
     series = await evaluate(context, query, steps_ns)
     warnings += await probed_warnings(context, query, steps_ns)
-    warnings += context.policy_notes
+    warnings += context.notes
     if not isinstance(series, dict):
         return encoding.wrapped(encoding.result(b"scalar", [encoding.sample(time_ns, series)]))
     return encoding.wrapped(encoding.result(b"vector", encoding.vector(series, time_ns)), warnings)
@@ -155,7 +155,7 @@ async def _labels(context: QueryContext, parameters: Parameters) -> Parts:
     warnings = await check_queries(context, selector)
     items, failures = await lists.label_names(context, selector, times)
     warnings += await pushed_topic_warnings(context, times, selector)
-    return _list(items, warnings + failures)
+    return _list(items, [*warnings, *failures, *context.upgrade_notes])
 
 
 async def _label_values(name: str, context: QueryContext, parameters: Parameters) -> Parts:
@@ -164,7 +164,7 @@ async def _label_values(name: str, context: QueryContext, parameters: Parameters
     warnings = await check_queries(context, selector)
     items, failures = await lists.label_values(context, name, selector, times)
     warnings += await pushed_topic_warnings(context, times, selector)
-    return _list(items, warnings + failures)
+    return _list(items, [*warnings, *failures, *context.upgrade_notes])
 
 
 async def _series(context: QueryContext, parameters: Parameters) -> Parts:
@@ -173,7 +173,7 @@ async def _series(context: QueryContext, parameters: Parameters) -> Parts:
     warnings = await check_queries(context, *selectors)
     items, failures = await lists.series(context, selectors, times)
     warnings += await pushed_topic_warnings(context, times, *selectors)
-    return _list(items, warnings + failures)
+    return _list(items, [*warnings, *failures, *context.upgrade_notes])
 
 
 def _list(items: list[str] | list[dict[str, str]], warnings: list[str]) -> Parts:
@@ -186,7 +186,7 @@ async def _index_stats(context: QueryContext, parameters: Parameters) -> Parts:
     warnings = await check_queries(context, selector)
     stats, failures = await lists.index_stats(context, selector, times)
     warnings += await pushed_topic_warnings(context, times, selector)
-    warnings += failures
+    warnings += [*failures, *context.upgrade_notes]
     return iter([encode(asdict(stats) | ({"warnings": warnings} if warnings else {}))])
 
 

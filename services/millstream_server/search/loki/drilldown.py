@@ -53,7 +53,7 @@ async def volume(context: QueryContext, parameters: Parameters) -> Parts:
     series, omissions = await total_volumes(context, query, times)
     warnings += await pushed_topic_warnings(context, times, query.selector)
     data = encoding.result(b"vector", encoding.vector(series, times.stop))
-    return encoding.wrapped(data, warnings + omissions + context.policy_notes)
+    return encoding.wrapped(data, warnings + omissions + context.notes)
 
 
 async def volume_range(context: QueryContext, parameters: Parameters) -> Parts:
@@ -65,7 +65,7 @@ async def volume_range(context: QueryContext, parameters: Parameters) -> Parts:
     series, omissions = await volumes_over_time(context, query, times, steps_ns)
     warnings += await pushed_topic_warnings(context, times, query.selector)
     data = encoding.result(b"matrix", encoding.matrix(series))
-    return encoding.wrapped(data, warnings + omissions + context.policy_notes)
+    return encoding.wrapped(data, warnings + omissions + context.notes)
 
 
 async def detected_labels(context: QueryContext, parameters: Parameters) -> Parts:
@@ -75,6 +75,7 @@ async def detected_labels(context: QueryContext, parameters: Parameters) -> Part
     warnings = await check_queries(context, selector)
     counts, failures = await lists.label_cardinalities(context, selector, times)
     warnings += await pushed_topic_warnings(context, times, selector)
+    warnings += context.upgrade_notes
     labels = (
         encode({"label": name, "cardinality": counts[name]})
         for name in sorted(counts)
@@ -102,7 +103,7 @@ async def detected_field_values(name: str, context: QueryContext, parameters: Pa
         warnings = await check_queries(context, query)
         values, failures = await lists.label_values(context, name, query, times)
         warnings += await pushed_topic_warnings(context, times, query)
-        warnings += failures
+        warnings += [*failures, *context.upgrade_notes]
     else:
         detector = FieldDetector(1, wanted=name)
         warnings = await _detect(context, parameters, detector)
@@ -121,7 +122,7 @@ async def patterns(context: QueryContext, parameters: Parameters) -> Parts:
     found, omissions = await list_line_patterns(context, selector, times, step_ns)
     warnings += await pushed_topic_warnings(context, times, selector)
     data = encoding.array(encode(pattern._asdict()) for pattern in found)
-    return encoding.wrapped(data, warnings + omissions + context.policy_notes)
+    return encoding.wrapped(data, warnings + omissions + context.notes)
 
 
 def _volume_query(parameters: Parameters) -> VolumeQuery:
@@ -151,7 +152,7 @@ async def _detect(
     for entry in lines.entries:
         detector.add(entry)
         await asyncio.sleep(0)
-    return warnings + lines.warnings + detector.warnings()
+    return [*warnings, *lines.warnings, *detector.warnings(), *context.upgrade_notes]
 
 
 def _encoded_field(name: str, field: DetectedField) -> bytes:

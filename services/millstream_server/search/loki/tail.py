@@ -51,7 +51,7 @@ async def tail_messages(
     categorized = parameters.categorized
     start_ns = parameters.time_ns("start", parameters.now_ns - HOUR_NS)
     warnings = await check_queries(context, query)
-    sent_note_count = 0
+    sent_notes: list[str] = []
     async with aclosing(follow_lines(context, query, start_ns, limit=parameters.limit())) as steps:
         async for lines in steps:
             streams = bytearray()
@@ -61,8 +61,8 @@ async def tail_messages(
                     streams.clear()
                 # Each line is a stream of its own, to keep the order of lines with other labels.
                 streams += b"".join(encoding.streams([entry], categorized=categorized))[1:-1] + b","
-            warnings += lines.warnings + context.policy_notes[sent_note_count:]
-            sent_note_count = len(context.policy_notes)
+            warnings += lines.warnings + [note for note in context.notes if note not in sent_notes]
+            sent_notes = context.notes
             yield _message(streams, warnings, categorized) if streams or warnings else b""
             warnings.clear()
 

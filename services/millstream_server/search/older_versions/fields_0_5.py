@@ -1,10 +1,14 @@
 """Works with nodes of version 0.5.0, which lack ``@duration_ms`` and take mentions for values."""
 
+from itertools import chain
+
 from millstream_metadata.metadata_version import FIELDS_VERSION
 from millstream_protocol.v1.partition_search_service_pb2 import (
     SearchSpanRequest,
     SearchSpanResponse,
 )
+from millstream_server.logs.fields.numbers import NUMBER_MARK, unmarked
+from millstream_server.logs.fields.streams import DERIVED_FROM
 from millstream_server.search.derived_fields.fields import DURATION
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.older_versions.derived_fields import check_derived_fields
@@ -20,6 +24,34 @@ OLDER_FIELDS_WARNING = (
 def has_older_fields(response: SearchSpanResponse) -> bool:
     """True if a leader has scanned records with an earlier version of the parser."""
     return TYPED_SCAN_VERSION <= response.scan_version < SCAN_VERSION
+
+
+def uses_derived_labels(request: SearchSpanRequest) -> bool:
+    """True if a scan for LogQL may filter by, or return, a label that comes from a field. The
+    parser stages are the same in both versions."""
+    if not request.HasField("logql"):
+        return False
+    samples = request.samples
+    streams = request.streams
+    if request.HasField("samples") and not samples.without:
+        texts = [samples.expression, *samples.grouping]
+    elif streams.label or streams.kept_labels:
+        texts = [streams.label, *streams.kept_labels]
+    else:  # The result has all labels of its lines.
+        return True
+    return any(label in text for label in DERIVED_FROM for text in (request.logql, *texts))
+
+
+def unmark_numbers(response: SearchSpanResponse) -> None:
+    """Give an older broker the numbers as they were written. It unites their notations itself."""
+    if response.hits or NUMBER_MARK.encode() not in response.SerializeToString():
+        return
+    for labels in chain(
+        (group.values for group in response.counts.groups),
+        (field.spellings for field in response.fields.fields),
+        (result.columns.labels for result in response.standing.results if result.columns.labels),
+    ):
+        labels[:] = list(map(unmarked, labels))
 
 
 def check_forwarded(metadata_version: int, request: SearchSpanRequest) -> None:

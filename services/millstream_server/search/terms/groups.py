@@ -4,11 +4,11 @@
 it, or a time in another notation. A count cannot list all of these, so it has a stricter term.
 """
 
-from collections.abc import Container
+from collections.abc import Callable
 
 from millstream_server.logs.fields.counted_texts import counted_texts
 from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.numbers import without_padding
+from millstream_server.logs.fields.numbers import unmarked, without_padding
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.logs.formats.text import without_surrogates
@@ -34,6 +34,8 @@ def labels_of(field: LineField, line: ParsedLine) -> list[str]:
 def condition_for(field: LineField, label: str, is_ambiguous: bool = False) -> str:
     """Return the term that finds exactly the lines that count under a label. ``is_ambiguous`` is
     the result of ``may_find_numbers``."""
+    if unmarked(label) != label:
+        label = without_padding(unmarked(label))
     # A group has every letter case of its label, but ``@pattern===text`` finds only one.
     if (is_ambiguous or field.name == PATTERN) and not is_abbreviated(label):
         label = abbreviated(label)
@@ -41,11 +43,18 @@ def condition_for(field: LineField, label: str, is_ambiguous: bool = False) -> s
     return f"{quoted_name(field.name)}{sign}{quoted_value(label)}"
 
 
-def may_find_numbers(label: str, labels: Container[str] | None) -> bool:
+def name_for(label: str, has_group: Callable[[str], bool]) -> str:
+    """Return the name under which a result shows a group. The JSON number 2.10 is named as it was
+    written, unless the text "2.10" has a group too."""
+    written = unmarked(label)
+    return without_padding(written) if written != label and has_group(written) else written
+
+
+def may_find_numbers(label: str, has_group: Callable[[str], bool] | None) -> bool:
     """True if ``===`` may also find the JSON numbers in another group, as ``===1.50`` does in the
-    group 1.5. ``labels`` are those of all groups, if they are known."""
+    group 1.5. ``has_group`` is None unless all groups are known."""
     plain = without_padding(label)
-    return plain != label and (labels is None or label_for(plain) in labels)
+    return plain != label and (has_group is None or has_group(label_for(plain)))
 
 
 def label_for(text: str) -> str:

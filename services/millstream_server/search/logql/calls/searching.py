@@ -17,6 +17,7 @@ from millstream_server.search.logql.rewrites.tenant_label import (
 )
 from millstream_server.search.logql.syntax.printer import format_query
 from millstream_server.search.logql.syntax.tree import LogQuery
+from millstream_server.search.older_versions.fields_0_5 import OLDER_FIELDS_WARNING
 from millstream_server.search.results.aggregation import Aggregation
 
 _FAILURES_MAX = 10
@@ -76,6 +77,8 @@ async def search(
             for policy in response.progress.removing_policies:
                 if policy.description not in context.policy_notes:
                     context.policy_notes.append(policy.description)
+            if OLDER_FIELDS_WARNING in response.progress.warnings:
+                context.upgrade_notes.add(OLDER_FIELDS_WARNING)
             yield response
 
 

@@ -35,7 +35,7 @@ from millstream_server.search.results.counts.table import GroupTable
 from millstream_server.search.scan.counting.bulk import add_counts, padded_numbers
 from millstream_server.search.statistics.partial import plan_for
 from millstream_server.search.statistics.usage import total_usage, usage_warnings
-from millstream_server.search.terms.groups import condition_for, may_find_numbers
+from millstream_server.search.terms.groups import condition_for, may_find_numbers, name_for
 
 _GROUPS_MAX = 50_000
 _GROUPS_PER_RESPONSE = 1000
@@ -158,7 +158,8 @@ class CountTotals:
     def pieces(self) -> Iterator[list[pb.SearchCount] | None]:
         """Yield the sorted groups in lists that each fit into a response, and None after a step."""
         is_ranked = self._candidates or self._favourites
-        all_labels = [None if is_ranked else each for each in self._table.spellings()]
+        group_tests = self._table.group_tests()
+        complete_tests = [None if is_ranked else each for each in group_tests]
         if self._counting.top or is_ranked:
             yield from self._keep_top()
         table = self._table
@@ -169,15 +170,17 @@ class CountTotals:
         for key, count in table.counts.items():
             partial = table.partials.get(key, b"")
             score = scoring.score(count, scoring.reduced(partial)) if partial else count
-            groups.append((key[0], -score, table.labels(key[1]), count, partial))
+            labels = table.labels(key[1])
+            names = list(map(name_for, labels, group_tests))
+            groups.append((key[0], -score, names, labels, count, partial))
             if pace.ends_step(len(partial)):
                 yield None
         piece = []
         size_bytes = 0
-        for bucket_ms, _, labels, count, partial in (yield from sorted_in_steps(groups)):
-            ambiguous = map(may_find_numbers, labels, all_labels)
+        for bucket_ms, _, names, labels, count, partial in (yield from sorted_in_steps(groups)):
+            ambiguous = map(may_find_numbers, labels, complete_tests)
             group = pb.SearchCount(
-                values=labels,
+                values=names,
                 bucket_start_ms=bucket_ms if self._counting.interval_ms else None,
                 count=count,
                 condition=" ".join(map(self._condition_for, self._fields, labels, ambiguous)),
@@ -255,9 +258,11 @@ class CountTotals:
         ranking = yield from self._rank_table()
         pace = Pace()
         labelled = []
+        group_tests = self._table.group_tests()
         yield from self._table.choose_labels()
         for negated_score, series in (yield from ranking.best(self._top + 1)):
-            labelled.append((negated_score, self._table.labels(series), series))
+            names = list(map(name_for, self._table.labels(series), group_tests))
+            labelled.append((negated_score, names, series))
             if pace.ends_step():
                 yield
         ranked = yield from sorted_in_steps(labelled)

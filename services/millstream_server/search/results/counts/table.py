@@ -1,6 +1,6 @@
 """The groups of a count, with all spellings of a value united."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from itertools import compress, filterfalse
 from operator import itemgetter, ne
 
@@ -9,6 +9,7 @@ from millstream_server.search.results.counts.scanned_groups import ScannedGroups
 from millstream_server.search.results.counts.steps import Pace, Steps, in_portions
 from millstream_server.search.scan.counting.bulk import add_counts
 from millstream_server.search.statistics.partial import StatisticsPlan
+from millstream_server.search.terms.values import digest
 
 #: The start of a time bucket, or 0 without an interval, and the result of ``series_of``.
 Key = tuple[int, str]
@@ -66,9 +67,10 @@ class GroupTable:
         values = zip(self._columns, digests_in(series), strict=True)
         return [column.labels[value] for column, value in values]
 
-    def spellings(self) -> list[Collection[str]]:
-        """Return all spellings of each field's values. ``keep`` does not change the result."""
-        return [column.spellings for column in self._columns]
+    def group_tests(self) -> list[Callable[[str], bool]]:
+        """Return a test for each field, which accepts the values that have a group. The tests work
+        after ``choose_labels``, and a later ``keep`` does not change them."""
+        return [column.has_group for column in self._columns]
 
     def keep(self, kept: Collection[str]) -> Steps[None]:
         """Remove all other series."""
@@ -100,6 +102,9 @@ class _Column:
         self.size_bytes += len("".join(new).encode())
         self.digests.update(zip(spellings, digests, strict=True))
         add_counts(self.spellings, spellings, counts)
+
+    def has_group(self, label: str) -> bool:
+        return digest(label) in self.labels
 
     def only(self, kept_digests: Collection[str]) -> Steps["_Column"]:
         smaller = _Column()

@@ -16,6 +16,7 @@ from millstream_server.logs.fields.listed_names import (
     STANDARD_NAMES,
 )
 from millstream_server.logs.fields.names import KEY, TOPIC
+from millstream_server.logs.fields.numbers import unmarked
 from millstream_server.logs.formats.folding import fold
 from millstream_server.search.derived_fields.extractions import extracted_names
 from millstream_server.search.derived_fields.fields import DerivedField, field_for
@@ -198,7 +199,7 @@ class FieldCollector(PortionCollector):
         counts: dict[str, int] = tally.values
         part = fold(self._asked.value_contains)
         if part:
-            counts = {text: count for text, count in counts.items() if part in fold(text)}
+            counts = {text: count for text, count in counts.items() if part in fold(unmarked(text))}
         if max(map(len, counts), default=0) > ABBREVIATION_LENGTH or not "".join(counts).isascii():
             counts = _regrouped(counts, labels_for(list(counts)))
         return counts

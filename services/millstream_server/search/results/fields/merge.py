@@ -19,7 +19,7 @@ from millstream_server.search.results.fields.pruning import (
     surplus_fields,
     values_per_field,
 )
-from millstream_server.search.terms.groups import condition_for, may_find_numbers
+from millstream_server.search.terms.groups import condition_for, may_find_numbers, name_for
 from millstream_server.search.terms.values import quoted_name
 
 _TOP_DEFAULT = 5
@@ -73,6 +73,9 @@ class _Field:
         for value in present if dropped else ():
             value.spared += dropped
         self.distinct_values = max(self.distinct_values, scanned.distinct_values, len(values))
+
+    def has_group(self, label: str) -> bool:
+        return identity(label) in self.values
 
     def prune(self, limit: int) -> None:
         ranked = sorted(self.values.items(), key=lambda item: -item[1].count)
@@ -167,14 +170,14 @@ class FieldTotals:
         """Add the most frequent values, and return their size."""
         values = field.values
         named = LineField(summary.name)
-        labels = None if summary.count_error or self._asked.value_contains else values
+        has_group = None if summary.count_error or self._asked.value_contains else field.has_group
         size_bytes = 0
         for key in heapq.nsmallest(self._asked.top, values, lambda key: (-values[key].count, key)):
             value = values[key]
             name = summary.query_name
-            condition = condition_for(named, value.label, may_find_numbers(value.label, labels))
+            condition = condition_for(named, value.label, may_find_numbers(value.label, has_group))
             entry = fields_pb.FieldValue(
-                value=value.label,
+                value=name_for(value.label, field.has_group),
                 count=value.count,
                 count_error=summary.count_error - value.spared,
                 # The empty group of a count also has the lines without the field.

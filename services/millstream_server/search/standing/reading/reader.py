@@ -6,7 +6,7 @@ from zlib import crc32
 
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import standing_scan_pb2 as pb
-from millstream_server.logs.fields.numbers import without_padding
+from millstream_server.logs.fields.numbers import unmarked, without_padding
 from millstream_server.logs.patterns.novelty import pattern_id
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.search.gather.diagnosis import FieldDiagnosis
@@ -131,6 +131,7 @@ def _identified(
 ) -> tuple[tuple[str, ...], Key]:
     """Return labels and their key. Through the cache, a group's buckets share these objects."""
     values = tuple(map(without_padding, labels)) if merges_notations else labels
+    names = tuple(map(unmarked, labels))
     if by_signature:
-        return labels, (*map(digest, values[:-2]), pattern_id(Signature(*labels[-2:])))
-    return labels, tuple(map(digest, values))
+        return names, (*map(digest, values[:-2]), pattern_id(Signature(*labels[-2:])))
+    return names, tuple(map(digest, values))

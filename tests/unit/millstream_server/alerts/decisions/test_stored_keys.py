@@ -3,6 +3,7 @@
 import pytest
 
 from millstream_server.alerts.decisions.machine import initial_state
+from millstream_server.logs.fields.numbers import marked
 from millstream_server.search.standing.reading.reader import _identified
 from millstream_server.search.terms.values import digest
 from tests.fakes.alert_world import World
@@ -15,3 +16,12 @@ def test_an_expected_version_keeps_the_key_under_which_it_was_stored(stored_as):
     query = state.with_stored_keys(state.rule.standing_query(1000))
     labels, key = _identified(("2.10",), query.by_signature, query.merges_notations)
     assert {key: labels} == state.expected
+
+
+def test_the_group_of_a_number_keeps_its_name_and_key_without_merging_versions():
+    state = initial_state(World("silence", group_by=("ratio",)).rule)
+    query = state.with_stored_keys(state.rule.standing_query(1000))
+    labels, key = _identified((marked("2.10"),), query.by_signature, query.merges_notations)
+    state.expected = {key: labels}
+    assert state.expected == {(digest("2.1"),): ("2.10",)}
+    assert not state.with_stored_keys(query).merges_notations

@@ -1,23 +1,36 @@
 """During an upgrade from 0.5.0, fields give a right result, an error or a warning."""
 
+from contextlib import aclosing
+from urllib.parse import urlencode
+
 import pytest
 
 from millstream import UnsupportedError
 from millstream._search.state import SearchState
 from millstream.v1.alert_service_pb2 import AlertRule
 from millstream.v1.erasure_service_pb2 import PlanErasureRequest
+from millstream.v1.loki_query_service_pb2 import QueryLokiRequest
 from millstream.v1.search_service_pb2 import SearchRequest, SearchResponse
 from millstream_metadata.metadata_version import FIELDS_VERSION
 from millstream_protocol.errors import ServiceError
-from millstream_protocol.v1.partition_search_service_pb2 import SearchSpanRequest
+from millstream_protocol.v1.partition_search_service_pb2 import (
+    SearchSpanRequest,
+    SearchSpanResponse,
+)
 from millstream_server.alerts.serving.validation import check_supported
 from millstream_server.erasure.planning.plans import check_request
+from millstream_server.logs.fields.numbers import marked
+from millstream_server.search.loki.call import query_loki
 from millstream_server.search.older_versions.fields_0_5 import (
     OLDER_FIELDS_WARNING,
     check_forwarded,
     erasure_warnings,
+    unmark_numbers,
 )
+from millstream_server.search.service import Searches
+from tests.compatibility.scans import ALL, new_cluster
 from tests.fakes.memory_search import MemoryCluster
+from tests.fakes.standing_cluster import START_MS
 
 NEEDS_UPGRADE = "@duration_ms need metadata version 16"
 
@@ -84,3 +97,64 @@ async def test_a_search_with_fields_warns_once_about_leaders_of_0_5():
         assert (await older.search(**asked)).progress.warnings == [OLDER_FIELDS_WARNING]
         assert not (await MemoryCluster(logs=logs).search(**asked)).progress.warnings
     assert not (await older.search("paid")).progress.warnings
+
+
+@pytest.mark.parametrize("is_older", [False, True])
+@pytest.mark.parametrize(
+    ("route", "query", "may_differ"),
+    [
+        ("query_range", ALL, True),
+        ("query_range", f"rate({ALL}[5s])", True),
+        ("query_range", f"sum by (detected_level) (rate({ALL}[5s]))", True),
+        ("query", 'sum(rate({service_name="shop"}[5s])) / sum(rate({host=~".+"}[5s]))', True),
+        ("query", f'sum(rate({ALL} |= "failed" [5s]))', False),
+        ("query_range", f"sum by (took) (rate({ALL} | json [5s]))", False),
+        ("label/topic/values", ALL, False),
+        ("label/service_name/values", ALL, True),
+        ("labels", ALL, True),
+        ("series", ALL, True),
+        ("index/stats", ALL, True),
+        ("index/volume", '{service_name=~".+"}', True),
+        ("index/volume_range", '{service_name=~".+"}', True),
+        ("detected_labels", ALL, True),
+        ("detected_fields", ALL, True),
+        ("detected_field/detected_level/values", ALL, True),
+        ("patterns", ALL, True),
+        ("tail", ALL, True),
+    ],
+)
+async def test_lokis_api_warns_once_about_labels_from_leaders_of_0_5(
+    route, query, may_differ, is_older
+):
+    cluster = new_cluster()
+    leader = cluster.nodes[2]
+
+    async def search_as_0_5(request, **_):
+        response = await leader.search_span(request)
+        response.scan_version = 2
+        return response
+
+    if is_older:
+        leader.SearchSpan = search_as_0_5
+    end_ns = (START_MS + 4000) * 10**6
+    parameters = {"query": query, "start": START_MS * 10**6, "end": end_ns, "time": end_ns}
+    request = QueryLokiRequest(route=route, parameters=urlencode(parameters).encode())
+    responses = query_loki(Searches(cluster.context), request, cluster.caller)
+    async with aclosing(responses):
+        body = (await anext(responses)).json.decode()
+    await cluster.queries.close()
+    assert body.count(OLDER_FIELDS_WARNING) == int(is_older and may_differ)
+
+
+def test_a_broker_of_0_5_receives_numbers_as_they_were_written():
+    def responses(*labels):
+        return [
+            SearchSpanResponse(counts={"groups": [{"values": labels}]}),
+            SearchSpanResponse(fields={"fields": [{"spellings": labels}]}),
+            SearchSpanResponse(standing={"results": [{}, {"columns": {"labels": labels}}]}),
+        ]
+
+    sent = responses(marked("2.10"), "node-00")
+    for response in sent:
+        unmark_numbers(response)
+    assert sent == responses("2.10", "node-00")

@@ -91,6 +91,28 @@ async def test_counts_conditions_and_the_list_of_fields_have_the_same_groups(
     assert await checked_groups(log) == {name: lines * copies for name, lines in expected.items()}
 
 
+@pytest.mark.parametrize(
+    ("values", "expected"),
+    [
+        (["2.10", "0.250", "[-12.50]"], {"2.10": 1, "0.250": 1, "-12.50": 1}),
+        (["2.10", "2.10", "2.1", "2.100", '"2.1"', "2.10"], {"2.10": 6}),
+        (["2.10", "2.1", "2.1"], {"2.1": 3}),
+        (["2.10", '"2.100"'], {"2.10": 1, "2.100": 1}),
+        (["2.10", '"2.10"'], {"2.1": 1, "2.10": 1}),
+    ],
+)
+async def test_the_group_of_a_number_has_its_most_frequent_spelling(log_of, values, expected):
+    log, copies = log_of([f'{{"v":{value}}}' for value in values])
+    assert await checked_groups(log) == {name: lines * copies for name, lines in expected.items()}
+
+
+async def test_derived_fields_read_a_padded_number_as_it_is_written(log_of):
+    log, _ = log_of(['{"request_time":0.250,"path":2.10}'])
+    fields = ["@duration_ms", "@route"]
+    [group] = (await log.search("", count={"fields": fields})).counts
+    assert group.values == ["250", ""]
+
+
 async def test_only_three_equals_signs_distinguish_the_notations_of_a_text(log_of):
     log, copies = log_of(NUMBERS + VERSIONS)
     expected = {"v===1": 3, 'v==="1.00"': 3, "v===2.1": 2, "v===2.10": 3, "v=2.1": 4, "v=2.10": 4}
