@@ -19,6 +19,7 @@ from millstream.v1.search_patterns_pb2 import ListPatternsRequest
 from millstream.v1.search_service_pb2 import SearchRequest
 from millstream.v1.search_service_pb2_grpc import SearchServiceStub
 from millstream_server.local_cluster import LocalCluster
+from millstream_server.search.older_versions.fields_0_5 import OLDER_FIELDS_WARNING
 from tests.waiting import wait_until
 
 _TOPIC = "logs.searched"
@@ -28,7 +29,7 @@ _LINES = 30
 _EXPECTED = {
     "hits": list(range(1, _LINES, 2)),
     "counts": {"ERROR": (15, 15.0), "INFO": (15, 14.0)},
-    "fields": dict.fromkeys(("@topic", "level", "message", "service", "took"), _LINES),
+    "fields": dict.fromkeys(("@topic", "level", "message", "price", "service", "took"), _LINES),
     "patterns": {("ERROR", "order <*> failed"): 15, ("INFO", "order <*> failed"): 15},
     "entries": list(range(21, _LINES)),
     "samples": {"error": 15.0, "info": 14.0},
@@ -56,7 +57,7 @@ class SearchedTopic:
                 }
                 producer.send(
                     _TOPIC,
-                    json.dumps(line).encode(),
+                    json.dumps(line).replace("}", ', "price": 2.10}').encode(),
                     partition=number % _PARTITIONS,
                     timestamp_ms=self._start_ms + number,
                 )
@@ -73,10 +74,12 @@ class SearchedTopic:
             wait_until(has_three_leaders, "three leaders", 0.2)
         for node in self._cluster.plan.with_role("broker"):
             with grpc.insecure_channel(node.address) as channel:
-                found = _searched(channel) | self._logql(channel) | self._other_scans(channel)
+                warnings = _check_prices(channel)
+                found = _searched(channel) | self._logql(channel, warnings)
+                found |= self._other_scans(channel)
             assert found == _EXPECTED, node.name
 
-    def _logql(self, channel: grpc.Channel) -> dict[str, object]:
+    def _logql(self, channel: grpc.Channel, warnings: list[str]) -> dict[str, object]:
         end_ns = (self._start_ms + 1000) * 10**6
 
         def data_of(route: str, **parameters: object) -> object:
@@ -86,7 +89,8 @@ class SearchedTopic:
             )
             responses = LokiQueryServiceStub(channel).QueryLoki(request)
             result = json.loads(b"".join(response.json for response in responses))
-            assert not result.get("warnings")
+            # The instant query uses no label that comes from a field.
+            assert result.get("warnings", []) == ([] if route == "query" else warnings)
             return result["data"]
 
         entries = data_of("query_range", query=f"{_SELECTOR} | json | took > 20")
@@ -112,6 +116,19 @@ class SearchedTopic:
         erasure = PlanErasureRequest(topics=[_TOPIC], query="level=error")
         *_, planned = ErasureServiceStub(channel).PlanErasure(erasure)
         return {"alert": tested.peak_value, "erasure": dict(planned.plan.record_counts)}
+
+
+def _check_prices(channel: grpc.Channel) -> list[str]:
+    """Return the warnings of a count. An older leader does not report that 2.10 is a number, so a
+    newer broker may divide its group."""
+    request = SearchRequest(topics=[_TOPIC], count={"fields": ["price"]})
+    responses = list(SearchServiceStub(channel).Search(request))
+    groups = {group.values[0]: group.count for each in responses for group in each.counts}
+    assert sum(groups.values()) == _LINES
+    assert groups.keys() - {"2.1"} == {"2.10"}
+    warnings = list(responses[-1].progress.warnings)
+    assert warnings in ([], [OLDER_FIELDS_WARNING])
+    return warnings
 
 
 def _searched(channel: grpc.Channel) -> dict[str, object]:

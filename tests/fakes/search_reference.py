@@ -197,7 +197,7 @@ def _values(record, name):
     if name in ("level", "service"):
         own = outermost or headers or pairs[:1]
     else:
-        own = outermost + headers or pairs or parameters[:1]
+        own = outermost + headers or pairs[:1] or parameters[:1]
     return own, list(chain(*in_json, headers, pairs, parameters, as_written))
 
 

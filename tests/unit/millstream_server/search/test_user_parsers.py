@@ -15,6 +15,7 @@ from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.terms.groups import labels_of
 from millstream_server.search.terms.values import digest
 from tests.fakes.escaped_lines import MUTATIONS
+from tests.fakes.group_names import by_digest
 from tests.fakes.odd_lines import Records
 from tests.fakes.parsed_lines import (
     PARSED_FIELDS,
@@ -37,7 +38,8 @@ async def check_query(log, lines, query, counted):
     field = LineField(counted)
     expected = Counter(digest(label) for at in offsets for label in labels_of(field, lines[at]))
     counts = (await log.search(query, count={"fields": [counted]})).counts
-    assert {digest(each.values[0]): each.count for each in counts} == expected, (query, counted)
+    named = {each.values[0]: each.count for each in counts}
+    assert by_digest(named, expected) == expected, (query, counted)
     hits = (await log.search(query)).hits
     assert sorted(hit.record.offset for hit in hits) == offsets, query
     for hit in (await log.search(query, limit=3, interpret=True)).hits:

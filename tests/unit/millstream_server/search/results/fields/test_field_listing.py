@@ -24,6 +24,7 @@ from millstream_server.search.results.fields import pruning
 from millstream_server.search.terms.groups import labels_of
 from millstream_server.search.terms.values import digest
 from tests.fakes.escaped_lines import MUTATIONS
+from tests.fakes.group_names import by_digest
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster
 from tests.fakes.odd_lines import SAMPLE_TEXTS, odd_lines
@@ -85,7 +86,7 @@ async def check_against_the_parser(values, headers=None, parsers=NO_PARSERS):
             for label in labels_of(named, line)
             if label or named.read(line).own_texts
         )
-        assert {digest(text): count for text, count in counts(field).items()} == expected, field
+        assert by_digest(counts(field), expected) == expected, field
         for value in field.values[:2]:
             assert sum(map(parse_query(value.condition).matches, lines)) == value.count, value
 
