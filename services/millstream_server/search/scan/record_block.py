@@ -106,7 +106,7 @@ class RecordBlock(ABC):
 
     def stored_row(self, row: int, names: Collection[str]) -> FieldTable:
         """Like ``stored_fields``, for a single row."""
-        return single_row(self.stored_fields(names), row)
+        return _single_row(self.stored_fields(names), row)
 
     def stored_nanos(self) -> Integers | None:
         """Return ``record_nanos`` for each row, if that is known without parsing."""
@@ -232,7 +232,7 @@ def fields_named_by(term: Term | None) -> list[str]:
     return list(dict.fromkeys(condition.field.name for condition in conditions))
 
 
-def single_row(table: FieldTable, row: int) -> FieldTable:
+def _single_row(table: FieldTable, row: int) -> FieldTable:
     """Return one row of a table, without the distinct cells of the other rows."""
     columns = {
         name: Cells.of([distinct[codes.item(row)]])

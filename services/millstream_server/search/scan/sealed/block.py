@@ -20,10 +20,8 @@ from millstream_server.search.scan.block_cache import (
     table_bytes,
 )
 from millstream_server.search.scan.messages import ScanFilter
-from millstream_server.search.scan.record_block import RecordBlock, single_row, within
+from millstream_server.search.scan.record_block import RecordBlock, within
 from millstream_server.search.scan.sealed.segment import SearchedSegment
-
-_HIT_COLUMNS = (schema.SORT_TIME, schema.TIMESTAMP, schema.LEADER_EPOCH)
 
 
 def is_in_offsets(group: RowGroup, offsets: range) -> bool:
@@ -100,7 +98,7 @@ class SealedBlock(RecordBlock):
 
     @cached_property
     def times_ms(self) -> Integers:
-        return numbers_of(self._array(schema.TIMESTAMP, schema.LEADER_EPOCH))
+        return numbers_of(self._array(schema.TIMESTAMP))
 
     @cached_property
     def append_ms(self) -> Integers:
@@ -108,7 +106,7 @@ class SealedBlock(RecordBlock):
 
     @cached_property
     def epochs(self) -> Integers:
-        return numbers_of(self._array(schema.LEADER_EPOCH, schema.TIMESTAMP))
+        return numbers_of(self._array(schema.LEADER_EPOCH))
 
     @cached_property
     def keys(self) -> Strings | None:
@@ -146,19 +144,10 @@ class SealedBlock(RecordBlock):
             self._columns.column_bytes += table_bytes(table)
         return self._with_sizes(table, names, as_numbers)
 
-    def stored_row(self, row: int, names: Collection[str]) -> FieldTable:
-        """Read at most the first row group for a row that lies in it."""
-        is_in_first = row < self._groups[0].row_count < self.row_count
-        if is_in_first and self._columns.known_fields(names) is None:
-            return single_row(self._segment.fields(self.numbers[:1], names), row)
-        return super().stored_row(row, names)
-
     def stored_nanos(self) -> Integers | None:
         columns = self._columns
         if columns.nanos is None and self._segment.has_known_parser:
-            # Rows that a filter has found in the values are about to become hits.
-            others = _HIT_COLUMNS if schema.VALUE in columns.arrays else ()
-            stored = numbers_of(self._array(schema.NANOS, *others))
+            stored = numbers_of(self._array(schema.NANOS))
             columns.nanos = self._segment.record_nanos(self.numbers, stored)
             columns.column_bytes += columns.nanos.nbytes
         return columns.nanos
@@ -181,11 +170,11 @@ class SealedBlock(RecordBlock):
             is_wanted &= within(self.sort_ms, times_ms)
         return np.flatnonzero(is_wanted)
 
-    def _array(self, name: str, *others: str) -> pa.Array:
-        """Return a record column. Each read has a fixed cost, so it also takes the ``others``."""
+    def _array(self, name: str) -> pa.Array:
+        """Return a record column."""
         columns = self._columns
         if name not in columns.arrays:
-            read = self._segment.read(self.numbers, {name, *others} - columns.arrays.keys())
-            columns.arrays |= read
-            columns.column_bytes += sum(array.get_total_buffer_size() for array in read.values())
+            read = self._segment.read(self.numbers, [name])[name]
+            columns.arrays[name] = read
+            columns.column_bytes += read.get_total_buffer_size()
         return columns.arrays[name]

@@ -10,8 +10,6 @@ from itertools import groupby
 
 import numpy as np
 
-from millstream_server.logs.fields.bulk.origins import line_fields
-from millstream_server.search.derived_fields.fields import SIZE_FIELD
 from millstream_server.search.logql.columns.stored_labels import rows_needing_lines
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.compiled import compiled
@@ -169,7 +167,7 @@ class SealedRecordSource:
 
     def _counted(self, numbers: list[int], selection: Selection) -> Iterator[SourceStep]:
         """Count row groups by their summaries. Join the others while their columns suffice."""
-        self._joins_groups = self._has_all_columns(selection)
+        self._joins_groups = True
         columns_suffice = partial(self._read_counted_fields, selection=selection)
         for run, counts in SummaryCounter(self._segment, selection).runs(numbers):
             if counts is None:
@@ -192,14 +190,6 @@ class SealedRecordSource:
             for number in joined:
                 block = self._block([number])
                 yield self._step([number], block)._replace(needs_no_lines=columns_suffice(block))
-
-    def _has_all_columns(self, selection: Selection) -> bool:
-        """True if the file has a column for each field of a filter and its count."""
-        assert selection.counting is not None
-        filtered = fields_named_by(compiled(selection.filter).term)
-        names = stored_sources(line_fields([*filtered, *counted_fields(selection.counting).names]))
-        names.discard(SIZE_FIELD.name)  # Every file has the lengths of its values.
-        return len(self._segment.columns_for(names)) == len(names)
 
     def _read_counted_fields(self, block: SealedBlock, selection: Selection) -> bool:
         """Read the fields of a filter and its count at once. Returns True if they decide and group
