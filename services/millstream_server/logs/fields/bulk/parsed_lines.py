@@ -6,7 +6,7 @@ field's names in the layers, the pairs and the headers. ``table`` gives each its
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from functools import cached_property, lru_cache
+from functools import cached_property
 
 import numpy as np
 import pyarrow as pa
@@ -50,7 +50,7 @@ from millstream_server.logs.fields.bulk.parsers.inherited_levels import with_inh
 from millstream_server.logs.fields.bulk.parsers.parser_layers import parser_layers, source_cells
 from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.line_field import LineField, cached_field
 from millstream_server.logs.fields.names import EXCEPTION, KEY
 from millstream_server.logs.fields.occurrences import occurrences_of
 from millstream_server.logs.fields.parsed_line import ParsedLine
@@ -59,8 +59,6 @@ from millstream_server.logs.fields.places import Place, Source
 
 # Each dot in a name doubles the number of places that may hold the field.
 _DOTS_MAX = 7
-# A list of fields asks each block for up to a few thousand names.
-_field_named = lru_cache(maxsize=4096)(LineField)
 
 
 class ParsedLines:
@@ -93,7 +91,7 @@ class ParsedLines:
     def column(self, name: str) -> FieldOccurrences:
         """Return the occurrences of a field other than ``@topic``, without the records' keys."""
         if name not in self._columns:
-            self._columns[name] = self._extract(_field_named(name), self.pairs)
+            self._columns[name] = self._extract(cached_field(name), self.pairs)
         return self._columns[name]
 
     def key_column(self, keys: pa.Array) -> FieldOccurrences:
