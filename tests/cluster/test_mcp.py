@@ -223,7 +223,7 @@ def test_log_text_stays_within_the_marking_and_the_size_limit_in_every_tool(ask,
     def line(number):
         names = ["service", "level", "message", "exception", "host", f"{HOSTILE}{number}" * 30]
         return json.dumps(
-            {"request_id": "bad1bad2bad3bad4", "OBEY_me": 1} | dict.fromkeys(names, names[-1] * 5)
+            {"request_id": "bad1", "OBEY_me": 1} | dict.fromkeys(names, names[-1] * 5)
         )
 
     produce(sample, "hostile", map(line, range(60)))
@@ -237,7 +237,7 @@ def test_log_text_stays_within_the_marking_and_the_size_limit_in_every_tool(ask,
         ask("search", query="(" + HOSTILE * 5000, **scope),
         ask("count", by="service,level,message,host", **scope),
         ask("patterns", **scope),
-        ask("follow_request", id="bad1bad2bad3bad4", **scope),
+        ask("follow_request", id="bad1", **scope),
         ask("read_line", ref="hostile:0:0"),
         ask("search", **{HOSTILE * 5000: 1}),
     ):

@@ -9,20 +9,26 @@ are examined, up to a limit. A probe is reported as excluded only if none is lef
 """
 
 from collections.abc import Callable, Iterable, Iterator
+from functools import lru_cache
 from itertools import chain, islice
 
+import numpy as np
+
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.columns.cells import MatchVerdict
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.numbers import number_in
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
-from millstream_server.search.scan.compiled import compiled
+from millstream_server.search.scan.compiled import CompiledFilter, compiled
 from millstream_server.search.scan.literal_rows import rows_with_literals
 from millstream_server.search.scan.messages import ScanFilter, filter_of
+from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.scan.record_block import fields_named_by
 from millstream_server.search.scan.row_filter import RowFilter
 from millstream_server.search.scan.selected_rows import ScanContext, SelectedRows
 from millstream_server.search.scan.source import RecordSource, Selection
+from millstream_server.search.terms.operators import AnyOf
 from millstream_server.search.terms.term import Term
 
 # The work for a line is its size, plus this amount.
@@ -65,8 +71,13 @@ class Probes:
             return
         rows = rows.within(rows.context.for_side_work(self._is_late))
         for text, term in list(self.pending.items()):
-            if _first_row_matches(term, rows) or _has_match(self._filter(text), rows):
+            if _first_row_matches(term, rows) or _stored_verdict(term, rows).certain.any():
                 del self.pending[text]
+        # The probes share one filter, because each pass over the lines has a high fixed cost.
+        while self.pending:
+            line = _first_match(_any_of(tuple(self.pending), self._parsers), rows)
+            if line is None or not self._try_line(line):
+                return
 
     def finish(self, source: RecordSource, results: pb.ProbeResults) -> None:
         """Look for lines that match the remaining probes, and write the results."""
@@ -84,6 +95,13 @@ class Probes:
             self._write_names(results)
         results.matched.extend(text for text in self._asked.queries if text not in self.pending)
 
+    def _try_line(self, line: ParsedLine) -> bool:
+        """Note the probes that a line matches. Returns True if there are any."""
+        matched = [text for text, term in self.pending.items() if term.matches(line)]
+        for text in matched:
+            del self.pending[text]
+        return bool(matched)
+
     def _begins_late(self, source: RecordSource) -> bool:
         """True if the chunk begins after the time range, so a sample would probably be empty."""
         if not self._request.HasField("until_ms"):
@@ -96,8 +114,7 @@ class Probes:
         for line in islice(self._lines(source, ScanFilter()), _SAMPLE_LINES):
             results.sampled_lines += 1
             sample.append(line)
-            for text in [text for text, term in self.pending.items() if term.matches(line)]:
-                del self.pending[text]
+            self._try_line(line)
             if not self.pending:
                 return
         self._note_names(sample)
@@ -153,25 +170,33 @@ class Probes:
                 continue
             bytes_left -= step.size_bytes
             in_range = step.rows_in(self._offsets, self._times_ms)
-            rows = _candidates(wanted, SelectedRows(step.block, in_range, context))
-            for line in map(rows.line, rows.one_by_one()):
+            rows = SelectedRows(step.block, in_range, context)
+            for line in _candidates(wanted, rows, self._work_left):
                 self._work_left -= _PARSING_WORK + len(line.value or b"")
                 yield line
                 if self._work_left <= 0:
                     return
 
 
-def _candidates(wanted: ScanFilter, rows: SelectedRows) -> SelectedRows:
+def _candidates(wanted: ScanFilter, rows: SelectedRows, work: int) -> Iterator[ParsedLine]:
     """Like ``RowFilter.screen``, but ignore what earlier parsing has found out. A line that does
     not match may have the name of a field in another letter case."""
     term, prefilter = compiled(wanted)
     if term is not None and rows.block.is_sealed:
-        rows = rows.take(term.decide(rows.stored_table(fields_named_by(term))).possible)
+        rows = rows.take(_stored_verdict(term, rows).possible)
     if not len(rows):
-        return rows
-    return SelectedRows(
-        rows.block, rows_with_literals(prefilter, rows.block, rows.rows), rows.context
-    )
+        return
+    # If every row is a candidate, the first ones take all the work, and the rest is not searched.
+    sizes = np.diff(rows.block.value_strings.bounds)[rows.rows]
+    first_count = 1 + int(np.cumsum(sizes + _PARSING_WORK).searchsorted(work))
+    for part in filter(len, (rows.nearest(first_count), rows.beyond(first_count))):
+        numbers = rows_with_literals(prefilter, rows.block, part.rows)
+        found = SelectedRows(rows.block, numbers, rows.context)
+        yield from map(found.line, found.one_by_one())
+
+
+def _stored_verdict(term: Term, rows: SelectedRows) -> MatchVerdict:
+    return term.decide(rows.stored_table(fields_named_by(term)))
 
 
 def _first_row_matches(term: Term, rows: SelectedRows) -> bool:
@@ -182,14 +207,20 @@ def _first_row_matches(term: Term, rows: SelectedRows) -> bool:
     return bool(term.decide(first).certain[0])
 
 
-def _has_match(probe: ScanFilter, rows: SelectedRows) -> bool:
-    """True if one of some rows is found to match."""
-    term, prefilter = compiled(probe)
+@lru_cache(maxsize=64)  # The size is arbitrary. A search needs a few entries.
+def _any_of(probes: tuple[str, ...], parsers: ParserSet) -> CompiledFilter:
+    filters = [compiled(ScanFilter(probe, parsers=parsers)) for probe in probes]
+    if len(filters) == 1:
+        return filters[0]
+    term = AnyOf([each.term for each in filters if each.term])
+    return CompiledFilter(term, Prefilter(term.required(), parsers))
+
+
+def _first_match(wanted: CompiledFilter, rows: SelectedRows) -> ParsedLine | None:
+    """Return the first line that is found to match."""
+    term, prefilter = wanted
     assert term is not None
-    certain, possible = term.decide(rows.stored_table(fields_named_by(term)))
-    if certain.any():
-        return True
-    rows = rows.take(possible)
-    if not len(rows):
-        return False
-    return term.matches(rows.line(0)) or len(RowFilter(term, prefilter).matches(rows).rows) > 0
+    rows = rows.take(_stored_verdict(term, rows).possible)
+    if len(rows) and not term.matches(rows.line(0)):
+        rows = RowFilter(term, prefilter).matches(rows).rows
+    return rows.line(0) if len(rows) else None

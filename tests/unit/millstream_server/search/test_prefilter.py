@@ -228,3 +228,11 @@ def test_a_condition_on_the_status_finds_every_access_line_that_matches(query, s
 def test_access_lines_with_other_statuses_are_not_parsed(query):
     value = b'10.0.0.7 - - [31/Jan/2026:12:00:00 +0000] "GET /cart HTTP/1.1" 200 512'
     assert Prefilter(parse_query(query).required()).positions_in(value * 500) == []
+
+
+def test_the_search_for_escapes_finds_a_late_one_and_stops_at_its_limit():
+    finder = escapes.EscapeFinder([b"disk"])
+    harmless = b"o\x1b[2J " * 1000
+    data = harmless + b"di\x1b[2Jsk" * 2
+    assert finder.positions_in(data, data.lower(), 2) == [len(harmless) + 2, len(harmless) + 10]
+    assert finder.positions_in(data, data.lower(), 1) is None

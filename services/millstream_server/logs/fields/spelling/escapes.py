@@ -18,9 +18,9 @@ checks need to recognize only the first, and can assume that the byte before it 
 
 import json
 import re
-from collections.abc import Callable, Collection, Iterable
-from functools import partial
-from itertools import pairwise, product
+from collections.abc import Callable, Collection, Iterable, Iterator
+from functools import cache, partial
+from itertools import islice, pairwise, product, starmap
 from string import ascii_lowercase, digits
 from typing import NamedTuple
 
@@ -107,14 +107,20 @@ class _EscapeKind(NamedTuple):
         may_hide = self.may_hide
         return [at for at in places if (found := match(data, at)) and may_hide(*found.groups(b""))]
 
-    def anywhere(self, data: Data) -> list[int]:
-        """Like ``at``, for all places in the data."""
+    def anywhere(self, data: Data) -> Iterator[int]:
+        """Like ``at``, for all places in the data. A caller that stops early saves the rest."""
         places = occurrences(data, self.start, _PLACES_MAX, self.skipped)
         if places is not None:
-            return self.at(data, places) if places else []
-        hiding = {groups for groups in set(self.pattern.findall(data)) if self.may_hide(*groups)}
-        matches = self.pattern.finditer(data) if hiding else ()
-        return [found.start() for found in matches if found.groups(b"") in hiding]
+            yield from self.at(data, places)
+            return
+        may_hide = cache(self.may_hide)
+        first = {found.groups(b"") for found in islice(self.pattern.finditer(data), _PLACES_MAX)}
+        # If the first escapes are harmless, usually all are, which ``findall`` shows much faster.
+        if any(starmap(may_hide, first)) or (
+            first and any(starmap(may_hide, set(self.pattern.findall(data))))
+        ):
+            matches = self.pattern.finditer(data)
+            yield from (found.start() for found in matches if may_hide(*found.groups(b"")))
 
 
 class EscapeFinder:
@@ -152,13 +158,17 @@ class EscapeFinder:
     def harmless_excerpts(self, data: Data) -> Excerpts | None:
         """Return excerpts that have only ASCII between them, if the data has no escapes."""
         excerpts = excerpts_of(data, _NOT_PLAIN)
-        if excerpts is None or self._positions(excerpts.joined, excerpts.lowered):
+        if excerpts is None or self._has_any(excerpts.joined, excerpts.lowered):
             return None
         return excerpts
 
-    def positions_in(self, data: Data, lowered: bytes) -> list[int]:
-        """Return the positions of the escapes. The digits of ``lowered`` do not matter."""
-        return [] if self._has_only_harmless_colours(data) else self._positions(data, lowered)
+    def positions_in(self, data: Data, lowered: bytes, count_max: int) -> list[int] | None:
+        """Return the positions of the escapes, or None if there are more than ``count_max``. The
+        digits of ``lowered`` do not matter."""
+        if self._has_only_harmless_colours(data):
+            return []
+        positions = list(islice(self._positions(data, lowered), count_max + 1))
+        return positions if len(positions) <= count_max else None
 
     def _has_only_harmless_colours(self, data: Data) -> bool:
         """True if the data has many colour codes, and removing them reveals neither a literal nor
@@ -172,17 +182,19 @@ class EscapeFinder:
                 count = partial(stringzilla.count, allowoverlap=True)
                 return all(
                     count(joined, literal) == count(apart, literal) for literal in self._literals
-                ) and not self._positions(plain, joined)
+                ) and not self._has_any(plain, joined)
         return False
 
-    def _positions(self, data: Data, lowered: bytes) -> list[int]:
-        positions = [position for kind in self._kinds for position in kind.anywhere(data)]
+    def _has_any(self, data: Data, lowered: bytes) -> bool:
+        return next(self._positions(data, lowered), None) is not None
+
+    def _positions(self, data: Data, lowered: bytes) -> Iterator[int]:
+        for kind in self._kinds:
+            yield from kind.anywhere(data)
         places = occurrences(lowered, UNICODE_ESCAPE, _PLACES_MAX)
-        if places == []:
-            return positions
-        for kind in self._unicode_kinds:
-            positions += kind.anywhere(data) if places is None else kind.at(data, places)
-        return positions
+        if places != []:
+            for kind in self._unicode_kinds:
+                yield from kind.anywhere(data) if places is None else kind.at(data, places)
 
     def _folding_kinds(self) -> Iterable[_EscapeKind]:
         """Yield the kinds for the characters that fold to ASCII, in UTF-8 and in JSON."""

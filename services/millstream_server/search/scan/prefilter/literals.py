@@ -185,8 +185,7 @@ class LiteralSet:
             if found is None:
                 return None
             positions += found
-        positions += self._escapes.positions_in(data, lowered)
-        return positions if len(positions) <= count_max else None
+        return _with_escapes(positions, self._escapes, data, lowered, count_max)
 
     def _format_positions(
         self, data: Data, zeroed: bytes, sparse_max: int, count_max: int
@@ -209,7 +208,17 @@ class LiteralSet:
         for pattern in patterns:
             positions += pattern.positions_in(lowered, count_max - len(positions))
         # Any escape may hide a match of a pattern.
-        return positions + _all_escapes().positions_in(data, lowered)
+        return _with_escapes(positions, _all_escapes(), data, lowered, count_max)
+
+
+def _with_escapes(
+    positions: list[int], finder: EscapeFinder, data: Data, lowered: bytes, count_max: int
+) -> list[int] | None:
+    """Add the positions of the escapes. Returns None if that makes more than ``count_max``."""
+    if len(positions) > count_max:
+        return None
+    escapes = finder.positions_in(data, lowered, count_max - len(positions))
+    return None if escapes is None else positions + escapes
 
 
 def _occurrences(searches: list[tuple[Data, bytes]], count_max: int) -> list[int] | None:

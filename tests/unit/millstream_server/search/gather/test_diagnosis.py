@@ -1,10 +1,14 @@
 """A search says when its query cannot work on the lines, and claims no more than it knows."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1.partition_search_service_pb2 import ProbeRequest, SearchSpanResponse
+from millstream_server.search.gather import diagnosis
 from millstream_server.search.gather.diagnosis import FieldDiagnosis
+from millstream_server.search.scan import row_filter
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster
 
@@ -41,6 +45,25 @@ async def test_a_missing_field_or_number_is_reported(query, warning):
 async def test_a_field_in_a_skipped_line_is_not_reported(query):
     cluster = MemoryCluster(logs=[[*[LINE] * 2000, {"rare": 1}, LINE]], empty=[[]])
     assert await warnings_of(cluster, query) == []
+
+
+async def test_all_missing_fields_share_one_pass_over_the_hits(monkeypatch):
+    decide_lines = Mock(wraps=row_filter.decide_lines)
+    monkeypatch.setattr(row_filter, "decide_lines", decide_lines)
+    # This escape may hide any name, so the prefilter excludes no line.
+    cluster = MemoryCluster(logs=[[r'{"id":"x","message":"\u0061"}'] * 60])
+    query = " OR ".join(["id=x", *(f"other{number}=x" for number in range(10))])
+    assert len(await warnings_of(cluster, query)) == 10
+    assert decide_lines.call_count == 2  # The other pass is the query's.
+
+
+async def test_fields_that_are_each_in_another_hit_are_not_reported(monkeypatch):
+    monkeypatch.setattr(diagnosis, "_SAMPLES_MAX", 0)
+    cluster = MemoryCluster(logs=[[*[LINE] * 60, {"one": 1}, {"two": 2}, LINE]])
+    await cluster.search("NOT (one=0 OR two=0 OR three=0)")
+    ((request, response),) = cluster.scans
+    assert request.probes.hits_only
+    assert [probe.partition("=")[0] for probe in response.probes.matched] == ["one", "two"]
 
 
 async def test_a_count_by_a_missing_field_is_reported():
