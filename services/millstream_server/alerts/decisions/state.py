@@ -94,8 +94,8 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
     parsers_checksum: int = 0
     #: The fields that the rule has warned about, and that no line has had since.
     missing_fields: tuple[str, ...] = ()
-    #: True once ``with_stored_keys`` has found no key of version 0.5.0, which drops this member.
-    has_current_keys: bool = False
+    #: Whether ``with_stored_keys`` has last found a key of version 0.5.0, which drops this member.
+    has_merged_keys: bool | None = None
 
     def note_missing_fields(self, reported: Set[str], unseen: Set[str]) -> bool:
         """Update ``missing_fields``, and return True if they have changed. A rule that reloads its
@@ -108,7 +108,7 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
         """Return a query whose groups have the keys in this state. Version 0.5.0 has stored a group
         such as 2.10 under the key of 2.1. With another key, that group would seem to be silent.
         The JSON number 2.10 still has that key, so the state notes when no such group is left."""
-        if self.has_current_keys:
+        if self.has_merged_keys is False:
             return query
         alerts = chain(self.pending.items(), self.alerts.items())
         groups = {**{key: alert.labels for key, alert in alerts}, **(self.expected or {})}
@@ -117,7 +117,9 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
             for key, labels in groups.items()
             for part, label in zip(key, labels, strict=False)
         )
-        self.has_current_keys = not merges_notations
+        if self.has_merged_keys and not merges_notations:
+            self.floor_ms = self.evaluated_ms  # The past windows must not fire under new keys.
+        self.has_merged_keys = merges_notations
         return replace(query, merges_notations=merges_notations)
 
     def active(self) -> dict[Key, Alert]:

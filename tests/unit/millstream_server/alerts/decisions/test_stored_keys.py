@@ -25,3 +25,17 @@ def test_the_group_of_a_number_keeps_its_name_and_key_without_merging_versions()
     state.expected = {key: labels}
     assert state.expected == {(digest("2.1"),): ("2.10",)}
     assert not state.with_stored_keys(query).merges_notations
+
+
+def test_the_lines_of_a_resolved_merged_group_do_not_fire_under_their_new_key():
+    world = World(group_by=("version",))
+    query = world.rule.standing_query(1000)
+    world.log(1, "2.10")
+    separate = world.lines
+    world.lines = [(*line[:2], (digest("2.1"),), line[3]) for line in separate]
+    assert world.run(5) == [("firing", "2.10", 5)]
+    assert world.machine.state.with_stored_keys(query).merges_notations
+    assert world.run(35) == [("resolved", "2.10", 35)]
+    assert not world.machine.state.with_stored_keys(query).merges_notations
+    world.lines = separate
+    assert world.run(100) == []
