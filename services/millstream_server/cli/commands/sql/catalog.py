@@ -1,6 +1,6 @@
 """Matches the names in SQL with the fields that the brokers have listed. No I/O."""
 
-from collections.abc import Container, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass
 from difflib import get_close_matches
 
@@ -43,11 +43,8 @@ class Selection:
 class Catalog:
     """The columns that are known so far."""
 
-    def __init__(self, needs: Needs, exact_names: Container[str]) -> None:
-        """A field with one of the ``exact_names`` does not share its column."""
+    def __init__(self, needs: Needs) -> None:
         self._needs = needs
-        self._exact_names = exact_names
-        self._exact_columns: dict[str, FieldColumn] = {}
         self._columns = {name: FieldColumn(name, [name]) for name in DERIVED_FIELDS}
         self._columns["@bytes"].tally.add([("0", 1)])
         self._columns["@duration_ms"].tally.add([("0.5", 1)])
@@ -60,18 +57,6 @@ class Catalog:
                 column = self._columns.setdefault(folded(name), FieldColumn(name))
                 if summary.name not in column.field_names:
                     column.add_field(summary)
-                    if name in self._exact_names:
-                        exact = self._exact_columns.setdefault(folded(name), FieldColumn(name))
-                        exact.add_field(summary)
-
-    def omitted_spellings(self) -> list[tuple[str, str]]:
-        """Return each exact name with each other field that would have shared its column."""
-        return [
-            (exact.name, other)
-            for name, exact in self._exact_columns.items()
-            for other in self._columns[name].field_names
-            if other not in exact.field_names
-        ]
 
     def selection(self) -> Selection:
         """Return the known columns that the statement reads."""
@@ -79,7 +64,7 @@ class Catalog:
         named = set(filter(None, map(self._column_for, self._needs.references)))
         fields = [
             column
-            for name, column in (self._columns | self._exact_columns).items()
+            for name, column in self._columns.items()
             if name in named
             or name + TEXT_SUFFIX in named
             or (all_columns and name not in DERIVED_FIELDS)

@@ -16,7 +16,7 @@ from millstream_server.cli.commands.sql.columns import CORE_COLUMNS, TEXT_SUFFIX
 from millstream_server.cli.commands.sql.database import MISSING_CATALOG, Database
 from millstream_server.cli.commands.sql.level_order import with_level_order
 from millstream_server.cli.commands.sql.levels import with_level_conditions
-from millstream_server.cli.commands.sql.statement import exact_names, needs_of, with_quoted_names
+from millstream_server.cli.commands.sql.statement import needs_of, with_quoted_names
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.runtime.text.quantities import counted
 
@@ -52,7 +52,7 @@ class Execution:
         syntax_tree = database.parse(self._text)
         self._is_plain_query = syntax_tree is not None
         self._needs = needs_of(self._text, syntax_tree)
-        self._catalog = Catalog(self._needs, exact_names(text, self._needs))
+        self._catalog = Catalog(self._needs)
         self._level_warnings: list[str] = []
 
     def run(self) -> duckdb.DuckDBPyRelation | None:
@@ -92,8 +92,6 @@ class Execution:
             screen.note("A query can also use @route, @duration_ms, @pattern and @bytes.")
         else:
             self._warn_of_misfits()
-        for name, other in self._catalog.omitted_spellings():
-            screen.note(f"{quoted(name)} is in quotes, so it does not include the field {other}.")
         for warning in dict.fromkeys(self._level_warnings):
             screen.warn(warning)
         lines = counted(session.hits, "line")

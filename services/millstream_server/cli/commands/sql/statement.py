@@ -5,10 +5,8 @@ and as a table's column. Such names are put in quotes before DuckDB gets the tex
 """
 
 import re
-from collections import Counter
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import pairwise
 from typing import Any
 
 from millstream_server.cli.commands.sql.columns import DERIVED_FIELDS, TABLE, folded, quoted
@@ -69,23 +67,6 @@ def needs_of(text: str, syntax_tree: dict[str, Any] | None) -> Needs:
         lines_max=max(1, int(first_rows["limit"])) if first_rows else None,
         is_description=bool(_DESCRIPTION.fullmatch(text)),
     )
-
-
-def exact_names(text: str, needs: Needs) -> set[str]:
-    """Return the names that the user has put in quotes, and spells in only one way. DuckDB ignores
-    case even there, so a statement cannot have a column for each of two spellings."""
-    if needs.all_columns:
-        return set()
-    names = {name for reference in needs.references for name in readings_of(reference)}
-    spelling_counts = Counter(map(folded, names))
-    tokens = [found["name"] for found in TOKEN.finditer(text) if found["name"]]
-    in_quotes = {
-        name
-        for previous, token in pairwise(tokens)
-        if token.endswith('"') and folded(previous) != "as"
-        for name in readings_of(_parts(token))
-    }
-    return {name for name in names & in_quotes if spelling_counts[folded(name)] == 1}
 
 
 def readings_of(reference: Reference) -> list[str]:
