@@ -63,6 +63,8 @@ class Timeline(Struct, frozen=True):
     #: True if a jump may be missing. All stored times then have the age 0. This reaches only a
     #: limit of 0, which any real age would reach too.
     is_stale: bool = False
+    #: True if the machine's own clock is wrong, so that the time is only accurate to the tolerance.
+    is_estimated: bool = False
 
     def as_known(self) -> "Timeline":
         """Return the timeline for monitoring, which must not hide an age when it is stale."""
@@ -121,6 +123,11 @@ class Timeline(Struct, frozen=True):
     def continuous_ms(self) -> int:
         """The time that the clock would show without its jumps. Due times use this scale."""
         return self.wall_ms - skipped_ms(self.jumps)
+
+    @property
+    def is_provisional(self) -> bool:
+        """True if ``continuous_ms`` may yet step ahead, as when a gap begins to count as real."""
+        return self.is_estimated or any(jump.is_unexplained for jump in self.jumps)
 
     def due_ms(self, deadline_ms: int, *, sent_ms: int, appended_ms: int) -> int:
         """Convert a sender's deadline to the scale of ``continuous_ms``. The timestamp of its

@@ -50,7 +50,8 @@ class ClusterClock:
             or (state.has_time and self._steady_base_ms is None)
             or self.monotonic_ms() >= self.informed_until_ms
         )
-        return Timeline(wall_ms, state.jumps, is_stale)
+        is_estimated = abs(wall_ms - self.machine.wall_ms()) > TOLERANCE_MS
+        return Timeline(wall_ms, state.jumps, is_stale, is_estimated)
 
     def image_changed(self, delta: Delta) -> None:
         """Follow the stored state."""

@@ -73,6 +73,8 @@ def _apply(
     elif outcome.type == pb.ACKNOWLEDGE_TYPE_RELEASE:
         due_ms = now.timeline.continuous_ms + outcome.delay_ms if outcome.delay_ms else None
         state.release(offsets, settings, outcome.error or "the worker released the record", due_ms)
+        if outcome.delay_ms and now.timeline.is_provisional:
+            state.delayed.hold(offsets, now.monotonic_ms + outcome.delay_ms)
     elif outcome.type == pb.ACKNOWLEDGE_TYPE_REJECT:
         state.reject(offsets, outcome.error or "the worker rejected the record")
     else:

@@ -71,6 +71,8 @@ class DelayedRecords:
         self._next_pages = self._order_pages()
         self._loose_changed = False
         self._advanced: set[int] = set()
+        # The monotonic ends of the delays whose due times are provisional. They are not stored.
+        self._ends_ms: dict[int, int] = {}
         self.count = len(self._loose) + sum(map(len, self._pages.items.values()))
 
     def among(self, offsets: set[int]) -> set[int]:
@@ -116,8 +118,25 @@ class DelayedRecords:
             self.count -= 1
         return taken
 
+    def hold(self, offsets: Iterable[int], monotonic_ms: int) -> None:
+        """Let delayed records wait until a monotonic time, even if their due times come earlier."""
+        self._ends_ms.update(dict.fromkeys(self.among(set(offsets)), monotonic_ms))
+
+    def without_held(self, due: dict[int, int], now_ms: int, monotonic_ms: int) -> dict[int, int]:
+        """Delay the results of ``take_due`` again that are still held, and return the others."""
+        released = {}
+        for offset, delivery_count in due.items():
+            remaining_ms = self._ends_ms.get(offset, monotonic_ms) - monotonic_ms
+            if remaining_ms > 0:
+                self.add(now_ms + remaining_ms, offset, delivery_count)
+            else:
+                self._ends_ms.pop(offset, None)
+                released[offset] = delivery_count
+        return released
+
     def keep_only(self, offsets: range) -> int:
         """Remove all other offsets, and return their number."""
+        self._ends_ms = {offset: ms for offset, ms in self._ends_ms.items() if offset in offsets}
         entries, self._loose = self._loose, []
         count = self.count
         self.count -= len(entries)

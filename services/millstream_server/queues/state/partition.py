@@ -157,7 +157,7 @@ class SharePartition:
                 self.delayed.add(due_ms, offset, 0)
             self._on_change()
 
-    def take_due(self, settings: QueueSettings, continuous_ms: int) -> None:
+    def take_due(self, settings: QueueSettings, continuous_ms: int, now_ms: int) -> None:
         """Make records ready whose delays have passed, unless many are ready already."""
         if len(self.ready) >= settings.locks_max + _DUE_PORTION:  # They are mostly suspects.
             return
@@ -165,7 +165,7 @@ class SharePartition:
         if waiting < _DUE_PORTION // 2 and (
             due := self.delayed.take_due(continuous_ms, _DUE_PORTION - waiting)
         ):
-            self.ready.update(due)
+            self.ready.update(self.delayed.without_held(due, continuous_ms, now_ms))
             self._on_change()
 
     def delay_again(self, due_times_ms: Mapping[int, int], continuous_ms: int) -> None:
