@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import queue_service_pb2 as pb
+from millstream_metadata.clock.timeline import ClockJump, Timeline
 from millstream_metadata.image import SHARE_GROUPS_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.queues.state.partition import LOCK_EXPIRED
@@ -145,6 +146,23 @@ async def test_a_released_record_waits_for_its_delay_across_a_failover(queues):
     assert await queues.receive("a") == {}
     await queues.pass_time(500)
     assert await queues.receive("a") == {0: 2}
+
+
+async def test_an_accepted_gap_in_the_clock_shortens_only_the_earlier_delays(queues):
+    clock = queues.clock
+    gap_ms = 3_600_000
+    queues.send(2)
+    await queues.receive("a")
+    await queues.acknowledge("a", "release", [0], delay_ms=10_000)
+    jumps = [ClockJump(clock.wall_ms(), clock.wall_ms() + gap_ms, gap_ms, is_unexplained=True)]
+    clock.jump_wall(gap_ms)
+    clock.timeline = lambda: Timeline(clock.wall_ms(), tuple(jumps))
+    await queues.acknowledge("a", "release", [1], delay_ms=10_000)
+    jumps.clear()
+    await queues.pass_time(9_500)
+    assert await queues.receive("a") == {0: 2}
+    await queues.pass_time(500)
+    assert await queues.receive("a") == {1: 2}
 
 
 async def test_delayed_records_do_not_hold_back_the_records_behind_them(queues):
