@@ -8,8 +8,10 @@ A parser may hide a field on which another condition depends. So if any row of a
 parser's layer, its value summary also has a mark, and the values that the conditions have seen.
 """
 
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
+from itertools import compress
 from typing import NamedTuple
 
 import numpy as np
@@ -23,12 +25,14 @@ from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.parsers.compiled_rule import STATUS_FORMAT
 from millstream_server.logs.fields.parsers.conditions import has_value
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.fields.version_1.corrections import has_corrections
 from millstream_server.logs.formats.parsers.rule import FieldTest, ParserRule
 from millstream_server.sealing.format.manifest import ParserRecord
 from millstream_server.sealing.format_changes.changes import TableChange, changes_since
 from millstream_server.sealing.format_changes.definition import TableDefinition, current_table
 from millstream_server.sealing.format_changes.recording import recorded_table
+from millstream_server.sealing.format_changes.service_names import SERVICE, spelling_mark
 
 # No column can have these names.
 _PARSED_MARK = "\0parsed"
@@ -101,8 +105,9 @@ def parsed_groups(summaries: CellTable) -> Mask:
     return summaries.test(_PARSED_MARK, lambda cell: cell.exists).certain
 
 
-def affected_groups(change: RuleChange, summaries: CellTable) -> Mask:
-    """Return the row groups in which the value summaries do not rule out a change."""
+def affected_groups(change: RuleChange, summaries: CellTable, required: Requirements = ()) -> Mask:
+    """Return the row groups in which the value summaries do not rule out a change to the rows that
+    have the ``required`` literals."""
     is_parsed = parsed_groups(summaries)
     is_affected = np.zeros(len(is_parsed), bool)
     for tests in change.rule.alternatives:
@@ -113,8 +118,34 @@ def affected_groups(change: RuleChange, summaries: CellTable) -> Mask:
             as_tested = summaries.test(_TESTED_PREFIX + test.field, accepts).possible
             as_stored = summaries.test(test.field, accepts).possible
             is_possible &= np.where(is_parsed, as_tested, as_stored)
+            if test.field == SERVICE:
+                is_possible &= _may_spell(accepts, required, summaries)
         is_affected |= is_possible
     return is_affected & is_parsed if change.is_recorded else is_affected
+
+
+def groups_by_parsers(
+    groups: Sequence[int], rules: Sequence[ParserRule], summaries: CellTable, required: Requirements
+) -> dict[ParserSet, list[int]]:
+    """Divide row groups by the rules that may select a row with the ``required`` literals."""
+    changes = (RuleChange(rule, is_recorded=False) for rule in rules)
+    masks = [affected_groups(change, summaries, required) for change in changes]
+    divided: dict[tuple[bool, ...], list[int]] = defaultdict(list)
+    for group in groups:
+        divided[tuple(mask[group] for mask in masks)].append(group)
+    return {ParserSet(compress(rules, applies)): own for applies, own in divided.items()}
+
+
+def _may_spell(
+    accepts: Callable[[CellReadings], bool], required: Requirements, summaries: CellTable
+) -> Mask:
+    """Return the row groups in which the rows of the accepted services may have some literals."""
+    is_possible = summaries.undecided().possible
+    for literals in required:
+        marks = [spelling_mark(each) for each in literals if isinstance(each, str)]
+        if marks and len(marks) == len(literals):
+            is_possible &= np.any([summaries.test(mark, accepts).possible for mark in marks], 0)
+    return is_possible
 
 
 def affected_rows(changes: Sequence[RuleChange], lines: RawLines) -> Mask:

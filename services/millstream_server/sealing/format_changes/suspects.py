@@ -16,19 +16,21 @@ examined and cleared separately.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
-from functools import lru_cache
+from functools import cache, lru_cache
 from itertools import filterfalse, product
+from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.cells import CellReadings, Mask, MatchVerdict
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.parsers.conditions import required_texts
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.fields.version_1.corrections import has_corrections
 from millstream_server.logs.formats.parsers.rule import ParserRule
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names
@@ -68,6 +70,24 @@ _USES_BEFORE_EXAMINATION = 12
 _Columns = Sequence[FieldColumn | None]
 
 
+class ClearedValues(NamedTuple):
+    """A ``CellTable`` of value summaries that decides nothing about suspects."""
+
+    values: ValueSummaries
+    suspects: list[int]
+
+    def test(self, field: str, accepts: Callable[[CellReadings], bool]) -> MatchVerdict:
+        """Return the row groups in which all cells are accepted, and those in which any may be."""
+        certain, possible = self.values.test(field, accepts)
+        is_suspect = np.zeros(len(possible), bool)
+        is_suspect[self.suspects] = True
+        return MatchVerdict(certain & ~is_suspect, possible | is_suspect)
+
+    def undecided(self) -> MatchVerdict:
+        """Return the verdict that any row group may match."""
+        return self.values.undecided()
+
+
 class SuspectGroups:
     """The suspects of one file. This object holds neither the file nor its index."""
 
@@ -86,6 +106,21 @@ class SuspectGroups:
     def numbers(self) -> Collection[int]:
         """The row groups that have not been cleared."""
         return self._changes.keys()
+
+    @property
+    def with_table_changes(self) -> Collection[int]:
+        """The suspects to which more than a change of the parsers may apply."""
+        return {group for group, changes in self._changes.items() if changes.table}
+
+    def unaffected(self, required: Requirements, values: ValueSummaries) -> list[int]:
+        """Return the suspects in which no outdated row has some literals. A filter that requires
+        them rejects such a row with any parser."""
+        affected = cache(lambda change: affected_groups(change, values, required))
+        return [
+            group
+            for group, changes in self._changes.items()
+            if not changes.table and not any(affected(change)[group] for change in changes.rules)
+        ]
 
     def unexamined(self, groups: Sequence[int]) -> list[int]:
         """Return those of some row groups for which ``outdated_in`` reads the file."""

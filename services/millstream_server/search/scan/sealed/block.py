@@ -70,16 +70,23 @@ class SealedBlock(RecordBlock):
     is_sealed = True
 
     def __init__(
-        self, segment: SearchedSegment, numbers: Sequence[int], topic: str, cache: BlockCache
+        self,
+        segment: SearchedSegment,
+        numbers: Sequence[int],
+        topic: str,
+        cache: BlockCache,
+        unaffected: frozenset[int] = frozenset(),
     ) -> None:
-        """``numbers`` are those of the row groups, in ascending order."""
+        """``numbers`` are those of the row groups, in ascending order. With ``unaffected`` row
+        groups, the block serves only the filter for which the segment has returned them."""
         self.numbers = numbers
         self._segment = segment
         self._groups = [segment.groups[number] for number in numbers]
         self.has_headers = any(group.has_headers for group in self._groups)
         self._cache = cache
+        self._unaffected = unaffected.intersection(numbers)
         # The id is a digest of the file's content.
-        self._key = segment.file_id, topic, segment.parsers, tuple(numbers)
+        self._key = segment.file_id, topic, segment.parsers, tuple(numbers), self._unaffected
         cached = cache.get(self._key)
         self._columns = cached if isinstance(cached, _ReadColumns) else _ReadColumns()
         super().__init__(sum(group.row_count for group in self._groups), self._columns)
@@ -139,7 +146,7 @@ class SealedBlock(RecordBlock):
         fields."""
         table = self._columns.known_fields(names, as_numbers)
         if table is None:
-            table = self._segment.fields(self.numbers, names, as_numbers)
+            table = self._segment.fields(self.numbers, names, as_numbers, self._unaffected)
             self._columns.fields.append(_ReadFields(frozenset(names), table))
             self._columns.column_bytes += table_bytes(table)
         return self._with_sizes(table, names, as_numbers)

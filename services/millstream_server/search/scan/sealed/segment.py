@@ -11,7 +11,7 @@ cells have no summaries of their fields.
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from copy import copy
-from functools import cached_property, lru_cache, partial
+from functools import cached_property, partial
 from typing import Any, TypeVar
 
 import numpy as np
@@ -42,13 +42,13 @@ from millstream_server.sealing.columns.streams.summaries import LabelledGroups, 
 from millstream_server.sealing.columns.summaries import CountSummaries, ValueSummaries
 from millstream_server.sealing.format.cached import NotCachedError
 from millstream_server.sealing.format.manifest import CorruptFileError, RangeReader
-from millstream_server.sealing.format_changes.parser_changes import file_changes
+from millstream_server.sealing.format_changes.parser_changes import file_changes, groups_by_parsers
 from millstream_server.sealing.format_changes.suspects import (
     EXAMINED_COLUMNS,
+    ClearedValues,
     SuspectColumns,
     SuspectGroups,
 )
-from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
 from millstream_server.sealing.parquet.derived import (
     COUNT_SUMMARIES,
@@ -70,7 +70,11 @@ from millstream_server.search.scan.filtering.derived_cells import (
     with_derived,
 )
 from millstream_server.search.scan.messages import ScanFilter
-from millstream_server.search.scan.prefilter.index_lookup import lookup_for
+from millstream_server.search.scan.sealed.filter_literals import (
+    requirements_of,
+    text_lookup,
+    widening_rules,
+)
 from millstream_server.search.scan.sealed.read_ahead import ReadAhead
 from millstream_server.search.scan.source import UnreadableError
 
@@ -121,6 +125,7 @@ class SearchedSegment:
         #: False if the columns, the nanoseconds and the summaries cannot be used.
         self.has_known_parser = has_known_parser(file)
         self._changes = file_changes(parser, parsers) if self.has_known_parser else None
+        self._is_corrected = has_corrections(parser.version)
         self.read_ahead = ReadAhead()
         #: Why the search index could not be read, although it exists.
         self.index_error = ""
@@ -155,18 +160,24 @@ class SearchedSegment:
         return numbers_of(self.read(groups, (name,))[name])
 
     def fields(
-        self, groups: Sequence[int], names: Collection[str], as_numbers: Collection[str] = ()
+        self,
+        groups: Sequence[int],
+        names: Collection[str],
+        as_numbers: Collection[str] = (),
+        unaffected: Collection[int] = (),
     ) -> FieldTable:
         """Return the cells of those fields that have a column, as ``from_arrow`` does, and of
-        the fields that stand for labels."""
+        the fields that stand for labels. The ``unaffected`` row groups keep their stored cells."""
         if has_stored_source(names):
-            table = self.fields(groups, stored_sources(names), as_numbers)
+            table = self.fields(groups, stored_sources(names), as_numbers, unaffected)
             return with_derived(
                 table, lambda query: bool(self.may_match(ScanFilter(query), list(groups)))
             )
         if extracted := {name for name in names if name.startswith(JSON_PREFIX)}:
             rows = self._row_labels(groups)
-            table = self.fields(groups, {*names, *rows.sources(extracted)} - extracted)
+            table = self.fields(
+                groups, {*names, *rows.sources(extracted)} - extracted, (), unaffected
+            )
             cells = {name: rows.cells(name, table) for name in extracted}
             return table._replace(columns={**table.columns, **cells})
         labels = label_fields(names)
@@ -175,14 +186,15 @@ class SearchedSegment:
             by_origin = {label: origins.cells(label) for label in labels}
             # A label that all lines were pushed with needs no column.
             pushed = {label for label, cells in by_origin.items() if None not in cells.distinct}
-            table = self.fields(groups, line_fields(set(names) - pushed), as_numbers)
+            table = self.fields(groups, line_fields(set(names) - pushed), as_numbers, unaffected)
             return with_labels(table, labels, by_origin.__getitem__)
         columns = self.columns_for(names)
         if not columns:
             return FieldTable(sum(self.groups[group].row_count for group in groups), {})
         table = self._stored_table(groups, columns, as_numbers)
         if self._changes:
-            for column, mask in zip(columns, self._outdated_rows(groups, columns), strict=True):
+            outdated = self._outdated_rows(groups, columns, unaffected)
+            for column, mask in zip(columns, outdated, strict=True):
                 table = _with_irregular(table, column.field, mask)
         return table
 
@@ -196,23 +208,38 @@ class SearchedSegment:
         if term is None or self._index is None or not groups:
             return groups
         if any(term.conditions()) and (values := self._summary(VALUE_SUMMARIES, ValueSummaries)):
-            is_possible = term.decide(
-                LabelledGroups(values, self.stream_summaries)
-            ).possible.tolist()
-            suspects = self._suspects_for({each.field.name for each in term.conditions()})
-            groups = [group for group in groups if is_possible[group] or group in suspects]
+            unaffected = self.unaffected(wanted)
+            names = {each.field.name for each in term.conditions()}
+            cleared = ClearedValues(values, list(self._suspects_for(names, unaffected)))
+            summaries = LabelledGroups(cleared, partial(self.stream_summaries, unaffected))
+            is_possible = term.decide(summaries).possible.tolist()
+            groups = [group for group in groups if is_possible[group]]
         try:
-            return _lookup(wanted).candidates(self._index, groups)
+            found: set[int] = set()
+            for parsers, own in self._by_parsers(wanted, groups).items():
+                found.update(text_lookup(wanted, parsers).candidates(self._index, own))
+            return [group for group in groups if group in found]
         except UnusableIndexError as error:
             self.needs_refresh = True
             self.index_error = str(error)
             return groups
 
+    def unaffected(self, wanted: ScanFilter) -> frozenset[int]:
+        """Return the suspects whose outdated rows cannot match a filter. Their columns and
+        summaries are valid for a search with this filter, and for no other."""
+        if not (self._changes and self._changes.rules) or self._is_corrected:
+            return frozenset()
+        required = requirements_of(wanted)
+        values = self._summary(VALUE_SUMMARIES, ValueSummaries) if required else None
+        return frozenset(self._suspects.groups.unaffected(required, values) if values else ())
+
     def may_have_escapes(self, group: int) -> bool:
         """False if the index shows that a row group spells all its texts literally."""
         return self._index is None or self._index.has_escapes(group)
 
-    def count_summaries(self, names: Collection[str] = ()) -> CountSummaries | None:
+    def count_summaries(
+        self, names: Collection[str] = (), unaffected: Collection[int] = ()
+    ) -> CountSummaries | None:
         """Return the stored counts of all row groups, if they are usable. Their table also gets
         the labels among ``names``."""
         counts = self._summary(COUNT_SUMMARIES, CountSummaries)
@@ -220,7 +247,7 @@ class SearchedSegment:
             return None
         counts = copy(counts)
         for field in counts.table.columns:
-            if suspects := self._suspects_for([field]):
+            if suspects := self._suspects_for([field], unaffected):
                 is_suspected = np.isin(counts.row_groups, list(suspects))
                 counts.table = _with_irregular(counts.table, field, is_suspected)
         labels = label_fields(names)
@@ -236,12 +263,15 @@ class SearchedSegment:
             counts.table = with_labels(table, labels, cells)
         return counts
 
-    def stream_summaries(self) -> StreamSummaries | None:
+    def stream_summaries(self, unaffected: Collection[int] = ()) -> StreamSummaries | None:
         """Return the stored streams of the row groups, if they are usable."""
         streams = self._summary(STREAM_SUMMARIES, StreamSummaries) if self._knows_pushes else None
         if streams and self._changes:
-            streams = streams.without(self._suspects.groups.numbers)
-            return streams.without_derived(self._suspects_for(line_fields(DERIVED_FIELDS)))
+            # The origins follow from the headers, which no user's parser reads differently.
+            streams = streams.without(self._suspects.groups.with_table_changes)
+            return streams.without_derived(
+                self._suspects_for(line_fields(DERIVED_FIELDS), unaffected)
+            )
         return streams
 
     def origins(self, groups: Sequence[int]) -> RowOrigins:
@@ -257,8 +287,7 @@ class SearchedSegment:
         known parser."""
         if not self._knows_pushes:
             nanos = with_pushed_nanos(nanos, self.headers(groups))
-        is_corrected = has_corrections(self._file.manifest.parser.version)
-        if self._changes is None or not (self._changes.table or is_corrected):
+        if self._changes is None or not (self._changes.table or self._is_corrected):
             return nanos  # Users' parsers do not affect them.
         outdated = np.flatnonzero(self._outdated_rows(groups, [None])[0])
         if not len(outdated):
@@ -297,8 +326,17 @@ class SearchedSegment:
             table: FieldTable = self._small_columns.get(key, load)
         return table
 
-    def _suspects_for(self, names: Collection[str]) -> Collection[int]:
-        return self._suspects.numbers(self.columns_for(names)) if self._changes else ()
+    def _by_parsers(self, wanted: ScanFilter, groups: list[int]) -> dict[ParserSet, list[int]]:
+        """Divide row groups by the parsers whose literals the text index must accept in them."""
+        has_other_table = self._is_corrected or (self._changes and self._changes.table)
+        rules = [] if has_other_table else widening_rules(wanted)
+        if rules and groups and (values := self._summary(VALUE_SUMMARIES, ValueSummaries)):
+            return groups_by_parsers(groups, rules, values, requirements_of(wanted))
+        return {wanted.parsers: groups}
+
+    def _suspects_for(self, names: Collection[str], unaffected: Collection[int] = ()) -> set[int]:
+        suspects = self._suspects.numbers(self.columns_for(names)) if self._changes else ()
+        return set(suspects).difference(unaffected)
 
     @cached_property
     def _suspects(self) -> SuspectColumns:
@@ -315,16 +353,25 @@ class SearchedSegment:
         return suspects
 
     def _outdated_rows(
-        self, groups: Sequence[int], columns: Sequence[FieldColumn | None]
+        self,
+        groups: Sequence[int],
+        columns: Sequence[FieldColumn | None],
+        unaffected: Collection[int] = (),
     ) -> list[Mask]:
         """Return the rows that may be wrong in each column. None stands for the nanoseconds."""
         suspects = self._suspects.groups.numbers
         if any(group in suspects for group in groups):
             self.needs_refresh |= len(suspects) >= _REFRESHED_SHARE_MIN * len(self.groups)
-        unexamined = self._suspects.unexamined(groups, columns)
+        affected = [group for group in groups if group not in unaffected]
+        unexamined = self._suspects.unexamined(affected, columns)
         with self._reading(unexamined, EXAMINED_COLUMNS):
             self._file.require(unexamined, EXAMINED_COLUMNS)
-            masks = [self._suspects.outdated_in(self._file, group, columns) for group in groups]
+            masks = [
+                self._suspects.outdated_in(self._file, group, columns)
+                if group in affected
+                else [np.zeros(self.groups[group].row_count, bool)] * len(columns)
+                for group in groups
+            ]
         return [np.concatenate(parts) for parts in zip(*masks, strict=True)]
 
     @property
@@ -389,10 +436,3 @@ def _with_irregular(table: FieldTable, field: str, rows: Mask) -> FieldTable:
     if field in numbers:
         numbers[field] = np.where(rows, np.nan, numbers[field])
     return FieldTable(table.row_count, {**table.columns, field: Cells(codes, distinct)}, numbers)
-
-
-# A scan for alerts has the filters of all rules.
-@lru_cache(maxsize=1024)
-def _lookup(wanted: ScanFilter) -> TextLookup:
-    term = compiled(wanted).term
-    return lookup_for(term.required() if term else (), wanted.parsers)

@@ -46,7 +46,10 @@ class SummaryCounter:
         names = {*fields_named_by(self._term), *self._count.fields}
         if self._selection.borders:
             names.add(PUSHED_FIELD)
-        summaries = None if self._count.statistics else self._segment.count_summaries(names)
+        unaffected = self._segment.unaffected(self._selection.filter)
+        summaries = (
+            None if self._count.statistics else self._segment.count_summaries(names, unaffected)
+        )
         if summaries is None:
             yield CountedRun(numbers, None)
             return

@@ -1,0 +1,34 @@
+"""The required literals of a filter, in the forms that a sealed segment's index needs. No I/O."""
+
+from functools import lru_cache
+
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
+from millstream_server.logs.fields.spelling.requirements import Requirements, with_parsers
+from millstream_server.logs.formats.parsers.rule import ParserRule
+from millstream_server.sealing.index.lookup import TextLookup
+from millstream_server.search.scan.compiled import compiled
+from millstream_server.search.scan.messages import ScanFilter
+from millstream_server.search.scan.prefilter.index_lookup import lookup_for
+
+
+# A scan for alerts has the filters of all rules.
+@lru_cache(maxsize=1024)
+def requirements_of(wanted: ScanFilter) -> Requirements:
+    """Return the required literals of a filter."""
+    term = compiled(wanted).term
+    return term.required() if term else ()
+
+
+@lru_cache(maxsize=1024)
+def text_lookup(wanted: ScanFilter, parsers: ParserSet) -> TextLookup:
+    """Return the lookup for row groups in which only some of the topic's parsers matter."""
+    return lookup_for(requirements_of(wanted), parsers)
+
+
+@lru_cache(maxsize=1024)
+def widening_rules(wanted: ScanFilter) -> list[ParserRule]:
+    """Return the rules whose lines can match without the filter's usual literals."""
+    required = requirements_of(wanted)
+    usual = list(with_parsers(required, NO_PARSERS))
+    rules = wanted.parsers.rules
+    return [rule for rule in rules if list(with_parsers(required, ParserSet([rule]))) != usual]
