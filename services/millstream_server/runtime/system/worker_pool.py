@@ -182,11 +182,8 @@ class WorkerPool:
                 result, ServiceError(Reason.UNAVAILABLE, f"no {self._name} worker started: {error}")
             )
             return None
-        running = asyncio.ensure_future(worker.run(task))
         try:
-            await asyncio.wait((running, result), return_when=asyncio.FIRST_COMPLETED)
-            async with asyncio.timeout(CANCELLED_S):
-                output = await running
+            output = await _run_unless_cancelled(worker, task, result)
         except OSError as error:  # This includes TimeoutError.
             exit_code = await worker.close()
             if was_idle and isinstance(error, _NOT_RECEIVED):
@@ -198,13 +195,30 @@ class WorkerPool:
                 _fail(result, ServiceError(Reason.UNAVAILABLE, message))
             return None
         except asyncio.CancelledError:
-            running.cancel()
-            await asyncio.wait((running,))
             await worker.close()
             raise
         if not result.done():
             result.set_result(output)
         return worker
+
+
+async def _run_unless_cancelled(
+    worker: _Worker, task: bytes, result: asyncio.Future[bytes]
+) -> bytes:
+    """Run a task. Raises TimeoutError if it outlasts a cancelled result by ``CANCELLED_S``."""
+    is_running = True
+
+    def start_timeout(_: object) -> None:
+        if is_running:  # The task may have finished since this call was scheduled.
+            timeout.reschedule(asyncio.get_running_loop().time() + CANCELLED_S)
+
+    async with asyncio.timeout(None) as timeout:
+        result.add_done_callback(start_timeout)
+        try:
+            return await worker.run(task)
+        finally:
+            is_running = False
+            result.remove_done_callback(start_timeout)
 
 
 def _stopping() -> ServiceError:

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from millstream_protocol.errors import ServiceError
+from millstream_server.runtime.system import worker_pool
 from millstream_server.runtime.system.worker_pool import WorkerPool
 from millstream_server.runtime.system.worker_process import LENGTH
 from tests.waiting import LIMIT_S, until
@@ -103,6 +104,21 @@ async def test_a_task_that_its_killed_worker_has_not_read_runs_on_another(record
     await signal_and_wait(pid, signal.SIGSTOP)
     asyncio.get_running_loop().call_later(0.05, os.kill, pid, signal.SIGKILL)
     assert int(await recorders.submit(b"second".ljust(size_bytes))) != pid
+
+
+@pytest.mark.parametrize("finishes", [False, True])
+async def test_a_worker_is_replaced_unless_it_finishes_its_cancelled_task(
+    recorders, monkeypatch, finishes
+):
+    monkeypatch.setattr(worker_pool, "CANCELLED_S", LIMIT_S if finishes else 0)
+    pid = int(await recorders.submit(b"first"))
+    await signal_and_wait(pid, signal.SIGSTOP)
+    cancelled = asyncio.create_task(recorders.submit(b"cancelled"))
+    await until(lambda: not recorders._waiting)
+    cancelled.cancel()
+    if finishes:
+        os.kill(pid, signal.SIGCONT)
+    assert (int(await recorders.submit(b"last")) == pid) == finishes
 
 
 async def test_a_task_that_kills_its_worker_fails_and_is_not_repeated(recorders, tmp_path):
