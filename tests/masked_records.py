@@ -10,6 +10,7 @@ from millstream_server.logs.columns.buffers import binary_array, listed
 from millstream_server.logs.columns.header_sets import HEADERS_TYPE
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.masking.columns import RecordColumns, mask_columns
+from millstream_server.logs.masking.records import RawRecord, record_mask
 from millstream_server.logs.masking.rule import MaskRule
 
 
@@ -46,14 +47,21 @@ def masked_records(
     *,
     may_grow: bool = True,
 ) -> list[PlainRecord]:
-    """Mask all records, and check that exactly the changed ones are reported."""
+    """Mask all records. Check that exactly the changed ones are reported, and that a list of
+    records gets the same result as columns."""
     everything = np.ones(len(records), bool)
     columns, is_changed = mask_columns(
         rule, columns_of(records), everything, parsers, may_grow=may_grow
     )
     masked = records_of(columns)
     assert is_changed.tolist() == [new != old for new, old in zip(masked, records, strict=True)]
+    mask = record_mask(rule, parsers)
+    assert mask.masked_records(_raw(records), may_grow=may_grow) == _raw(masked)
     return masked
+
+
+def _raw(records: Sequence[PlainRecord]) -> list[RawRecord]:
+    return [RawRecord(key, value, list(headers)) for value, key, headers in records]
 
 
 def masked_lines(

@@ -1,8 +1,9 @@
 """Masks the parts of one record: its key, its value and its headers."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import lru_cache
+from typing import NamedTuple
 
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.fields.split_lines import SPLIT_HEADER
@@ -13,6 +14,8 @@ from millstream_server.logs.masking.findings import Finding, findings_at, replac
 from millstream_server.logs.masking.format_fields import FormatFields
 from millstream_server.logs.masking.json_text import may_have_json
 from millstream_server.logs.masking.rule import MaskRule
+
+RawHeader = tuple[bytes, bytes | None]
 
 # The headers that Millstream writes, with the form of their values.
 _RESERVED_HEADERS = {
@@ -25,6 +28,18 @@ _HEADER_PREFIX = b"headers."
 # A replacement can turn its neighbour into a secret, as in 4111111111111111ann@example.com.
 _PASSES_MAX = 8
 _NOT_PLAIN = b"\0\x1b\\%"
+
+
+class RawRecord(NamedTuple):
+    """The parts of a record that may have secrets. The names of headers need not be UTF-8."""
+
+    key: bytes | None
+    value: bytes | None
+    headers: list[RawHeader]
+
+    def text_headers(self, errors: str = "replace") -> Headers:
+        """Return the headers with decoded names."""
+        return [(name.decode("utf-8", errors), value) for name, value in self.headers]
 
 
 class RecordMask:
@@ -41,6 +56,38 @@ class RecordMask:
         #: False if ``masked_values`` ignores the headers.
         self.needs_headers = bool(parsers and self._format_fields.hint)
         self.masks_whole_key = _KEY_FIELD in rule.fields
+
+    def masked_records(self, records: Sequence[RawRecord], *, may_grow: bool) -> list[RawRecord]:
+        """Return a few records without secrets, as ``mask_columns`` does for many."""
+        distinct = {header for record in records for header in record.headers}
+        new_headers = {}
+        if self._may_change(distinct):
+            new_headers = {each: self._masked_pair(*each, may_grow=may_grow) for each in distinct}
+        return [self._masked_record(each, new_headers, may_grow=may_grow) for each in records]
+
+    def _masked_record(
+        self, record: RawRecord, new_headers: Mapping[RawHeader, RawHeader], *, may_grow: bool
+    ) -> RawRecord:
+        key, value, headers = record
+        if value and any(hint.search(value) for hint in self.value_hints):
+            own_headers = record.text_headers() if self.needs_headers else ()
+            value = self._masked_value(value, own_headers, may_grow=may_grow)
+        if key and (self.masks_whole_key or self.finder.may_find(key)):
+            key = self.masked_key(key, may_grow=may_grow)
+        if new_headers:
+            headers = [new_headers[header] for header in headers]
+        return RawRecord(key, value, headers)
+
+    def _may_change(self, headers: Collection[RawHeader]) -> bool:
+        if any(self.header_name_match(name) for name, _ in headers):
+            return True
+        return self.finder.may_find(b"\n".join([part or b"" for each in headers for part in each]))
+
+    def _masked_pair(self, name: bytes, value: bytes | None, *, may_grow: bool) -> RawHeader:
+        if not self._may_change([(name, value)]):
+            return name, value
+        name, masked = self.masked_header(name, value or b"", may_grow=may_grow)
+        return name, None if value is None else masked
 
     def masked_text(self, text: bytes, *, may_grow: bool) -> bytes:
         """Return a text without secrets, apart from the fields that only a format supplies."""

@@ -1,8 +1,8 @@
 """Holds back appends until a worker has applied their policies.
 
 There is one queue and one worker, so the appends of a partition keep their order. The appends that
-arrive while the worker is busy go to it together, and share the fixed cost of a task, which
-is about that of 150 lines. Concurrent senders therefore also wait briefly for each other.
+arrive while the worker is busy go to it together, and share the fixed cost of a task.
+Concurrent senders therefore also wait briefly for each other.
 """
 
 import asyncio
@@ -82,7 +82,8 @@ class AppendQueue:
 
     async def _run(self) -> None:
         while self._waiting:
-            await self._linger()
+            if len(self._waiting) < self._expected_count:
+                await self._linger()
             results = await self._results(self._next_requests())
             self._expected_count = len(self._waiting)
             for result in results:

@@ -46,16 +46,27 @@ def without_erased(batch: bytes, header: BatchHeader, erased: ErasedOffsets) -> 
         rows = []
     if len(rows) == header.record_count:
         return [batch]
+    return with_records(header, rows)
+
+
+def with_records(header: BatchHeader, rows: Sequence[DecodedRecord]) -> list[bytes]:
+    """Return batches with these records, for the offsets and sequence numbers of a header."""
     if not rows:
         return [emptied(header, keep_transaction=True)]
     with suppress(OverflowError):  # The timestamps of a Kafka batch can be too far apart.
         payload = columnar_payload(rows, header, header.next_offset)
         if len(payload) <= PAYLOAD_BYTES_MAX:
-            attributes = header.attributes & ~ATTRIBUTE_KAFKA
-            if header.is_kafka and len(payload) <= PLAIN_BYTES_MAX:
-                attributes &= ~CODEC_MASK
+            attributes = columnar_attributes(header, len(payload))
             return [_build(payload, header._replace(attributes=attributes), rows)]
     return list(divided(header, rows))
+
+
+def columnar_attributes(header: BatchHeader, size_bytes: int) -> int:
+    """Return the attributes of a batch that is rebuilt as columns of this size."""
+    attributes = header.attributes & ~ATTRIBUTE_KAFKA
+    if header.is_kafka and size_bytes <= PLAIN_BYTES_MAX:
+        attributes &= ~CODEC_MASK
+    return attributes
 
 
 def divided(header: BatchHeader, rows: Sequence[DecodedRecord]) -> Iterator[bytes]:

@@ -28,6 +28,12 @@ HEALTH = PolicyRule("health", "path=/healthz status=200", 0.0)
 HEALTHY = b'{"path": "/healthz", "status": 200}'
 
 
+@pytest.fixture(params=["list", "columns"])
+def _both_forms(request, monkeypatch):
+    if request.param == "columns":
+        monkeypatch.setattr(appends, "_LISTED_RECORDS_MAX", 0)
+
+
 def results_of(rules, *appended):
     requests = [RewriteRequest(TopicRules("logs", tuple(rules)), batches) for batches in appended]
     return msgpack.decode(worker.run_task(msgpack.encode(requests)), type=list[RewriteResult])
@@ -52,6 +58,7 @@ def identity(batch):
 
 @pytest.mark.parametrize("build", FORMATS)
 @pytest.mark.parametrize("codec", [0, 1])
+@pytest.mark.usefixtures("_both_forms")
 def test_a_removed_record_leaves_a_gap_and_a_mask_covers_every_part(build, codec):
     records = lines(HEALTHY, b"first", HEALTHY, b"mail to " + ADDRESS, None, HEALTHY)
     records[1] = (1, NOW_MS + 1, ADDRESS, b"first", [("to", ADDRESS), ("empty", None)])
@@ -68,6 +75,7 @@ def test_a_removed_record_leaves_a_gap_and_a_mask_covers_every_part(build, codec
 
 
 @pytest.mark.parametrize("build", FORMATS)
+@pytest.mark.usefixtures("_both_forms")
 def test_a_batch_without_remaining_records_keeps_its_offsets_and_sequence_numbers(build):
     batch = build(lines(HEALTHY, HEALTHY), producer_id=7, sequence=40)
     [result] = results_of([HEALTH], [batch])
@@ -107,6 +115,7 @@ def test_appends_get_the_same_results_together_and_alone():
     assert list(map(contents, together)) == list(map(contents, alone))
 
 
+@pytest.mark.usefixtures("_both_forms")
 def test_a_condition_tests_the_line_as_it_was_sent_and_limits_a_mask():
     first = PolicyRule("a", "service=shop", 1.0, MaskRule("a", ("email",), (), (), b""))
     second = PolicyRule("b", ADDRESS.decode(), 1.0, MaskRule("b", (), ("pin",), (), b""))
@@ -132,6 +141,7 @@ def test_a_mask_with_a_hash_wins_over_another_mask():
     assert masked.decode() == f"user={replacement_of(users.mask, ADDRESS.decode())} to=MASKED-pii"
 
 
+@pytest.mark.usefixtures("_both_forms")
 def test_kafka_records_with_distant_timestamps_keep_them():
     records = [
         (0, 5, None, ADDRESS, []),
@@ -179,13 +189,14 @@ def test_a_sample_keeps_or_drops_all_lines_of_a_trace_in_any_format():
     assert kept < kept_traces(0.5, lambda trace: f"a=b trace_id={trace}".encode())
 
 
+@pytest.mark.usefixtures("_both_forms")
 def test_a_failure_rejects_only_its_own_append_and_does_not_quote_it(monkeypatch):
     decide_rows = appends.decide_rows
 
-    def failing(rules, rows, *, may_grow):
-        if ADDRESS in rows["value"].to_pylist():
+    def failing(rules, records):
+        if len(ADDRESS) in records.value_sizes():
             raise ValueError(ADDRESS)
-        return decide_rows(rules, rows, may_grow=may_grow)
+        return decide_rows(rules, records)
 
     monkeypatch.setattr(appends, "decide_rows", failing)
     good, bad = results_of([HEALTH], [stored_batch(lines(HEALTHY))], [stored_batch(lines(ADDRESS))])

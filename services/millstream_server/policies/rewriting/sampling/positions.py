@@ -6,6 +6,7 @@ about a trace, and a sample of 10 % is a part of a sample of 50 %.
 """
 
 from collections.abc import Sequence
+from typing import NamedTuple
 from zlib import crc32
 
 import numpy as np
@@ -17,6 +18,7 @@ from millstream_server.logs.columns.lists import integers_of
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.ids import ID_NAMES, normalized_id
 from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.split_lines import SPLIT_HEADER
 from millstream_server.search.scan.selected_rows import SelectedRows
 
@@ -24,6 +26,14 @@ from millstream_server.search.scan.selected_rows import SelectedRows
 #: a long line together.
 GROUPING_FIELDS = tuple(map(LineField, (*ID_NAMES, SPLIT_HEADER)))
 _NO_GROUP = -1
+
+
+class SampledLine(NamedTuple):
+    """Everything that determines the position of a record."""
+
+    line: ParsedLine
+    time_ms: int
+    offset: int
 
 
 def sample_positions(
@@ -40,9 +50,27 @@ def sample_positions(
     checksums = integers_of(
         map(crc32, listed(taken(rows.block.values, alone.rows), b"")), len(alone)
     )
-    # Identical lines, such as those of a health check, differ in their time or their place.
-    groups[groups == _NO_GROUP] = (checksums << 20) + (alone.times_ms << 10) + alone.offsets
+    groups[groups == _NO_GROUP] = _own_group(checksums, alone.times_ms, alone.offsets)
     return _spread(groups)
+
+
+def line_positions(
+    lines: Sequence[SampledLine], fields: Sequence[LineField] = GROUPING_FIELDS
+) -> NDArray[np.float64]:
+    """Return ``sample_positions`` for records that are not in columns."""
+    groups = np.array([_group_of_line(each.line, fields) for each in lines])
+    own = np.array([(crc32(line.value), time_ms, offset) for line, time_ms, offset in lines])
+    return _spread(np.where(groups == _NO_GROUP, _own_group(*own.T), groups))
+
+
+def _own_group(checksums: Integers, times_ms: Integers, offsets: Integers) -> Integers:
+    """Identical lines, such as those of a health check, differ in their time or their place."""
+    return (checksums << 20) + (times_ms << 10) + offsets
+
+
+def _group_of_line(line: ParsedLine, fields: Sequence[LineField]) -> int:
+    groups = (_group_of(field.read(line).main_text) for field in fields)
+    return next((group for group in groups if group != _NO_GROUP), _NO_GROUP)
 
 
 def _groups_by(field: LineField, rows: SelectedRows, is_wanted: NDArray[np.bool_]) -> Integers:
@@ -50,7 +78,7 @@ def _groups_by(field: LineField, rows: SelectedRows, is_wanted: NDArray[np.bool_
     cells = rows.table([field.name]).cells(field.name)
     groups = integers_of(map(_group_of_cell, cells.distinct), len(cells.distinct))[cells.codes]
     for index in rows.one_by_one(cells.irregular() & is_wanted):
-        groups[index] = _group_of(field.read(rows.line(index)).main_text)
+        groups[index] = _group_of_line(rows.line(index), [field])
     return groups[is_wanted]
 
 

@@ -1,5 +1,7 @@
 """Compares the decisions about some rows with those of version 0.5.0."""
 
+from collections.abc import Sequence
+
 import numpy as np
 from numpy.typing import NDArray
 
@@ -9,7 +11,11 @@ from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.split_lines import SPLIT_HEADER
 from millstream_server.logs.fields.version_1.former_line import FormerLine
-from millstream_server.policies.rewriting.sampling.positions import sample_positions
+from millstream_server.policies.rewriting.sampling.positions import (
+    SampledLine,
+    line_positions,
+    sample_positions,
+)
 from millstream_server.policies.rewriting.version_0_5.conditions import may_have_been
 from millstream_server.policies.rewriting.version_0_5.suspects import (
     suspects_for_fields,
@@ -30,8 +36,13 @@ def may_have_differed(term: Term, rows: SelectedRows, *, matches: bool) -> Mask:
     """Return the rows for which a condition may have had another result than it has now."""
     differs = suspects_for_term(term, rows)
     for index in rows.one_by_one(differs):
-        differs[index] = may_have_been(not matches, term, FormerLine(rows.line(index)))
+        differs[index] = line_may_have_differed(term, rows.line(index), matches=matches)
     return differs
+
+
+def line_may_have_differed(term: Term, line: ParsedLine, *, matches: bool) -> bool:
+    """True if a condition may have had another result for a line than it has now."""
+    return may_have_been(not matches, term, FormerLine(line))
 
 
 def former_positions(rows: SelectedRows) -> NDArray[np.float64]:
@@ -41,6 +52,12 @@ def former_positions(rows: SelectedRows) -> NDArray[np.float64]:
         if not _has_same_id(rows.line(index)):
             positions[index] = 0
     return positions
+
+
+def former_line_positions(lines: Sequence[SampledLine]) -> NDArray[np.float64]:
+    """Return ``former_positions`` for records that are not in columns."""
+    has_same_id = [_has_same_id(each.line) for each in lines]
+    return np.where(has_same_id, line_positions(lines, _GROUPING_FIELDS), 0)
 
 
 def _has_same_id(line: ParsedLine) -> bool:

@@ -1,0 +1,194 @@
+"""Many records as columns, for the filter of searches and the bulk parser. No I/O."""
+
+from functools import cached_property
+
+import numpy as np
+from numpy.typing import NDArray
+
+from millstream.record import BatchHeader
+from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX
+from millstream_server.logs.columns.buffers import (
+    headers_of,
+    items_of,
+    listed,
+    numbers_of,
+    strings_of,
+    taken,
+)
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.logs.masking.columns import RecordColumns, mask_columns
+from millstream_server.logs.masking.rule import MaskRule
+from millstream_server.policies.rewriting.messages import (
+    TopicRules,
+)
+from millstream_server.policies.rewriting.records.interface import GrownTooLargeError
+from millstream_server.policies.rewriting.sampling.positions import sample_positions
+from millstream_server.policies.rewriting.version_0_5.rows import (
+    former_positions,
+    may_have_differed,
+)
+from millstream_server.sealing.rows import schema
+from millstream_server.sealing.rows.decoding import DecodedBatch
+from millstream_server.sealing.rows.from_batches import rows_from
+from millstream_server.sealing.rows.schema import Rows
+from millstream_server.sealing.rows.to_batches import BATCH_COLUMNS, BatchBuilder
+from millstream_server.search.scan.batches.block import BatchBlock, BatchColumns
+from millstream_server.search.scan.block_cache import BlockMemory
+from millstream_server.search.scan.prefilter.literals import Prefilter
+from millstream_server.search.scan.row_filter import RowFilter
+from millstream_server.search.scan.selected_rows import ScanContext, SelectedRows
+from millstream_server.search.terms.term import Term
+from millstream_server.storage.batches.compacted_batches import (
+    PAYLOAD_BYTES_MAX,
+    DecodedRecord,
+)
+from millstream_server.storage.batches.erased_batches import (
+    columnar_attributes,
+    divided,
+)
+from millstream_server.storage.batches.kafka_records import NAMES_KEPT
+from millstream_server.storage.batches.settled_batches import emptied
+
+# The most that the columns of numbers add to a record and to a header in a batch.
+_RECORD_FRAMING_BYTES = 24
+_HEADER_FRAMING_BYTES = 12
+
+
+class ColumnarRecords:
+    """Implements ``TaskRecords``. Conditions share the lines that any of them has parsed."""
+
+    def __init__(self, rules: TopicRules, batches: list[DecodedBatch], *, may_grow: bool) -> None:
+        """Unless ``may_grow``, no replacement is longer than its value."""
+        self.parsers = ParserSet.decode(rules.parsers)
+        self._may_grow = may_grow
+        rows = rows_from(batches, log_append_time=False)
+        self._sent = rows
+        self._masked = RecordColumns(rows[schema.KEY], rows[schema.VALUE], rows[schema.HEADERS])
+        self._context = ScanContext(
+            rules.topic, 0, backwards=False, is_late=lambda: False, parsers=self.parsers
+        )
+
+    def __len__(self) -> int:
+        return len(self._sent[schema.VALUE])
+
+    def value_sizes(self) -> Integers:
+        """Return the size of each value."""
+        return np.diff(strings_of(self._sent[schema.VALUE]).bounds)
+
+    def matching(self, term: Term, prefilter: Prefilter, among: Mask) -> Mask:
+        """Return the selected rows that meet a condition."""
+        is_match = np.zeros(len(among), bool)
+        is_match[RowFilter(term, prefilter).matches(self._selection(among)).rows.rows] = True
+        return is_match
+
+    def may_have_differed(self, term: Term, among: Mask, *, matches: bool) -> Mask:
+        """Return for each selected row whether version 0.5.0 may have had another result."""
+        return may_have_differed(term, self._selection(among), matches=matches)
+
+    def positions(self, among: Mask, *, uses_own_values: bool) -> NDArray[np.float64]:
+        """Return the position of each selected row in a sample."""
+        selected = self._selection(among)
+        return sample_positions(selected) if uses_own_values else former_positions(selected)
+
+    def mask(self, rule: MaskRule, is_selected: Mask) -> Mask:
+        """Mask some rows, and return those that have changed."""
+        self._masked, is_changed = mask_columns(
+            rule, self._masked, is_selected, self.parsers, may_grow=self._may_grow
+        )
+        return is_changed
+
+    def rebuilt(self, headers: list[BatchHeader], is_kept: Mask) -> list[list[bytes]]:
+        """Return the replacement of each of some batches. Raises GrownTooLargeError."""
+        masked = dict(zip((schema.KEY, schema.VALUE, schema.HEADERS), self._masked, strict=True))
+        kept = _KeptRows(self._sent | masked, is_kept)
+        return [_rebuilt(header, kept, may_grow=self._may_grow) for header in headers]
+
+    @cached_property
+    def _block(self) -> BatchBlock:
+        return BatchBlock(BatchColumns(self._sent), BlockMemory())
+
+    def _selection(self, among: Mask) -> SelectedRows:
+        return SelectedRows(self._block, np.flatnonzero(among), self._context)
+
+
+class _KeptRows:
+    """The masked rows that no policy has removed. All batches share one copy of them."""
+
+    def __init__(self, rows: Rows, is_kept: Mask) -> None:
+        self._all_rows = rows
+        self._is_kept = is_kept
+        self._offsets = np.flatnonzero(is_kept)
+
+    def of(self, header: BatchHeader) -> slice:
+        """Return the place of a batch's rows."""
+        return slice(*self._offsets.searchsorted((header.base_offset, header.next_offset)).tolist())
+
+    @cached_property
+    def rows(self) -> Rows:
+        """The ``BATCH_COLUMNS``."""
+        if self._is_kept.all():
+            return self._all_rows
+        return {name: taken(self._all_rows[name], self._offsets) for name in BATCH_COLUMNS}
+
+    @cached_property
+    def builder(self) -> BatchBuilder:
+        """Builds batches from ``rows``."""
+        return BatchBuilder(self.rows)
+
+    def payload_bytes(self, own: slice) -> int:
+        """Return an upper bound for the size of some rows in uncompressed columns."""
+        return int(self._payload_ends[own.stop] - self._payload_ends[own.start])
+
+    @cached_property
+    def _payload_ends(self) -> Integers:
+        bounds, names, values = headers_of(self.rows[schema.HEADERS])
+        ends: Integers = _RECORD_FRAMING_BYTES * np.arange(len(bounds))
+        ends += _HEADER_FRAMING_BYTES * bounds.astype(np.int64)
+        for column in (names, values):
+            ends += column.bounds[bounds]
+        for name in (schema.KEY, schema.VALUE):
+            ends += strings_of(self.rows[name]).bounds
+        return ends
+
+
+def _rebuilt(header: BatchHeader, kept: _KeptRows, *, may_grow: bool) -> list[bytes]:
+    """Return one columnar batch whenever that can hold the records, because a retry is recognized
+    by the sequence numbers of a whole batch."""
+    own = kept.of(header)
+    if own.start == own.stop:
+        return [emptied(header, keep_transaction=True)]
+    size_bytes = kept.payload_bytes(own)
+    if size_bytes > PAYLOAD_BYTES_MAX and may_grow:
+        raise GrownTooLargeError
+    times_ms = numbers_of(kept.rows[schema.CREATE_TIME])[own]
+    are_near = np.abs(times_ms - header.base_timestamp_ms).max() <= TIMESTAMP_DELTA_MS_MAX
+    if size_bytes > PAYLOAD_BYTES_MAX or not are_near:
+        indexes = np.arange(own.start, own.stop)
+        rows = {name: taken(kept.rows[name], indexes) for name in BATCH_COLUMNS}
+        return list(divided(header, _records(rows)))
+    newest_ms = min(header.max_timestamp_ms, int(times_ms.max()))
+    columnar = header._replace(
+        attributes=columnar_attributes(header, size_bytes),
+        record_count=own.stop - own.start,
+        max_timestamp_ms=newest_ms,
+    )
+    return [kept.builder.batch(columnar, own.start, own.stop)]
+
+
+def _records(rows: Rows) -> list[DecodedRecord]:
+    bounds, names, values = headers_of(rows[schema.HEADERS])
+    header_count = int(bounds[-1])
+    texts = [name.decode("utf-8", NAMES_KEPT) for name in items_of(names, 0, header_count, b"")]
+    pairs = list(zip(texts, items_of(values, 0, header_count, None), strict=True))
+    return list(
+        map(
+            DecodedRecord,
+            numbers_of(rows[schema.OFFSET]).tolist(),
+            numbers_of(rows[schema.CREATE_TIME]).tolist(),
+            listed(rows[schema.KEY], None),
+            listed(rows[schema.VALUE], None),
+            map(pairs.__getitem__, map(slice, bounds[:-1].tolist(), bounds[1:].tolist())),
+        )
+    )

@@ -1,0 +1,48 @@
+"""The operations that policies need on the records of a task."""
+
+from typing import Protocol
+
+import numpy as np
+from numpy.typing import NDArray
+
+from millstream.record import BatchHeader
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.logs.masking.rule import MaskRule
+from millstream_server.search.scan.prefilter.literals import Prefilter
+from millstream_server.search.terms.term import Term
+
+
+class GrownTooLargeError(Exception):
+    """The replacements do not fit into a batch."""
+
+
+class TaskRecords(Protocol):
+    """The records of one topic. A row's number is its provisional offset.
+
+    Only ``mask`` and ``rebuilt`` see the effect of masks. The other methods read the records as
+    they were sent. ``among`` always selects at least one row.
+    """
+
+    parsers: ParserSet
+
+    def __len__(self) -> int: ...
+
+    def value_sizes(self) -> Integers:
+        """Return the size of each value."""
+
+    def matching(self, term: Term, prefilter: Prefilter, among: Mask) -> Mask:
+        """Return the selected rows that meet a condition."""
+
+    def may_have_differed(self, term: Term, among: Mask, *, matches: bool) -> Mask:
+        """Return for each selected row whether version 0.5.0 may have had another result."""
+
+    def positions(self, among: Mask, *, uses_own_values: bool) -> NDArray[np.float64]:
+        """Return the position of each selected row in a sample."""
+
+    def mask(self, rule: MaskRule, is_selected: Mask) -> Mask:
+        """Mask some rows, and return those that have changed."""
+
+    def rebuilt(self, headers: list[BatchHeader], is_kept: Mask) -> list[list[bytes]]:
+        """Return the replacement of each of some batches. Raises GrownTooLargeError."""

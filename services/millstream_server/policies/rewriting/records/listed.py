@@ -1,0 +1,156 @@
+"""A few records as a list, which avoids the fixed cost of columns. No I/O.
+
+The line parser and ``RecordMask`` decide about each record. Columns use the same code for their
+candidates, so both forms store the same records.
+"""
+
+from collections.abc import Iterator
+from functools import cached_property
+from itertools import compress, pairwise
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from millstream.record import BatchHeader
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.logs.masking.records import RawRecord, record_mask
+from millstream_server.logs.masking.rule import MaskRule
+from millstream_server.policies.rewriting.messages import (
+    TopicRules,
+)
+from millstream_server.policies.rewriting.records.interface import GrownTooLargeError
+from millstream_server.policies.rewriting.sampling.positions import SampledLine, line_positions
+from millstream_server.policies.rewriting.version_0_5.rows import (
+    former_line_positions,
+    line_may_have_differed,
+)
+from millstream_server.sealing.rows.decoding import DecodedBatch, PackedStrings
+from millstream_server.search.scan.prefilter.literals import Prefilter
+from millstream_server.search.terms.term import Term
+from millstream_server.storage.batches.compacted_batches import (
+    PAYLOAD_BYTES_MAX,
+    DecodedRecord,
+    column_bytes,
+)
+from millstream_server.storage.batches.erased_batches import (
+    with_records,
+)
+from millstream_server.storage.batches.kafka_records import NAMES_KEPT
+
+
+class ListedRecords:
+    """Implements ``TaskRecords``. Conditions share the lines that any of them has parsed."""
+
+    def __init__(self, rules: TopicRules, batches: list[DecodedBatch], *, may_grow: bool) -> None:
+        """Unless ``may_grow``, no replacement is longer than its value."""
+        self.parsers = ParserSet.decode(rules.parsers)
+        self._topic = rules.topic
+        self._may_grow = may_grow
+        self._batches = batches
+        self._sent = [record for batch in batches for record in _records_in(batch)]
+        self._masked = self._sent.copy()
+        self._lines: dict[int, ParsedLine] = {}
+
+    def __len__(self) -> int:
+        return len(self._sent)
+
+    def value_sizes(self) -> Integers:
+        """Return the size of each value."""
+        return np.array([len(record.value or b"") for record in self._sent])
+
+    def matching(self, term: Term, prefilter: Prefilter, among: Mask) -> Mask:
+        """Return the selected rows that meet a condition."""
+        is_match = np.zeros(len(among), bool)
+        # Like a scan of batches, the prefilter needs no separators between the items.
+        if prefilter.positions_in(b"".join(map(_text_of, self._batches))) != []:
+            for row in _rows(among):
+                is_match[row] = term.matches(self._line(row))
+        return is_match
+
+    def may_have_differed(self, term: Term, among: Mask, *, matches: bool) -> Mask:
+        """Return for each selected row whether version 0.5.0 may have had another result."""
+        lines = map(self._line, _rows(among))
+        return np.array([line_may_have_differed(term, line, matches=matches) for line in lines])
+
+    def positions(self, among: Mask, *, uses_own_values: bool) -> NDArray[np.float64]:
+        """Return the position of each selected row in a sample."""
+        lines = [SampledLine(self._line(row), self._times_ms[row], row) for row in _rows(among)]
+        return line_positions(lines) if uses_own_values else former_line_positions(lines)
+
+    def mask(self, rule: MaskRule, is_selected: Mask) -> Mask:
+        """Mask some rows, and return those that have changed."""
+        mask = record_mask(rule, self.parsers)
+        is_changed = np.zeros(len(is_selected), bool)
+        rows = _rows(is_selected)
+        masked = mask.masked_records([self._masked[row] for row in rows], may_grow=self._may_grow)
+        for row, record in zip(rows, masked, strict=True):
+            if record != self._masked[row]:
+                self._masked[row] = record
+                is_changed[row] = True
+        return is_changed
+
+    def rebuilt(self, headers: list[BatchHeader], is_kept: Mask) -> list[list[bytes]]:
+        """Return the replacement of each of some batches. Raises GrownTooLargeError."""
+        return [self._rebuilt(header, is_kept) for header in headers]
+
+    def _rebuilt(self, header: BatchHeader, is_kept: Mask) -> list[bytes]:
+        rows = range(header.base_offset, header.next_offset)
+        records = [self._stored(row) for row in rows if is_kept[row]]
+        size_bytes = sum(column_bytes(each.key, each.value, each.headers) for each in records)
+        if size_bytes > PAYLOAD_BYTES_MAX and self._may_grow:
+            raise GrownTooLargeError
+        return with_records(header, records)
+
+    def _stored(self, row: int) -> DecodedRecord:
+        record = self._masked[row]
+        headers = record.text_headers(NAMES_KEPT)
+        return DecodedRecord(row, self._times_ms[row], record.key, record.value, headers)
+
+    def _line(self, row: int) -> ParsedLine:
+        if row not in self._lines:
+            sent = self._sent[row]
+            headers = sent.text_headers()
+            self._lines[row] = ParsedLine(self._topic, sent.key, sent.value, headers, self.parsers)
+        return self._lines[row]
+
+    @cached_property
+    def _times_ms(self) -> list[int]:
+        return [
+            batch.header.base_timestamp_ms + delta_ms
+            for batch in self._batches
+            for delta_ms in memoryview(batch.time_deltas).cast("q")
+            or [0] * batch.header.record_count
+        ]
+
+
+def _rows(selected: Mask) -> list[int]:
+    return list(compress(range(len(selected)), selected.tolist()))
+
+
+def _text_of(batch: DecodedBatch) -> bytes:
+    return batch.keys.data + batch.values.data + batch.header_names.data + batch.header_values.data
+
+
+def _records_in(batch: DecodedBatch) -> Iterator[RawRecord]:
+    pairs = list(zip(_items(batch.header_names), _items(batch.header_values), strict=True))
+    ends = _numbers(batch.header_ends) or [0] * batch.header.record_count
+    headers = [pairs[start:end] for start, end in pairwise([0, *ends])]
+    return map(RawRecord, _items(batch.keys), _items(batch.values), headers)
+
+
+def _items(column: PackedStrings) -> list[Any]:
+    count, ends, data, nulls = column
+    if not ends:
+        return [None] * count
+    items: list[bytes | None] = [data[start:end] for start, end in pairwise([0, *_numbers(ends)])]
+    for index in _numbers(nulls):
+        items[index] = None
+    return items
+
+
+def _numbers(packed: bytes) -> list[int]:
+    return memoryview(packed).cast("I").tolist()
