@@ -37,8 +37,12 @@ _COLOUR = re.compile(COLOUR.pattern.encode())
 _USUAL_COLOUR = re.compile(_COLOUR.pattern.replace(rb"(?:\x1b|#033)", rb"\x1b"))
 _LITERAL_BACKSLASH = re.compile(rb"\\(?![/bfnrt]|u[0-9a-fA-F]{4})")
 _BYTES_KEY = b'"' + BYTES_KEY.encode()
+# An array that begins with an array, an object or a word is never decoded.
+_NOT_BYTES = rb'\s*+(?:[\[{]|\\*+"[A-Za-z])'
 # The group has the numbers of an array. Without it, the value may be an array behind an escape.
-_ARRAY = re.compile(_BYTES_KEY + rb'\\*+"[\s:]*+(?:\[([\s0-9,]*+)\]|[\[\x1b#\0]|\\++(?!"))')
+_ARRAY = re.compile(
+    rb'%s\\*+"[\s:]*+(?:\[([\s0-9,]*+)\]|\[(?!%s)|[\x1b#\0]|\\++(?!"))' % (_BYTES_KEY, _NOT_BYTES)
+)
 # These bound the work for crafted or binary records.
 _STEPS_MAX = 32
 _GROWTH_MAX = 8
