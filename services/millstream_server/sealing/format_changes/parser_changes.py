@@ -15,9 +15,10 @@ from itertools import compress
 from typing import NamedTuple
 
 import numpy as np
+import pyarrow as pa
 from msgspec import ValidationError
 
-from millstream_server.logs.columns.cells import CellReadings, CellTable, Mask
+from millstream_server.logs.columns.cells import IRREGULAR, CellReadings, CellTable, Mask
 from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
@@ -32,7 +33,11 @@ from millstream_server.sealing.format.manifest import ParserRecord
 from millstream_server.sealing.format_changes.changes import TableChange, changes_since
 from millstream_server.sealing.format_changes.definition import TableDefinition, current_table
 from millstream_server.sealing.format_changes.recording import recorded_table
-from millstream_server.sealing.format_changes.service_names import SERVICE, spelling_mark
+from millstream_server.sealing.format_changes.service_names import (
+    SERVICE,
+    spelling_mark,
+    spelling_marks,
+)
 
 # No column can have these names.
 _PARSED_MARK = "\0parsed"
@@ -91,12 +96,17 @@ def _has_changed_name(rule: ParserRule, changes: Sequence[TableChange]) -> bool:
     return any(word.text in names and not word.is_key for word in words)
 
 
-def with_parser_marks(table: FieldTable, layers: LayerChains) -> FieldTable:
+def with_parser_marks(table: FieldTable, lines: ParsedLines, keys: pa.Array) -> FieldTable:
     """Return the columns of a row group that its value summary must describe."""
-    if not _may_be_parsed(layers).any():
-        return table
-    marks = {_TESTED_PREFIX + name: cells for name, cells in layers.tested_cells.items()}
-    marks[_PARSED_MARK] = Cells(np.zeros(table.row_count, np.intp), ["true"])
+    marks: dict[str, Cells] = {}
+    services = table.cells(SERVICE)
+    if lines.raw.parsers and len(parsed := np.flatnonzero(_may_be_parsed(lines.layers))):
+        tested = lines.layers.tested_cells
+        marks = {_TESTED_PREFIX + name: cells for name, cells in tested.items()}
+        marks[_PARSED_MARK] = Cells(np.zeros(table.row_count, np.intp), ["true"])
+        unknown = Cells(np.zeros(len(parsed), np.intp), [IRREGULAR])
+        services = tested.get(SERVICE) or services.replaced(parsed, unknown)
+    marks |= spelling_marks(services, lines.raw, keys)
     return table._replace(columns={**table.columns, **marks})
 
 
@@ -122,6 +132,17 @@ def affected_groups(change: RuleChange, summaries: CellTable, required: Requirem
                 is_possible &= _may_spell(accepts, required, summaries)
         is_affected |= is_possible
     return is_affected & is_parsed if change.is_recorded else is_affected
+
+
+def listed_groups(rule: ParserRule, summaries: CellTable) -> Mask:
+    """Return the row groups whose summaries have all values that a rule's condition tests."""
+    is_parsed = parsed_groups(summaries)
+    is_listed = np.ones(len(is_parsed), bool)
+    for field in {test.field for tests in rule.alternatives for test in tests}:
+        as_tested = summaries.test(_TESTED_PREFIX + field, lambda _: True).certain
+        as_stored = summaries.test(field, lambda _: True).certain
+        is_listed &= np.where(is_parsed, as_tested, as_stored)
+    return is_listed
 
 
 def groups_by_parsers(

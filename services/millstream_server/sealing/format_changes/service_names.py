@@ -29,8 +29,8 @@ from millstream_server.sealing.index.windows import folded
 SERVICE = "service"
 # No column can have such a name.
 _MARK_PREFIX = "\0spelling:"
-# These characters have no escape that ``decoded_texts`` leaves unresolved.
-_NAME = re.compile(r"[a-z][a-z0-9._/-]{0,63}")
+#: These characters have no escape that ``decoded_texts`` leaves unresolved.
+MARKED_NAME = re.compile(r"[a-z][a-z0-9._/-]{0,63}")
 # Each name costs a pass over the lines. The rows of any further services count as one unknown one.
 _SERVICES_MAX = 48
 
@@ -44,7 +44,7 @@ def spelling_marks(services: Cells, lines: RawLines, keys: pa.Array) -> dict[str
     """Return the entries for the names of the most frequent services."""
     parts = list(_by_service(services))
     texts = (text for cell, _ in parts if cell is not IRREGULAR for text in as_readings(cell).texts)
-    names = list(dict.fromkeys(filter(_NAME.fullmatch, map(fold, texts))))[:_SERVICES_MAX]
+    names = list(dict.fromkeys(filter(MARKED_NAME.fullmatch, map(fold, texts))))[:_SERVICES_MAX]
     if len(parts) < 2 or not names:
         return {}
     spelling: dict[str, list[Cell]] = {name: [] for name in names}

@@ -47,6 +47,7 @@ from millstream_server.sealing.format_changes.parser_changes import (
     RuleChange,
     affected_groups,
     affected_rows,
+    listed_groups,
     parsed_groups,
 )
 from millstream_server.sealing.format_changes.starts import StartSummaries
@@ -244,8 +245,7 @@ def _possible_changes(
         values = ValueSummaries(sections)
         is_parsed = parsed_groups(values)
         for change in changes.rules:
-            groups = np.flatnonzero(affected_groups(change, values)).tolist()
-            for group in _rule_lookup(change.rule).candidates(index, groups) if groups else ():
+            for group in _possible_groups(change, values, index):
                 rules[group].append(change)
     table = (
         _possible_table_changes(changes.table, index, version, is_parsed) if changes.table else {}
@@ -254,6 +254,16 @@ def _possible_changes(
         group: FileChanges(table.get(group, ()), rules.get(group, ()), changes.recorded)
         for group in sorted({*table, *rules})
     }
+
+
+def _possible_groups(change: RuleChange, values: ValueSummaries, index: SearchIndex) -> list[int]:
+    """A lookup may download much of an archived index, and cannot rule out a row group whose
+    summary lists the rule's values."""
+    is_affected = affected_groups(change, values)
+    is_listed = listed_groups(change.rule, values)
+    unsure = np.flatnonzero(is_affected & ~is_listed).tolist()
+    found = _rule_lookup(change.rule).candidates(index, unsure) if unsure else []
+    return [*np.flatnonzero(is_affected & is_listed).tolist(), *found]
 
 
 def _possible_table_changes(

@@ -149,9 +149,7 @@ def _derive(
         if reusable.summaries is None:  # A release without Loki's API may have sealed pushed lines.
             nanos = with_pushed_nanos(numbers_of(rows[schema.NANOS]), lines().raw.headers)
             derived[schema.NANOS] = number_array(nanos, pa.int32())
-    values = summarize_values(
-        with_parser_marks(table, lines().layers) if lines().raw.parsers else table
-    )
+    values = summarize_values(with_parser_marks(table, lines(), rows[schema.KEY]))
     counts = summarize_counts(table, sort_ms)
     if reusable.columns is not None and reusable.summaries is not None:
         labels = labels_of_fields(reusable.summaries.labels, table.columns)

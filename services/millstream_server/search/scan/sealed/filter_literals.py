@@ -5,6 +5,7 @@ from functools import lru_cache
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.fields.spelling.requirements import Requirements, with_parsers
 from millstream_server.logs.formats.parsers.rule import ParserRule
+from millstream_server.sealing.format_changes.service_names import MARKED_NAME, SERVICE
 from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.messages import ScanFilter
@@ -32,3 +33,10 @@ def widening_rules(wanted: ScanFilter) -> list[ParserRule]:
     usual = list(with_parsers(required, NO_PARSERS))
     rules = wanted.parsers.rules
     return [rule for rule in rules if list(with_parsers(required, ParserSet([rule]))) != usual]
+
+
+def service_filters(wanted: ScanFilter) -> list[ScanFilter]:
+    """Return a filter for each required text that could be the name of a service."""
+    texts = (each for own in requirements_of(wanted) for each in own if isinstance(each, str))
+    names = dict.fromkeys(filter(MARKED_NAME.fullmatch, texts))
+    return [ScanFilter(f'{SERVICE}="{name}"', parsers=wanted.parsers) for name in names]

@@ -16,11 +16,15 @@ from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.counting.columns import counted_fields, needs_occurrences
 from millstream_server.search.scan.counting.counter import GroupCounts
 from millstream_server.search.scan.filtering.derived_cells import stored_sources
+from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.record_block import fields_named_by, within
 from millstream_server.search.scan.sealed.block import SealedBlock, is_in_offsets, is_in_times
+from millstream_server.search.scan.sealed.filter_literals import service_filters
 from millstream_server.search.scan.sealed.segment import SearchedSegment
 from millstream_server.search.scan.sealed.summary_counts import SummaryCounter
 from millstream_server.search.scan.source import Selection, SourceStep
+from millstream_server.search.terms.operators import AllOf
+from millstream_server.search.terms.term import Term
 
 # Each read has a fixed cost, so the field columns of several row groups are read together.
 _GROUPS_PER_READ = 8
@@ -57,6 +61,11 @@ class SealedRecordSource:
         self._borders = [offsets.start, *inner, offsets.stop]
         self.part_count = len(self._groups)
         self._current: SealedBlock | None = None
+        # The suspects that the filter of the current pass need not examine.
+        self._unaffected: frozenset[int] = frozenset()
+        # Those of all passes so far, and filters for the services that the search may name.
+        self._spared: set[int] = set()
+        self._services: list[ScanFilter] = []
         # True if the filter of the current pass has left only a few row groups.
         self._is_selective = False
         # If some row groups have lines that must be parsed, the next ones probably do too.
@@ -73,6 +82,9 @@ class SealedRecordSource:
     def steps(self, selection: Selection) -> Iterator[SourceStep]:
         """Yield the row groups that the index does not rule out."""
         numbers = self._possible(selection)
+        if unaffected := self._segment.unaffected(selection.filter):
+            self._spared |= unaffected
+            self._services = service_filters(selection.filter)
         if selection.stream_sink is not None:
             for start in range(0, len(numbers), _LISTED_GROUPS_PER_STEP):
                 step = numbers[start : start + _LISTED_GROUPS_PER_STEP]
@@ -114,7 +126,22 @@ class SealedRecordSource:
         fields = fields_named_by(term)
         if term is None or not self._segment.columns_for(stored_sources(fields)):
             return False
+        # The rows of the searched service may prove a match without examining any suspect.
+        for service in filter(self._segment.unaffected, self._services):
+            service_term = compiled(service).term
+            assert service_term is not None
+            both = AllOf([service_term, term])
+            if self._has_certain_row(both, selection._replace(filter=service)):
+                return True
+        return self._has_certain_row(term, selection)
+
+    def _has_certain_row(self, term: Term, selection: Selection) -> bool:
+        """The term must imply the selection's filter. A probe is not worth examining a suspect
+        that the search itself has spared."""
+        fields = fields_named_by(term)
         for number in self._possible(selection):
+            if number in self._spared and number not in self._unaffected:
+                continue
             block = self._block([number])
             certain = term.decide(block.stored_fields(fields)).certain
             if (
@@ -139,6 +166,10 @@ class SealedRecordSource:
         numbers = self._overlapping(self.numbers, selection.offsets, selection.times_ms)
         kept_max = min(_KEPT_GROUPS_MAX, len(numbers) // _GROUPS_PER_KEPT_GROUP)
         numbers = self._segment.may_match(selection.filter, numbers)
+        unaffected = self._segment.unaffected(selection.filter) if numbers else frozenset()
+        if unaffected != self._unaffected:
+            self._unaffected = unaffected
+            self._current = None
         self._is_selective = len(numbers) <= kept_max
         numbers = numbers[:: -1 if selection.backwards else 1]
         self._segment.read_ahead.expect(numbers)
@@ -150,7 +181,9 @@ class SealedRecordSource:
 
     def _block(self, numbers: list[int]) -> SealedBlock:
         if self._current is None or self._current.numbers != numbers:
-            self._current = SealedBlock(self._segment, numbers, self._topic, self._cache)
+            self._current = SealedBlock(
+                self._segment, numbers, self._topic, self._cache, self._unaffected
+            )
             # A search of a short time range is usually followed by others of the same range.
             if len(numbers) == 1 and (self._is_selective or not self._is_whole(numbers[0])):
                 self._current.keep()
