@@ -2,7 +2,11 @@
 use, without I/O."""
 
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import HEADER_SETS_VERSION, POLICIES_VERSION
+from millstream_metadata.metadata_version import (
+    FIELDS_VERSION,
+    HEADER_SETS_VERSION,
+    POLICIES_VERSION,
+)
 from millstream_server.broker.resources.disk_shares import short_below_bytes
 from millstream_server.cluster.topic_parsers import parsers_for
 from millstream_server.runtime.system.backoff import Backoff
@@ -11,6 +15,7 @@ from millstream_server.sealing.format.manifest import (
     FIRST_FORMAT_VERSION,
     FORMAT_VERSION,
     HEADER_SETS_FORMAT_VERSION,
+    MERGED_GAPS_FORMAT_VERSION,
 )
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.seal_plan import RewriteKind
@@ -90,8 +95,10 @@ class RewriteQueue:
 def sealed_format_for(metadata_version: int) -> int:
     """Return the latest format of sealed files that every node can read. Nodes share these files
     through the archive."""
-    if metadata_version >= POLICIES_VERSION:
+    if metadata_version >= FIELDS_VERSION:
         return FORMAT_VERSION
+    if metadata_version >= POLICIES_VERSION:
+        return MERGED_GAPS_FORMAT_VERSION
     if metadata_version >= HEADER_SETS_VERSION:
         return HEADER_SETS_FORMAT_VERSION
     return FIRST_FORMAT_VERSION

@@ -31,7 +31,9 @@ FIRST_FORMAT_VERSION = 1
 #: Format 2 stores each set of headers once, and its search index may have thinned bitmaps.
 HEADER_SETS_FORMAT_VERSION = 2
 #: The outline of format 3 merges the batches that have lost their first record or all records.
-FORMAT_VERSION = 3
+MERGED_GAPS_FORMAT_VERSION = 3
+#: The search index of format 4 may have cell blocks.
+FORMAT_VERSION = 4
 MAGIC = b"PAR1"
 # The length and the CRC-32C of a column chunk.
 CHUNK = struct.Struct("<II")

@@ -5,6 +5,7 @@ header      magic, format version, size of the directory, CRC-32C of the directo
 directory   ``IndexDirectory`` in MessagePack
 stripes     ``STRIPES`` blocks. Block *n* has the *n*-th slice of every row group's bitmap.
 sections    a block for each section, in the order of the directory
+cells       for each field in the order of the directory, a block for each row group
 ==========  ======================================================================================
 
 All bits of a window are in the same stripe, so a lookup reads one block per window, however many
@@ -50,6 +51,14 @@ class Section(msgspec.Struct, frozen=True):
     data: bytes
 
 
+class FieldBlocks(msgspec.Struct, frozen=True):
+    """Like a section, but the block of each row group is read separately."""
+
+    version: int
+    #: The block of a row group without stored cells is empty.
+    blocks: list[bytes]
+
+
 class IndexDirectory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The table of contents. Readers ignore fields that they do not know."""
 
@@ -65,6 +74,8 @@ class IndexDirectory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     sections: list[tuple[str, int, int]]
     #: The thinning of each row group's bitmap. It is empty in the first format.
     thinnings: list[int] = []
+    #: For each field with cell blocks, its name, their version and their sizes.
+    cells: list[tuple[str, int, list[int]]] = []
 
 
 def block_checksum(directory_crc: int, position: int, data: bytes) -> bytes:

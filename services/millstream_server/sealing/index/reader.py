@@ -56,6 +56,15 @@ class SearchIndex:
         for name, _, size in directory.sections:
             self._section_ranges[name] = position, size
             position += size + CHECKSUM_BYTES
+        #: The version of each field that has cell blocks.
+        self.cell_versions: Mapping[str, int] = {
+            name: version for name, version, _ in directory.cells
+        }
+        # The position of each field's first block, and the sizes of its blocks.
+        self._cell_places: dict[str, tuple[int, list[int]]] = {}
+        for name, _, sizes in directory.cells:
+            self._cell_places[name] = position, sizes
+            position += sum(sizes) + len(sizes) * CHECKSUM_BYTES
 
     @property
     def is_outdated(self) -> bool:
@@ -82,6 +91,20 @@ class SearchIndex:
             return None
         return self._read_block(*self._section_ranges[name])
 
+    def announce_cells(self, names: Iterable[str], groups: Sequence[int]) -> None:
+        """Have cell blocks of an archived index downloaded together. Like columns, they are
+        evicted before the rest of the index. Raises NotCachedError."""
+        ranges = (
+            (position, size + CHECKSUM_BYTES)
+            for name in names
+            for position, size in self._cell_ranges(name, groups)
+        )
+        require(self._file, sorted(ranges), is_index=False)
+
+    def cell_blocks(self, name: str, groups: Iterable[int]) -> list[bytes]:
+        """Read the blocks of some row groups, for a field in ``cell_versions``."""
+        return [self._read_block(*place) for place in self._cell_ranges(name, groups)]
+
     def bitmaps(self) -> list[Bitmap] | None:
         """Read each row group's bitmap, for use in another file. None if they are outdated."""
         if self.is_outdated:
@@ -102,6 +125,13 @@ class SearchIndex:
             self.stripe(number)
         for position, size in self._section_ranges.values():
             self._read_block(position, size)
+        for name, (_, sizes) in self._cell_places.items():
+            self.cell_blocks(name, range(len(sizes)))
+
+    def _cell_ranges(self, name: str, groups: Iterable[int]) -> list[tuple[int, int]]:
+        start, sizes = self._cell_places[name]
+        starts = list(accumulate(sizes, initial=start))
+        return [(starts[group] + group * CHECKSUM_BYTES, sizes[group]) for group in groups]
 
     def _stripe_position(self, number: int) -> int:
         return self._stripes_start + number * (self.slice_starts[-1] + CHECKSUM_BYTES)

@@ -15,6 +15,7 @@ from millstream_server.sealing.index.layout import (
     NORMALIZATION_VERSION,
     STRIPES,
     Bitmap,
+    FieldBlocks,
     IndexDirectory,
     Section,
     block_checksum,
@@ -22,7 +23,10 @@ from millstream_server.sealing.index.layout import (
 
 
 def encode_index(
-    identity: bytes, bitmaps: Sequence[Bitmap], sections: Mapping[str, Section]
+    identity: bytes,
+    bitmaps: Sequence[Bitmap],
+    sections: Mapping[str, Section],
+    cells: Mapping[str, FieldBlocks] = {},
 ) -> Iterator[bytes]:
     """Yield the index of the Parquet file with this identity, given each row group's bitmap. It
     comes in small pieces, so that the bitmaps of a large file are in memory only once."""
@@ -38,12 +42,14 @@ def encode_index(
             has_escapes=[bitmap.has_escapes for bitmap in bitmaps],
             sections=[(name, each.version, len(each.data)) for name, each in sections.items()],
             thinnings=thinnings if any(thinnings) else [],
+            cells=[(name, each.version, [*map(len, each.blocks)]) for name, each in cells.items()],
         )
     )
     crc = google_crc32c.value(directory)
     yield HEADER.pack(MAGIC, version, len(directory), crc) + directory
     position = HEADER.size + len(directory)
-    for data in chain(_stripes(slices), (section.data for section in sections.values())):
+    section_blocks = (section.data for section in sections.values())
+    for data in chain(_stripes(slices), section_blocks, *(each.blocks for each in cells.values())):
         block = data + block_checksum(crc, position, data)
         yield block
         position += len(block)

@@ -1,10 +1,10 @@
 """Where a sealed segment stores what is derived from its lines, and whether that is current.
 
 The Parquet footer lists the field columns. The search index has a section for each kind of summary,
-which is a MessagePack list with an entry for each row group.
+which is a MessagePack list with an entry for each row group. It also has the cell blocks.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from typing import NamedTuple
 
@@ -13,9 +13,11 @@ from msgspec import json, msgpack
 from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.logs.fields.version_1.corrections import has_corrections
 from millstream_server.runtime.system.interfaces import Files
+from millstream_server.sealing.columns.cell_blocks import BLOCK_LAYOUT_VERSION
+from millstream_server.sealing.columns.derived_blocks import RULES_VERSION
 from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.summaries import LAYOUT_VERSION
-from millstream_server.sealing.index.layout import Bitmap, Section
+from millstream_server.sealing.index.layout import Bitmap, FieldBlocks, Section
 from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
 from millstream_server.sealing.index.writer import encode_index
 from millstream_server.sealing.parquet.reader import SealedFile
@@ -39,6 +41,8 @@ class Summaries(NamedTuple):
     starts: bytes
     #: Empty in the same case.
     labels: bytes
+    #: The cell blocks by field. A missing one needs no refresh.
+    cells: Mapping[str, bytes] = {}
 
 
 class IndexParts(NamedTuple):
@@ -86,7 +90,16 @@ def index_file(
     }
     version = _summary_version(PARSER_VERSION)
     sections = {name: Section(version, msgpack.encode(parts[name])) for name in parts}
-    return encode_index(sealed.id, bitmaps, sections)
+    cells = {
+        name: FieldBlocks(_cells_version(), [each.cells.get(name, b"") for each in summaries])
+        for name in sorted({name for each in summaries for name in each.cells})
+    }
+    return encode_index(sealed.id, bitmaps, sections, cells)
+
+
+def fields_with_blocks(index: SearchIndex) -> list[str]:
+    """Return the fields whose cell blocks have the current version."""
+    return [name for name, version in index.cell_versions.items() if version == _cells_version()]
 
 
 def read_summaries(
@@ -116,10 +129,23 @@ def read_index(
                 streams = read_summaries(index, STREAM_SUMMARIES, version) or [b""] * len(values)
                 starts = read_summaries(index, START_SUMMARIES, version) or [b""] * len(values)
                 labels = read_summaries(index, LABEL_SUMMARIES, version) or [b""] * len(values)
-                summaries = [*map(Summaries, values, counts, streams, starts, labels)]
+                cells = _blocks_by_group(index, range(len(values)))
+                summaries = [*map(Summaries, values, counts, streams, starts, labels, cells)]
             return IndexParts(index.bitmaps(), summaries), file.size()
     except (OSError, UnusableIndexError):
         return IndexParts(), 0
+
+
+def _blocks_by_group(index: SearchIndex, groups: range) -> list[dict[str, bytes]]:
+    fields = {name: index.cell_blocks(name, groups) for name in fields_with_blocks(index)}
+    return [
+        {name: blocks[group] for name, blocks in fields.items() if blocks[group]}
+        for group in groups
+    ]
+
+
+def _cells_version() -> int:
+    return RULES_VERSION << 16 | PARSER_VERSION << 8 | BLOCK_LAYOUT_VERSION
 
 
 def _summary_version(parser_version: int) -> int:

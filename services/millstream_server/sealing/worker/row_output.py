@@ -22,12 +22,14 @@ from millstream_server.sealing.columns.arrow import (
     stored_names,
     to_arrow,
 )
+from millstream_server.sealing.columns.derived_blocks import derived_blocks
 from millstream_server.sealing.columns.json_labels import labels_of_fields, summarize_labels
 from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.streams.summaries import summarize_streams
 from millstream_server.sealing.columns.summaries import summarize_counts, summarize_values
 from millstream_server.sealing.format.manifest import (
     FIRST_FORMAT_VERSION,
+    MERGED_GAPS_FORMAT_VERSION,
     ParserRecord,
     UndecodableBatch,
 )
@@ -64,6 +66,7 @@ class RowOutput:
         self._index = index
         self._columns = columns
         self._thins_bitmaps = format_version > FIRST_FORMAT_VERSION
+        self._stores_cells = format_version > MERGED_GAPS_FORMAT_VERSION
         self._group_bytes = group_bytes
         self._grouper = RowGrouper(group_bytes)
         self._writer = SealedFileWriter(parquet, arrow_fields(columns), format_version, group_bytes)
@@ -116,9 +119,13 @@ class RowOutput:
         """``stored`` has the reusable columns, and ``encoded`` is the row group that had them."""
         rows = records.columns | stored
         lines = cache(lambda: ParsedLines(lines_of(records).with_parsers(self.parsers)))
+        if reusable.summaries is not None:
+            cells = reusable.summaries.cells
+        else:  # This comes first, because the columns can use the pairs that it finds.
+            cells = derived_blocks(lines()) if self._stores_cells else {}
         derived, summaries = _derive(rows, lines, self._columns, reusable)
         lines.cache_clear()  # Parsed lines take several times the memory of their text.
-        self._summaries.append(summaries)
+        self._summaries.append(summaries._replace(cells=cells))
         compressed_bytes = self._writer.write(records, stored | derived, encoded)
         bitmap = reusable.bitmap
         if bitmap is None:

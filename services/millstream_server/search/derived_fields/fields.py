@@ -157,7 +157,7 @@ class DurationField(RequestField):
         return named | {key: field for key, field in _OF_SERVERS.items() if field.name in names}
 
     @cached_property
-    def text_sources(self) -> dict[str, LineField]:
+    def text_sources(self) -> dict[str, ExtractedField]:
         """The fields that find a duration in the text of a request."""
         return {
             unit: ExtractedField(unit, [extraction_for("extract_regex", expression)])

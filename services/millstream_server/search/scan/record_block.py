@@ -22,9 +22,9 @@ from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.origins import RowOrigins
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.search.derived_fields.derived_cells import table_of
 from millstream_server.search.derived_fields.fields import SIZE_FIELD
 from millstream_server.search.scan.block_cache import BlockMemory, ExtractedCells, ParsedRows
-from millstream_server.search.scan.filtering.derived_cells import table_of
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.terms.term import Term
 from millstream_server.storage.batches.kafka_records import Fields

@@ -82,10 +82,11 @@ class ParsedLines:
     def table_to_store(self, names: Sequence[str]) -> FieldTable:
         """Like ``table``, but cheaper if no further fields will be needed."""
         fields = list(map(LineField, filter(has_cells, names)))
-        rows, texts = self._pair_texts()
-        is_needed = may_name(texts.tolist(), [name for field in fields for name in field.names])
-        pairs = TextPairs(rows[is_needed], texts[is_needed].tolist())
-        self._columns |= {field.name: self._extract(field, pairs) for field in fields}
+        if "pairs" not in vars(self):
+            rows, texts = self._pair_texts()
+            is_needed = may_name(texts.tolist(), [name for field in fields for name in field.names])
+            pairs = TextPairs(rows[is_needed], texts[is_needed].tolist())
+            self._columns |= {field.name: self._extract(field, pairs) for field in fields}
         return self.table([field.name for field in fields])
 
     def column(self, name: str) -> FieldOccurrences:

@@ -39,6 +39,13 @@ class ReadAhead:
         for group in groups:
             self._names[group].update(names)
 
+    def with_following(self, groups: Sequence[int]) -> Sequence[int]:
+        """Return the row groups to download for a small read that has missed the cache."""
+        if len(groups) > 1 or groups[0] not in self._order:
+            return groups
+        at = self._order.index(groups[0])
+        return self._order[at : at + GROUPS_PER_DOWNLOAD]
+
     def widen(
         self, groups: Sequence[int], names: Collection[str]
     ) -> tuple[Sequence[int], set[str]]:
@@ -48,7 +55,7 @@ class ReadAhead:
             at = self._order.index(groups[0])
             previous = self._names[self._order[at - 1]]
             if wanted <= previous:
-                groups = self._order[at : at + GROUPS_PER_DOWNLOAD]
+                groups = self.with_following(groups)
                 wanted = set(previous)
         if schema.VALUE in wanted:
             wanted.update(_HIT_COLUMNS)

@@ -8,7 +8,7 @@ the parser. Its outdated cells then appear to be irregular, and the row groups t
 cells have no summaries of their fields.
 """
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import copy
 from functools import cached_property, partial
@@ -35,6 +35,8 @@ from millstream_server.logs.fields.streams import JSON_PREFIX
 from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.logs.fields.version_1.corrections import has_corrections
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names
+from millstream_server.sealing.columns.cell_blocks import decode_cells
+from millstream_server.sealing.columns.derived_blocks import STORED_FIELDS
 from millstream_server.sealing.columns.json_labels import RowLabels
 from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.streams.counts import DERIVED_FIELDS
@@ -55,6 +57,7 @@ from millstream_server.sealing.parquet.derived import (
     LABEL_SUMMARIES,
     STREAM_SUMMARIES,
     VALUE_SUMMARIES,
+    fields_with_blocks,
     has_known_parser,
     read_summaries,
     stored_columns,
@@ -62,13 +65,13 @@ from millstream_server.sealing.parquet.derived import (
 from millstream_server.sealing.parquet.reader import LruCache, SealedFile
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.schema import Rows
-from millstream_server.search.scan.block_cache import header_sets_bytes, table_bytes
-from millstream_server.search.scan.compiled import compiled
-from millstream_server.search.scan.filtering.derived_cells import (
+from millstream_server.search.derived_fields.derived_cells import (
     has_stored_source,
     stored_sources,
     with_derived,
 )
+from millstream_server.search.scan.block_cache import header_sets_bytes, table_bytes
+from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.sealed.filter_literals import (
     requirements_of,
@@ -167,7 +170,11 @@ class SearchedSegment:
         unaffected: Collection[int] = (),
     ) -> FieldTable:
         """Return the cells of those fields that have a column, as ``from_arrow`` does, and of
-        the fields that stand for labels. The ``unaffected`` row groups keep their stored cells."""
+        the fields that have cell blocks or stand for labels. The ``unaffected`` row groups keep
+        their stored cells."""
+        if stored := self._block_cells(groups, names, unaffected):
+            table = self.fields(groups, set(names).difference(stored), as_numbers, unaffected)
+            return table._replace(columns={**table.columns, **stored})
         if has_stored_source(names):
             table = self.fields(groups, stored_sources(names), as_numbers, unaffected)
             return with_derived(
@@ -309,6 +316,44 @@ class SearchedSegment:
                 for group in groups
             ]
         )
+
+    def _block_cells(
+        self, groups: Sequence[int], names: Collection[str], unaffected: Collection[int]
+    ) -> Mapping[str, Cells]:
+        """Return the cells of those fields for which any of the row groups has a cell block."""
+        index = self._index
+        if index is None or STORED_FIELDS.keys().isdisjoint(names):
+            return {}
+        wanted = {
+            name: field.shown_name
+            for name, field in STORED_FIELDS.items()
+            if name in names and field.shown_name in fields_with_blocks(index)
+        }
+        row_counts = [self.groups[group].row_count for group in groups]
+
+        def load() -> tuple[FieldTable, int]:
+            columns = {}
+            for name, shown_name in wanted.items():
+                if any(blocks := index.cell_blocks(shown_name, groups)):
+                    columns[name] = decode_cells(blocks, row_counts)
+            table = FieldTable(sum(row_counts), columns)
+            return table, table_bytes(table) + _ENTRY_BYTES
+
+        key = self.file_id, tuple(groups), tuple(wanted)
+        try:
+            table: FieldTable = self._small_columns.get(key, load)
+        except NotCachedError:
+            index.announce_cells(wanted.values(), self.read_ahead.with_following(groups))
+            raise
+        except UnusableIndexError as error:
+            self.needs_refresh = True
+            self.index_error = str(error)
+            return {}
+        if self._changes and table.columns:
+            [is_outdated] = self._outdated_rows(groups, [None], unaffected)
+            for name in table.columns:
+                table = _with_irregular(table, name, is_outdated)
+        return table.columns
 
     def _stored_table(
         self, groups: Sequence[int], columns: Sequence[FieldColumn], as_numbers: Collection[str]

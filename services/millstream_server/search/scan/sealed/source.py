@@ -10,12 +10,12 @@ from itertools import groupby
 
 import numpy as np
 
+from millstream_server.search.derived_fields.derived_cells import stored_sources
 from millstream_server.search.logql.columns.stored_labels import rows_needing_lines
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.counting.columns import counted_fields, needs_occurrences
 from millstream_server.search.scan.counting.counter import GroupCounts
-from millstream_server.search.scan.filtering.derived_cells import stored_sources
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.record_block import fields_named_by, within
 from millstream_server.search.scan.sealed.block import SealedBlock, is_in_offsets, is_in_times

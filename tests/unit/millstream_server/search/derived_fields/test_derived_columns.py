@@ -1,6 +1,5 @@
 """Derived fields have the same values in bulk as line by line."""
 
-import json
 from collections import Counter
 from random import Random
 
@@ -15,17 +14,10 @@ from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.scan import scan
 from millstream_server.search.terms.groups import labels_of
 from millstream_server.search.terms.values import quoted_value
-from tests.fakes.escaped_lines import MUTATIONS
 from tests.fakes.kafka_batches import NOW_MS
-from tests.fakes.odd_lines import SAMPLE_TEXTS, odd_lines
+from tests.fakes.request_lines import random_records
 from tests.fakes.stored_batches import framed, stored_batch
-from tests.log_formats import WRAPPERS
 
-TEXTS = (
-    *("GET /orders/17 took 5 ms", "took  ms", "took é\ud800 ms", "took warn ms\nlater", "/a/7"),
-    *("to\x1b[1mok 7 ms", "https://shop/Größe/1?url=/b", "took /x/1 ms", "/long" * 70, ""),
-    *("1.5ms", "GET /a?path=/b&rt=1", 'done {"db": {"elapsed": "2s"}}'),
-)
 EXTRACTIONS = (
     'extract=<"took <x> ms">',
     'extract=<"took <path> ms"> extract=<"GET <x> <level>">',
@@ -33,23 +25,6 @@ EXTRACTIONS = (
     r'extract_regex=<"^(?P<x>.*)$">',
     r'extract_regex=<"\"(?P<x>[^:]*)\": (?P<message>.+)">',
 )
-
-
-def random_records(random):
-    values, headers = odd_lines(random, 90)
-    records = list(zip(values[:30], headers[:30], strict=True))
-    for own_headers in headers[30:]:
-        text = random.choice(TEXTS)
-        name = random.choice(("msg", "path", "url", "http.target", "other", "took_s", "latency"))
-        value = json.dumps(random.choice((text, text, text, [text, "/b"], None, 7, {"ms": 1})))
-        forms = (f"12:00:00 ERROR {text}", f'{{"{name}": {value}}}', f"{name}={value}")
-        text = random.choice((text, random.choice(SAMPLE_TEXTS), *forms))
-        for _ in range(random.choice((0, 0, 1, 2))):
-            if text and random.random() < 0.4:
-                text = random.choice(list(MUTATIONS.values()))(random, text)
-            text = random.choice(list(WRAPPERS.values()))(text.encode("utf-8", "replace").decode())
-        records.append((text.encode("utf-8", "surrogatepass"), own_headers))
-    return records
 
 
 def counted(records, query, name):

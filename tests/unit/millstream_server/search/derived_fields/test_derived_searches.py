@@ -9,6 +9,7 @@ from millstream_metadata.metadata_version import PARSERS_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_server.erasure.planning.plans import check_request
 from millstream_server.sealing.parquet.reader import SealedFile
+from millstream_server.sealing.worker import row_output
 from millstream_server.search.language.parser import QueryError, parse_query
 from millstream_server.search.older_versions.derived_fields import check_derived_fields
 from tests.fakes.kafka_batches import NOW_MS
@@ -109,13 +110,19 @@ async def test_a_parameter_is_not_the_duration_of_a_sealed_line(tmp_path):
     assert await counts_by(log, "", "@duration_ms") == {"1": 99, "": 99, "2000": 99}
 
 
-async def test_a_parameter_named_path_is_not_the_route_of_a_sealed_line(tmp_path):
+@pytest.mark.parametrize("has_blocks", [False, True])
+async def test_a_parameter_named_path_is_not_the_route_of_a_sealed_line(
+    has_blocks, tmp_path, monkeypatch
+):
+    if not has_blocks:
+        monkeypatch.setattr(row_output, "derived_blocks", lambda _: {})
     lines = [{"path": "/a"}, {"msg": "GET /x?path=/y"}, {"msg": "GET /x?a=1&path=/y"}]
     log = sealed_log(tmp_path, lines * 200)
     assert await counts_by(log, "", "@route") == {"/a": 200, "/x": 400}
 
 
-async def test_routes_come_from_stored_columns(tmp_path, monkeypatch):
+async def test_routes_of_a_file_without_cell_blocks_come_from_its_paths(tmp_path, monkeypatch):
+    monkeypatch.setattr(row_output, "derived_blocks", lambda _: {})
     log = sealed_log(
         tmp_path,
         [{"path": f"/{'ab'[row % 2]}/{row % 20}", "duration_ms": 2.5} for row in range(400)],

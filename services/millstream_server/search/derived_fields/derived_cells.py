@@ -2,7 +2,7 @@
 
 An extraction runs as one call of RE2 on the messages, and one more for each depth of the texts
 around those that did not match. A route or a duration is computed once for each distinct value. If
-a sealed segment has a column for ``path``, its lines are not read for their routes.
+a sealed segment stores no routes, its column for ``path`` may supply them.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence, Set
@@ -88,13 +88,15 @@ class _Derivation:
     def __init__(self, lines: ParsedLines) -> None:
         self._lines = lines
         self._found: dict[Extraction, dict[str, Objects]] = {}
+        self._routes: dict[str, Objects] = {}
 
     def cells(self, field: DerivedField) -> Cells:
         """Return the cells of a field. Their values may have any length."""
         if isinstance(field, ExtractedField):
             return self._extracted(field)
         if isinstance(field, RouteField):
-            return Cells.of(self._first_in(field, field.sources, self._all_rows()).tolist())
+            self._routes[field.name] = self._first_in(field, field.sources, self._all_rows())
+            return Cells.of(self._routes[field.name].tolist())
         if isinstance(field, DurationField):
             return Cells.of(self._durations(field).tolist())
         assert not isinstance(field, SizeField), "a block has the sizes of its lines"
@@ -104,17 +106,18 @@ class _Derivation:
         values = self._no_values()
         for extraction in field.extractions:
             if extraction not in self._found:
-                self._found[extraction] = self._matches(extraction)
+                self._found[extraction] = self._matches(extraction, self._all_rows())
             found = self._found[extraction][field.shown_name]
             values = np.where(identical_to(values, None), found, values)
         values[self._lines.layers.is_unsure] = IRREGULAR
         codes, distinct = Cells.of(values.tolist())
         return Cells(codes, list(map(_level_cell, distinct)) if field.is_level else distinct)
 
-    def _matches(self, extraction: Extraction) -> dict[str, Objects]:
-        """Return ``Extraction.fields_in`` as a column for each field."""
+    def _matches(self, extraction: Extraction, wanted: Integers) -> dict[str, Objects]:
+        """Return ``Extraction.fields_in`` of the wanted rows, as a column for each field."""
         columns = {name: self._no_values() for name in extraction.names}
-        is_open = ~self._lines.layers.is_unsure
+        is_open = np.zeros(len(self._lines), bool)
+        is_open[wanted] = ~self._lines.layers.is_unsure[wanted]
         for rows, texts in self._open_texts(is_open):
             try:
                 found = buffers.kernels().extract_regex(_array_of(texts), extraction.expression)
@@ -149,11 +152,19 @@ class _Derivation:
             return np.full(len(self._lines), IRREGULAR, object)
         values = self._first_in(field, sources, self._all_rows())
         rows = np.flatnonzero(identical_to(values, None))
-        values[rows] = self._first_in(field, field.text_sources, rows)[rows]
-        rows = rows[are_texts(values[rows])]
-        routes = self._first_in(field.route, field.route.sources, rows)
-        without_route = rows[~are_texts(routes[rows])]
-        values[without_route] = routes[without_route]
+        routes = self._routes.get(field.route.name)
+        if routes is None:
+            routes = self._first_in(field.route, field.route.sources, rows)
+        rows = rows[~identical_to(routes[rows], None)]
+        values[rows[self._lines.layers.is_unsure[rows]]] = IRREGULAR
+        for unit, source in field.text_sources.items():
+            open_rows = rows[identical_to(values[rows], None)]
+            if not len(open_rows):
+                break
+            texts = self._matches(source.extractions[0], open_rows)[unit]
+            codes, distinct = Cells.of(texts[open_rows].tolist())
+            values[open_rows] = _converted(field, unit, distinct)[codes]
+        values[rows[are_texts(values[rows]) & ~are_texts(routes[rows])]] = IRREGULAR
         return values
 
     def _first_in(

@@ -1,0 +1,56 @@
+"""A *cell block* stores the cells of any one field for the rows of one row group. No I/O.
+
+It has the distinct cells, and a code for each row. The codes are stored by their byte planes,
+because the higher bytes are mostly zero. The whole block is compressed with zstd.
+"""
+
+import struct
+from collections.abc import Sequence
+from itertools import accumulate, chain
+
+import numpy as np
+import pyarrow as pa
+from msgspec import msgpack
+
+from millstream_server.logs.columns.cells import IRREGULAR, Cell
+from millstream_server.logs.columns.table import Cells, group_rows
+from millstream_server.logs.formats.text import without_surrogates
+
+BLOCK_LAYOUT_VERSION = 1
+# The size before compression.
+_HEADER = struct.Struct("<I")
+_CODEC = pa.Codec("zstd", 3)
+_decode = msgpack.Decoder(tuple[list[Cell], bytes]).decode
+
+
+def encode_cells(cells: Cells) -> bytes:
+    """Return the block for at least one row. It omits the cells that no row has."""
+    codes, examples = group_rows(len(cells.codes), [cells.codes])
+    distinct = [
+        IRREGULAR if isinstance(cell, str) and without_surrogates(cell) != cell else cell
+        for cell in cells.at(examples)
+    ]
+    width = np.min_scalar_type(len(distinct)).itemsize
+    planes = codes.astype(f"<u{width}").view(np.uint8).reshape(-1, width).T
+    content = msgpack.encode((distinct, planes.tobytes()))
+    return _HEADER.pack(len(content)) + bytes(_CODEC.compress(content))
+
+
+def decode_cells(blocks: Sequence[bytes], row_counts: Sequence[int]) -> Cells:
+    """Return the cells of several row groups as one column. An empty block stands for irregular
+    cells."""
+    parts = list(map(_decoded, blocks, row_counts))
+    numbers, distinct = Cells.of(list(chain.from_iterable(part.distinct for part in parts)))
+    numbers = numbers.astype(np.min_scalar_type(len(distinct)))
+    starts = accumulate((len(part.distinct) for part in parts[:-1]), initial=0)
+    codes = [numbers[start:].take(part.codes) for start, part in zip(starts, parts, strict=True)]
+    return Cells(np.concatenate(codes), distinct)
+
+
+def _decoded(block: bytes, row_count: int) -> Cells:
+    if not block:
+        return Cells(np.zeros(row_count, np.uint8), [IRREGULAR])
+    (size,) = _HEADER.unpack_from(block)
+    distinct, data = _decode(_CODEC.decompress(block[_HEADER.size :], size, asbytes=True))
+    planes = np.frombuffer(data, np.uint8).reshape(-1, row_count)
+    return Cells(np.frombuffer(planes.T.tobytes(), f"<u{len(planes)}"), distinct)

@@ -1,0 +1,57 @@
+"""Computes the cell blocks of the derived fields that sealing stores. No I/O."""
+
+import numpy as np
+
+from millstream_server.logs.columns.cells import IRREGULAR
+from millstream_server.logs.columns.table import Cells
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.sealing.columns.cell_blocks import encode_cells
+from millstream_server.search.derived_fields.derived_cells import table_of
+from millstream_server.search.derived_fields.fields import (
+    DURATION,
+    ROUTE,
+    DerivedField,
+    field_for,
+)
+
+#: Increase this whenever the rules of a stored field give any parsed line another value. Searches
+#: and merges then ignore the blocks of other versions.
+RULES_VERSION = 1
+#: The fields by their internal names. An extraction that affects a field gives it another name.
+STORED_FIELDS = {
+    field.name: field
+    for field in (field_for(name, ()) for name in (ROUTE, DURATION))
+    if isinstance(field, DerivedField)
+}
+# A search parses fewer lines in about the time that the bulk parser needs to start.
+_ROWS_MIN = 64
+# The line parser completes up to this many irregular cells. Even one makes a search read the lines.
+_SINGLE_LINES_MAX = 256
+# If nearly every line has another long value, a block would store the lines a second time.
+_LINE_BYTES_PER_BLOCK_BYTE = 25
+_SMALL_BLOCK_BYTES = 4096
+
+
+def derived_blocks(lines: ParsedLines) -> dict[str, bytes]:
+    """Return the blocks of a row group that are worth storing, by the names of their fields."""
+    rows = np.flatnonzero(~lines.is_unread)
+    if len(rows) < _ROWS_MIN:
+        return {}
+    read = lines if len(rows) == len(lines) else ParsedLines(lines.raw.take(rows))
+    table = table_of(read, list(STORED_FIELDS))
+    unknown = Cells(np.zeros(len(lines), np.intp), [IRREGULAR])
+    bytes_max = max(_SMALL_BLOCK_BYTES, int(lines.raw.sizes.sum()) // _LINE_BYTES_PER_BLOCK_BYTE)
+    blocks = {}
+    for name, field in STORED_FIELDS.items():
+        block = encode_cells(unknown.replaced(rows, _completed(table.cells(name), field, read)))
+        if len(block) <= bytes_max:
+            blocks[field.shown_name] = block
+    return blocks
+
+
+def _completed(cells: Cells, field: DerivedField, lines: ParsedLines) -> Cells:
+    rows = np.flatnonzero(cells.irregular())
+    if not 0 < len(rows) <= _SINGLE_LINES_MAX:
+        return cells
+    texts = [field.first_text(lines.line(row)) for row in rows.tolist()]
+    return cells.replaced(rows, Cells.of(texts))
