@@ -7,6 +7,7 @@ import json
 import sys
 from importlib import import_module
 
+import pytest
 from msgspec import convert, to_builtins
 from msgspec.structs import replace
 
@@ -58,11 +59,29 @@ def modules_with(table, *names):
     originals = _remove_copied_modules()
     try:
         _install(table)
-        return [import_module(f"millstream_server.{name}") for name in names]
+        modules = [import_module(f"millstream_server.{name}") for name in names]
+        _bind_late_import()
+        return modules
     finally:
         _remove_copied_modules()
         sys.modules.update(originals)
         vars(millstream_server).update(packages)
+
+
+def _bind_late_import():
+    """Sealing imports the patterns on first use. A copy must then get their copy too."""
+    cells = sys.modules.get("millstream_server.search.derived_fields.derived_cells")
+    if cells is None:
+        return
+    signatures = import_module("millstream_server.logs.patterns.bulk.line_signatures")
+    pattern = cells._Derivation._pattern
+
+    def with_copy(derivation):
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setitem(sys.modules, signatures.__name__, signatures)
+            return pattern(derivation)
+
+    cells._Derivation._pattern = with_copy
 
 
 def _remove_copied_modules():

@@ -9,6 +9,7 @@ from millstream_server.sealing.columns.cell_blocks import encode_cells
 from millstream_server.search.derived_fields.derived_cells import table_of
 from millstream_server.search.derived_fields.fields import (
     DURATION,
+    PATTERN,
     ROUTE,
     DerivedField,
     field_for,
@@ -20,7 +21,7 @@ RULES_VERSION = 1
 #: The fields by their internal names. An extraction that affects a field gives it another name.
 STORED_FIELDS = {
     field.name: field
-    for field in (field_for(name, ()) for name in (ROUTE, DURATION))
+    for field in (field_for(name, ()) for name in (ROUTE, DURATION, PATTERN))
     if isinstance(field, DerivedField)
 }
 # A search parses fewer lines in about the time that the bulk parser needs to start.

@@ -113,6 +113,11 @@ class PortionCollector(LineCollector):
         self._copied: list[_CopiedRow] = []
         self._copied_bytes = 0
 
+    @property
+    def has_copied_lines(self) -> bool:
+        """True if some rows have been taken, but have not been passed to ``add_portion`` yet."""
+        return bool(self._copied)
+
     @abstractmethod
     def add_portion(self, portion: Portion) -> int:
         """Take rows, and return their number. A collector that becomes full may take only the

@@ -6,9 +6,9 @@ the shape ``order 0 paid``. Only the first statement of each shape is masked, an
 occurrence of a stack trace is read. The process remembers these results for later calls.
 """
 
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable, Sequence
 from itertools import repeat
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 import numpy as np
 
@@ -23,6 +23,7 @@ from millstream_server.logs.columns.lists import (
 from millstream_server.logs.columns.table import Cells, Integers, group_rows
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.logs.formats.stack_traces import stack_trace_in
 from millstream_server.logs.patterns.bulk.shapes import shapes_of
@@ -33,6 +34,7 @@ from millstream_server.logs.patterns.signatures import (
     EMPTY_TEXT,
     Signature,
     level_of,
+    signature_of,
     traced_in,
     traced_text,
 )
@@ -84,23 +86,43 @@ def signatures_of(lines: ParsedLines, levels: Cells | None = None) -> LineSignat
     text_codes = np.zeros(len(lines), np.intp)
     text_codes[~has_trace] = codes[statement_codes]
     text_codes[traced_rows] = codes[len(masked_texts) :]
-    ranks = _ranks(lines, levels or lines.cells(LEVEL.name))
-    groups, examples = group_rows(len(lines), [ranks, text_codes])
+    ranks = _ranks(levels or lines.cells(LEVEL.name), lines.raw.line)
+    messages = shown.statements.copy()
+    messages[has_trace | shown.has_body] = None
+    return _combined(ranks, text_codes, texts, messages)
+
+
+def signatures_from_cells(
+    levels: Cells, patterns: Cells, line_at: Callable[[int], ParsedLine]
+) -> LineSignatures:
+    """Return signatures without messages, given the stored cells of ``level`` and ``@pattern``.
+    The parser reads each line with an irregular cell."""
+    rows = np.flatnonzero(patterns.irregular())
+    if len(rows):
+        parsed = [signature_of(line_at(row)).text for row in rows.tolist()]
+        patterns = patterns.replaced(rows, Cells.of(parsed))
+    messages = np.full(len(patterns.codes), None, object)
+    texts = cast(Sequence[str], patterns.distinct)
+    return _combined(_ranks(levels, line_at), patterns.codes, texts, messages)
+
+
+def _combined(
+    ranks: Integers, text_codes: Integers, texts: Sequence[str], messages: Objects
+) -> LineSignatures:
+    groups, examples = group_rows(len(ranks), [ranks, text_codes])
     own_ranks = ranks[examples].tolist()
     names = {rank: level_of(None if rank == _NO_RANK else rank) for rank in set(own_ranks)}
     own_levels = map(names.__getitem__, own_ranks)
     own_texts = map(texts.__getitem__, text_codes[examples].tolist())
-    messages = shown.statements.copy()
-    messages[has_trace | shown.has_body] = None
     return LineSignatures(groups, list(map(Signature, own_levels, own_texts)), messages)
 
 
-def _ranks(lines: ParsedLines, levels: Cells) -> Integers:
+def _ranks(levels: Cells, line_at: Callable[[int], ParsedLine]) -> Integers:
     names = ["" if cell is IRREGULAR else as_readings(cell).value for cell in levels.distinct]
     known = [rank_of(name or "") for name in names]
     ranks = np.array([_NO_RANK if rank is None else rank for rank in known], np.intp)[levels.codes]
     for row in np.flatnonzero(levels.irregular()).tolist():
-        rank = LEVEL.read(lines.raw.line(row)).rank
+        rank = LEVEL.read(line_at(row)).rank
         ranks[row] = _NO_RANK if rank is None else rank
     return ranks
 

@@ -1,4 +1,8 @@
-"""Counts the hits of one scan by their signature. No I/O."""
+"""Counts the hits of one scan by their signature. No I/O.
+
+If sealing has stored the patterns of some rows, their lines are needed only as examples. These rows
+*wait* for a few more blocks, because a later line with the same signature makes them unnecessary.
+"""
 
 from collections.abc import Iterator
 from itertools import count, repeat
@@ -14,7 +18,11 @@ from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.streams import DETECTED_LEVEL, SERVICE_NAME, stream_label
-from millstream_server.logs.patterns.bulk.line_signatures import LineSignatures, signatures_of
+from millstream_server.logs.patterns.bulk.line_signatures import (
+    LineSignatures,
+    signatures_from_cells,
+    signatures_of,
+)
 from millstream_server.logs.patterns.masking import one_line
 from millstream_server.logs.patterns.signatures import (
     STATUS,
@@ -25,8 +33,17 @@ from millstream_server.logs.patterns.signatures import (
     signature_of,
 )
 from millstream_server.logs.patterns.trends import interval_for
+from millstream_server.search.derived_fields.fields import PATTERN, field_for
 from millstream_server.search.results.patterns.line_patterns import line_pattern
-from millstream_server.search.results.portions import COPIED_LINES_MAX, Portion, PortionCollector
+from millstream_server.search.results.portions import (
+    COPIED_LINES_MAX,
+    BlockPortion,
+    Portion,
+    PortionCollector,
+    stored_cells,
+)
+from millstream_server.search.scan.joined_block import JoinedBlock
+from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.search.terms.term import Term
 
 _PORTION_LINES = 32_768
@@ -36,6 +53,9 @@ _FEW_LINES = 128
 _FEW_BYTES = 64 << 10
 # This many of the largest signatures and examples still fit into a response.
 _SIGNATURES_MAX = 2500
+# The blocks of waiting rows stay in memory, with any lines that the filter has read.
+_WAITING_BLOCKS_MAX = 6
+_PATTERN = field_for(PATTERN, ())
 _SERVICE = LineField("service")
 _SERVICE_LENGTH_MAX = 100
 _LEVEL_LENGTH_MAX = 100
@@ -53,6 +73,13 @@ class _Example(NamedTuple):
     detected_level: str = ""
 
 
+class _CountedRows(NamedTuple):
+    row_count: int
+    #: The index of the latest row with each signature, and the number of that signature.
+    latest: Integers
+    numbers: Integers
+
+
 class SignatureCollector(PortionCollector):
     """The times and the latest line of each signature."""
 
@@ -64,28 +91,34 @@ class SignatureCollector(PortionCollector):
         # For each portion, the number of each line's signature, and the time of the line.
         self._line_numbers: list[Integers] = []
         self._times_ms: list[Integers] = []
+        # Rows that may become examples, and the numbers of their signatures.
+        self._waiting: list[tuple[SelectedRows, Integers]] = []
+
+    def add_rows(self, rows: SelectedRows) -> int:
+        """Take the nearest of the rows that match, and return their number."""
+        found = None if self.has_copied_lines else _stored_signatures(rows)
+        if found is None:
+            return super().add_rows(rows)
+        counted = self._count(found, rows)
+        self._waiting.append((rows.take(counted.latest), counted.numbers))
+        # A joined block holds the blocks of all its parts.
+        if len(self._waiting) >= _WAITING_BLOCKS_MAX or isinstance(rows.block, JoinedBlock):
+            self._read_waiting()
+        return counted.row_count
 
     def add_portion(self, portion: Portion) -> int:
         """Take the nearest rows whose signatures fit into the response, and return their number."""
         found = _signatures_in(portion)
-        indexes, numbers = self._numbered(found)
-        self._line_numbers.append(numbers)
-        self._times_ms.append(portion.sort_ms[indexes])
-        latest = _latest(numbers, portion.sort_ms[indexes], portion.times_ms[indexes])
-        if self._request.signatures.with_line_patterns:
-            examples = _examples_for_loki(portion, indexes[latest], found)
-        else:
-            examples = _examples(portion, indexes[latest], found.messages)
-        for number, example in zip(numbers[latest].tolist(), examples, strict=True):
-            self._examples[number] = max(example, self._examples.get(number, example))
-        # A portion of copied lines must always fit completely.
-        self.is_full = len(self._numbers) + COPIED_LINES_MAX > _SIGNATURES_MAX
-        return len(indexes)
+        counted = self._count(found, portion)
+        self._add_examples(portion, counted.latest, counted.numbers, found)
+        return counted.row_count
 
     def write_result(self, response: pb.SearchSpanResponse) -> None:
         """Put the counts into a response."""
         if not self._numbers:
             return
+        if self._waiting:
+            self._read_waiting()
         request = self._request
         asked = request.signatures
         numbers = np.concatenate(self._line_numbers)
@@ -112,6 +145,45 @@ class SignatureCollector(PortionCollector):
             example.text = latest.text
             example.service = latest.service
 
+    def _count(self, found: LineSignatures, rows: Portion | SelectedRows) -> _CountedRows:
+        """Count the nearest rows whose signatures fit into the response."""
+        indexes, numbers = self._numbered(found)
+        self._line_numbers.append(numbers)
+        self._times_ms.append(rows.sort_ms[indexes])
+        # A portion of copied lines must always fit completely.
+        self.is_full = len(self._numbers) + COPIED_LINES_MAX > _SIGNATURES_MAX
+        latest = _latest(numbers, rows.sort_ms[indexes], rows.times_ms[indexes])
+        return _CountedRows(len(indexes), indexes[latest], numbers[latest])
+
+    def _add_examples(
+        self, portion: Portion, indexes: Integers, numbers: Integers, found: LineSignatures
+    ) -> None:
+        if self._request.signatures.with_line_patterns:
+            examples = _examples_for_loki(portion, indexes, found)
+        else:
+            examples = _examples(portion, indexes, found.messages)
+        for number, example in zip(numbers.tolist(), examples, strict=True):
+            self._examples[number] = max(example, self._examples.get(number, example))
+
+    def _read_waiting(self) -> None:
+        """Read the latest waiting line of each signature."""
+        waiting = sorted(self._waiting, key=lambda each: each[0].offsets.item(0))
+        self._waiting = []
+        latest = _latest(
+            np.concatenate([numbers for _, numbers in waiting]),
+            np.concatenate([rows.sort_ms for rows, _ in waiting]),
+            np.concatenate([rows.times_ms for rows, _ in waiting]),
+        )
+        signatures = list(self._numbers)
+        start = 0
+        for rows, numbers in waiting:
+            own = latest[(start <= latest) & (latest < start + len(rows))] - start
+            start += len(rows)
+            if len(own):
+                found = LineSignatures(numbers[own], signatures, np.full(len(own), None, object))
+                portion = BlockPortion(rows.take(own))
+                self._add_examples(portion, np.arange(len(own)), found.codes, found)
+
     def _numbered(self, found: LineSignatures) -> tuple[Integers, Integers]:
         """Number the new signatures. Returns the indexes of the nearest rows whose signatures fit
         into the response, and the numbers of their signatures."""
@@ -128,6 +200,14 @@ class SignatureCollector(PortionCollector):
         numbers = integers_of(map(self._numbers.get, found.distinct, repeat(-1)), len(firsts))
         indexes = np.arange(row_count) + (len(codes) - row_count if backwards else 0)
         return indexes, numbers[found.codes[indexes]]
+
+
+def _stored_signatures(rows: SelectedRows) -> LineSignatures | None:
+    patterns = stored_cells(rows, _PATTERN.name) if rows.block.is_sealed else None
+    levels = stored_cells(rows, LEVEL.name) if patterns else None
+    if patterns is None or levels is None:
+        return None
+    return signatures_from_cells(levels, patterns, lambda row: rows.lines.line(row))
 
 
 def _signatures_in(portion: Portion) -> LineSignatures:
