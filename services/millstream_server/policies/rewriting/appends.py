@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from millstream.record import parse_header
 from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.policies.rewriting.decisions import DecidedRows, decide_rows
 from millstream_server.policies.rewriting.messages import (
     RewriteResult,
@@ -80,11 +81,12 @@ def _rewritten(
 
 
 def _records_of(rules: TopicRules, batches: list[_SentBatch], *, may_grow: bool) -> TaskRecords:
+    parsers = ParserSet.decode(rules.parsers)
     decoded = [batch.decoded for batch in batches]
     size_bytes = sum(batch.size_bytes for batch in decoded)
     if batches[-1].rows.stop > _LISTED_RECORDS_MAX or size_bytes > _LISTED_BYTES_MAX:
-        return ColumnarRecords(rules, decoded, may_grow=may_grow)
-    return ListedRecords(rules, decoded, may_grow=may_grow)
+        return ColumnarRecords(rules.topic, parsers, decoded, may_grow=may_grow)
+    return ListedRecords(rules.topic, parsers, decoded, may_grow=may_grow)
 
 
 def _decoded(appends: Sequence[Sequence[bytes]]) -> Iterator[list[_SentBatch]]:

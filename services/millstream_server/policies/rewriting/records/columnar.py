@@ -20,9 +20,6 @@ from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.masking.columns import RecordColumns, mask_columns
 from millstream_server.logs.masking.rule import MaskRule
-from millstream_server.policies.rewriting.messages import (
-    TopicRules,
-)
 from millstream_server.policies.rewriting.records.interface import GrownTooLargeError
 from millstream_server.policies.rewriting.sampling.positions import sample_positions
 from millstream_server.policies.rewriting.version_0_5.rows import (
@@ -59,15 +56,17 @@ _HEADER_FRAMING_BYTES = 12
 class ColumnarRecords:
     """Implements ``TaskRecords``. Conditions share the lines that any of them has parsed."""
 
-    def __init__(self, rules: TopicRules, batches: list[DecodedBatch], *, may_grow: bool) -> None:
+    def __init__(
+        self, topic: str, parsers: ParserSet, batches: list[DecodedBatch], *, may_grow: bool
+    ) -> None:
         """Unless ``may_grow``, no replacement is longer than its value."""
-        self.parsers = ParserSet.decode(rules.parsers)
+        self.parsers = parsers
         self._may_grow = may_grow
         rows = rows_from(batches, log_append_time=False)
         self._sent = rows
         self._masked = RecordColumns(rows[schema.KEY], rows[schema.VALUE], rows[schema.HEADERS])
         self._context = ScanContext(
-            rules.topic, 0, backwards=False, is_late=lambda: False, parsers=self.parsers
+            topic, 0, backwards=False, is_late=lambda: False, parsers=self.parsers
         )
 
     def __len__(self) -> int:

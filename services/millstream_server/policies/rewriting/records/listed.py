@@ -19,9 +19,6 @@ from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.masking.records import RawRecord, record_mask
 from millstream_server.logs.masking.rule import MaskRule
-from millstream_server.policies.rewriting.messages import (
-    TopicRules,
-)
 from millstream_server.policies.rewriting.records.interface import GrownTooLargeError
 from millstream_server.policies.rewriting.sampling.positions import SampledLine, line_positions
 from millstream_server.policies.rewriting.version_0_5.rows import (
@@ -45,10 +42,12 @@ from millstream_server.storage.batches.kafka_records import NAMES_KEPT
 class ListedRecords:
     """Implements ``TaskRecords``. Conditions share the lines that any of them has parsed."""
 
-    def __init__(self, rules: TopicRules, batches: list[DecodedBatch], *, may_grow: bool) -> None:
+    def __init__(
+        self, topic: str, parsers: ParserSet, batches: list[DecodedBatch], *, may_grow: bool
+    ) -> None:
         """Unless ``may_grow``, no replacement is longer than its value."""
-        self.parsers = ParserSet.decode(rules.parsers)
-        self._topic = rules.topic
+        self.parsers = parsers
+        self._topic = topic
         self._may_grow = may_grow
         self._batches = batches
         self._sent = [record for batch in batches for record in _records_in(batch)]
