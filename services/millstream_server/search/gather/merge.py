@@ -14,7 +14,8 @@ partition's share of the memory. If the waiting hits still exceed the limit, tho
 are dropped, and scanned again when they are needed.
 
 A search with a small limit lets a scan *omit* all but its first hits by time. The offsets of the
-omitted hits are treated like those of dropped hits.
+omitted hits are treated like those of dropped hits. Building a hit is expensive, so the first scan
+of each range asks only for its share of the limit.
 
 Archived chunks cost requests, and a search may reach its limit before it needs them. So the number
 of them that are scanned ahead starts at zero, and grows with each archived chunk that was scanned.
@@ -45,6 +46,10 @@ _SHARE_BYTES_MAX = 256 * 1024
 _PLANNED_PART = 3 / 4
 # Dropping visits every run, so it frees more memory than one scan needs.
 _KEPT_PART = 31 / 32
+# A first scan builds this multiple of its range's expected hits. It adds a few spare hits, which
+# together cost about as much as a second scan.
+_EXPECTED_HITS_FACTOR = 1.5
+_SPARE_HITS = 4
 
 
 class QueuedChunk(NamedTuple):
@@ -165,6 +170,7 @@ class HitMerge:
         # Shares in proportion to the square roots of the sizes need the fewest scans in total.
         self._weights = [math.isqrt(partition.size_bytes) + 1 for partition in ranges]
         self._open_weight = sum(self._weights)
+        self._total_bytes = sum(partition.size_bytes for partition in ranges)
         self._archived_ahead_max = 0
         # The number of scans of each range that have read records.
         self._scan_counts: Counter[int] = Counter()
@@ -210,6 +216,14 @@ class HitMerge:
         weight = self._weights[chunk.range_index]
         share = weight / max(weight, self._open_weight)
         return min(_SHARE_BYTES_MAX, math.ceil(self._memory_bytes * _PLANNED_PART * share))
+
+    def share_hits(self, chunk: QueuedChunk, needed_hits: int) -> int:
+        """Return the number of hits at which the scan of a chunk should stop. The first scan of a
+        range expects hits in proportion to the range's size. Later scans may supply all hits."""
+        if self._scan_counts[chunk.range_index] or chunk.is_archived or not self._total_bytes:
+            return needed_hits
+        expected = needed_hits * self.range_of(chunk).size_bytes / self._total_bytes
+        return min(needed_hits, math.ceil(_EXPECTED_HITS_FACTOR * expected) + _SPARE_HITS)
 
     def next_chunk(self, *, few_hits: int | None = None) -> QueuedChunk | None:
         """Return a chunk to scan now, if any, for ``scanned``, ``skipped`` or ``failed``.

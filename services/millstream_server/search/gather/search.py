@@ -291,6 +291,8 @@ class Search:
     async def _scan(self, chunk: QueuedChunk) -> pb.SearchSpanResponse:
         position = self._position
         partition = self._merge.range_of(chunk)
+        needs_few_hits = self._hits_left <= _HITS_MAX
+        hits_max = self._merge.share_hits(chunk, self._hits_left) if needs_few_hits else _HITS_MAX
         request = pb.SearchSpanRequest(
             topic_id=partition.topic_id,
             topic=partition.topic,
@@ -301,8 +303,8 @@ class Search:
             since_ms=position.since_ms if self._in_stored else None,
             until_ms=position.until_ms,
             newest_first=self._is_backwards,
-            hits_max=min(max(self._hits_left, chunk.hits_min), _HITS_MAX),
-            needs_few_hits=self._hits_left <= _HITS_MAX,
+            hits_max=min(max(hits_max, chunk.hits_min), _HITS_MAX),
+            needs_few_hits=needs_few_hits,
             may_omit_hits=self._hits_left <= _CHOSEN_BY_TIME_MAX,
             bytes_max=self._merge.share_bytes(chunk),
             sort_by_nanos=position.sort_by_nanos,

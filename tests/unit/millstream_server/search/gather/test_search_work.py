@@ -130,6 +130,22 @@ async def test_hits_of_partitions_written_at_the_same_time_are_scanned_once(
     assert work["responses"] * partitions <= hits + 3 * partitions
 
 
+@both_orders
+async def test_a_small_limit_is_divided_among_the_partitions(newest_first):
+    dealt_out = [range(first, 6000, 30) for first in range(30)]
+    work = await work_of(CountingLeaders(dealt_out, 50), newest_first, limit=100)
+    assert work["hits"] <= 300
+    assert work["scans"] <= 30
+
+
+@both_orders
+async def test_a_partition_with_more_than_its_share_of_hits_needs_one_more_scan(newest_first):
+    in_turn = [range(first, first + 200) for first in range(0, 6000, 200)]
+    work = await work_of(CountingLeaders(in_turn, 50), newest_first, limit=100)
+    assert work["hits"] <= 400
+    assert work["scans"] <= 31
+
+
 @pytest.mark.sampled
 @both_orders
 async def test_a_busy_partition_gets_longer_scans_than_its_quiet_neighbors(newest_first):
