@@ -4,6 +4,7 @@ from collections import Counter
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.system.worker_pool import WorkerPool
+from millstream_server.search.task_bundles import TaskBundles, suits_bundle
 
 _MODULE = "millstream_server.search.worker"
 # On a fully loaded machine, a worker still gets a tenth of a processor.
@@ -30,10 +31,14 @@ class Workers:
         self._alerts = WorkerPool("alert", _MODULE, self._alert_count, _ALERT_NICENESS)
         self._spare = WorkerPool("alert", _MODULE, 1, _ALERT_NICENESS, idle_s=_SPARE_IDLE_S)
         self._large_scans: Counter[WorkerPool] = Counter()
+        self._bundles = TaskBundles(self._submit)
 
     async def run(self, task: pb.ScanTask) -> pb.ScanResult:
         """Scan a chunk. Raises ServiceError."""
-        request = task.request
+        return await (self._bundles.run(task) if suits_bundle(task) else self._submit(task))
+
+    async def _submit(self, task: pb.ScanTask) -> pb.ScanResult:
+        request = (task.bundled[0] if task.bundled else task).request
         is_large = _is_large(request)
         pool = self._alerts if request.is_urgent else self._searches
         if request.is_urgent and is_large and self._is_spare_less_busy():

@@ -1803,6 +1803,7 @@ class ScanTask(_message.Message):
     SEALED_FIELD_NUMBER: _builtins.int
     ARCHIVED_FIELD_NUMBER: _builtins.int
     SPLIT_LINES_FIELD_NUMBER: _builtins.int
+    BUNDLED_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def request(self) -> Global___SearchSpanRequest:
         """The chunk."""
@@ -1823,6 +1824,10 @@ class ScanTask(_message.Message):
     def split_lines(self) -> Global___SplitLines:
         """In the task. Only the request's `topic` and `erasure` apply."""
 
+    @_builtins.property
+    def bundled(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScanTask]:
+        """Instead of the other fields: counts for alerts of small chunks in segments, whose lines are filtered together."""
+
     def __init__(
         self,
         *,
@@ -1831,10 +1836,11 @@ class ScanTask(_message.Message):
         sealed: Global___SealedSegmentSource | None = ...,
         archived: Global___ArchivedSegmentSource | None = ...,
         split_lines: Global___SplitLines | None = ...,
+        bundled: _abc.Iterable[Global___ScanTask] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["archived", b"archived", "request", b"request", "sealed", b"sealed", "segment", b"segment", "source", b"source", "split_lines", b"split_lines"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archived", b"archived", "request", b"request", "sealed", b"sealed", "segment", b"segment", "source", b"source", "split_lines", b"split_lines"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archived", b"archived", "bundled", b"bundled", "request", b"request", "sealed", b"sealed", "segment", b"segment", "source", b"source", "split_lines", b"split_lines"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_source: _TypeAlias = _typing.Literal["segment", "sealed", "archived", "split_lines"]  # noqa: Y015
     _WhichOneofArgType_source: _TypeAlias = _typing.Literal["source", b"source"]  # noqa: Y015
@@ -1980,6 +1986,7 @@ class ScanResult(_message.Message):
     FINDINGS_FIELD_NUMBER: _builtins.int
     NEEDS_REFRESH_FIELD_NUMBER: _builtins.int
     INDEX_ERROR_FIELD_NUMBER: _builtins.int
+    BUNDLED_FIELD_NUMBER: _builtins.int
     unreadable: _builtins.str
     """Why the source did not contain the expected records. It may have been deleted, compacted or corrupted."""
     needs_refresh: _builtins.bool
@@ -1998,6 +2005,10 @@ class ScanResult(_message.Message):
     def findings(self) -> Global___SplitLineFindings:
         """The result for `ScanTask.split_lines`."""
 
+    @_builtins.property
+    def bundled(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScanResult]:
+        """The results for `ScanTask.bundled`, in order. If the time ran out, the last tasks have none."""
+
     def __init__(
         self,
         *,
@@ -2007,10 +2018,11 @@ class ScanResult(_message.Message):
         findings: Global___SplitLineFindings | None = ...,
         needs_refresh: _builtins.bool = ...,
         index_error: _builtins.str = ...,
+        bundled: _abc.Iterable[Global___ScanResult] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["findings", b"findings", "missing", b"missing", "outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["findings", b"findings", "index_error", b"index_error", "missing", b"missing", "needs_refresh", b"needs_refresh", "outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bundled", b"bundled", "findings", b"findings", "index_error", b"index_error", "missing", b"missing", "needs_refresh", b"needs_refresh", "outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_outcome: _TypeAlias = _typing.Literal["response", "unreadable", "missing", "findings"]  # noqa: Y015
     _WhichOneofArgType_outcome: _TypeAlias = _typing.Literal["outcome", b"outcome"]  # noqa: Y015

@@ -1,16 +1,15 @@
 """Counts a chunk for many standing queries, which share each block, or surveys its arrivals."""
 
 import time
-from collections.abc import Collection, Iterable
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_protocol.v1.standing_scan_pb2 import StandingResults
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.sealing.format.cached import NotCachedError
-from millstream_server.search.derived_fields.fields import derived_field
 from millstream_server.search.results.standing.arrivals import counted_times, untimely_runs
 from millstream_server.search.results.standing.query_count import QueryCount, SharedWork
+from millstream_server.search.results.standing.query_plan import shared_names
 from millstream_server.search.scan.collectors import LineCollector
 from millstream_server.search.scan.selected_rows import SelectedRows, extractable
 from millstream_server.search.scan.source import UnreadableError
@@ -70,9 +69,10 @@ class StandingCollector(LineCollector):
                 self._counts.append(QueryCount(asked, request.topic, parsers, result))
             except ValueError as error:  # The broker that accepted it may have another version.
                 result.loss = f"the leader cannot parse the query: {error}"
-        self._filtered_names = _stored(count.filtered_names for count in self._counts)
-        self._counted_names = _stored(count.counted_names for count in self._counts)
-        as_cells = _stored(set(count.counted_names) - count.number_names for count in self._counts)
+        plans = [count.query for count in self._counts]
+        self._filtered_names = shared_names(plan.filtered_names for plan in plans)
+        self._counted_names = shared_names(plan.counted_names for plan in plans)
+        as_cells = shared_names(set(plan.counted_names) - plan.number_names for plan in plans)
         self._number_names = set(self._counted_names).difference(as_cells)
 
     def add_rows(self, rows: SelectedRows) -> int:
@@ -122,8 +122,3 @@ class StandingCollector(LineCollector):
     def write(self, response: pb.SearchSpanResponse) -> None:
         """Put the result of each query into a response."""
         response.standing.CopyFrom(self._results)
-
-
-def _stored(names_of_queries: Iterable[Collection[str]]) -> list[str]:
-    """Return the fields that queries can share. Each query derives the others from its own hits."""
-    return sorted({name for names in names_of_queries for name in names if not derived_field(name)})

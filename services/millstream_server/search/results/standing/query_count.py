@@ -10,7 +10,6 @@ groups stops at a row, and leaves the earlier rows to a scan of its own.
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from functools import lru_cache
 from itertools import chain, groupby
 from typing import NamedTuple
 
@@ -26,18 +25,14 @@ from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.fields.streams import label_field
 from millstream_server.logs.patterns.bulk.line_signatures import signatures_of
 from millstream_server.logs.patterns.signatures import Signature, signature_of
-from millstream_server.search.derived_fields.fields import field_named
 from millstream_server.search.results.portions import stored_cells
 from millstream_server.search.results.standing.old_lines import AGE_MINUTES_MAX, OldLines
+from millstream_server.search.results.standing.query_plan import plan_of
 from millstream_server.search.scan import selected_rows
-from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.counted_cells import counted_table
-from millstream_server.search.scan.counting.columns import GroupedRows, counted_fields
+from millstream_server.search.scan.counting.columns import GroupedRows
 from millstream_server.search.scan.counting.counter import Group, GroupCounter, LineLimits
-from millstream_server.search.scan.counting.internal_names import with_internal_names
 from millstream_server.search.scan.messages import ScanFilter
-from millstream_server.search.scan.record_block import fields_named_by
-from millstream_server.search.scan.row_filter import RowFilter
 from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.search.standing.arrivals.ranges import ArrivalRange
 from millstream_server.search.standing.windows.grid import Tier, bucket_of
@@ -53,9 +48,6 @@ _BUDGET_PER_ROW_S = 15e-6
 _LABELS_MAX = 4000
 # The columns for the level and the text of a signature. The values of labels are not abbreviated.
 _SIGNATURE_NAMES = [label_field(name, or_metadata=True) for name in ("@level", "@text")]
-
-_field = lru_cache(maxsize=2048)(field_named)
-
 
 #: For each group, the timestamps and offsets of its lines.
 _Places = defaultdict[Group, list[tuple[int, int]]]
@@ -96,24 +88,19 @@ class QueryCount:
     ) -> None:
         """Raises ValueError if the query or its statistic is invalid."""
         self.result = result
-        self.filter = ScanFilter(asked.query, parsers=parsers)
+        self.query = query = plan_of(asked, parsers)
+        self.filter = query.filter
         self._topic = topic
-        term, prefilter = compiled(self.filter)
-        self._row_filter = RowFilter(term, prefilter)
-        statistics = [asked.statistic] if asked.statistic else []
-        counting = SearchCounting(fields=asked.fields, statistics=statistics)
-        counting = with_internal_names(counting, asked.query)
-        self._fields = [_field(name) for name in counting.fields]
+        self._row_filter = query.row_filter
+        self._fields = query.grouped_fields
         self._by_signature = asked.by_signature
-        self._statistics = list(counting.statistics)
+        self._statistics = query.statistics
         self._plan = plan_for(*self._statistics)
         # Each tier is counted separately, so those with equal buckets are joined.
         alike = groupby(asked.tiers, lambda tier: tier.width_ms)
         self._tiers = [Tier(next(tiers).start_ms, width_ms) for width_ms, tiers in alike]
         self._tallies_max = _LABELS_MAX // max(1, len(self._fields) + 3 * asked.by_signature)
-        self.counted_names, self.number_names = counted_fields(counting)
-        self._grouped_names = [*counting.fields, *(_SIGNATURE_NAMES if asked.by_signature else ())]
-        self.filtered_names = fields_named_by(term)
+        self._grouped_names = query.grouped_names + (_SIGNATURE_NAMES if asked.by_signature else [])
         # ``SharedWork.times_ms`` of the current block.
         self._times_ms: Integers = np.zeros(0, np.int64)
         self._budget_s = _BUDGET_S
@@ -122,6 +109,9 @@ class QueryCount:
 
     def add(self, rows: SelectedRows, shared: SharedWork) -> None:
         """Count the rows of a block, or the last of them."""
+        term = self.query.term
+        if term is not None and not rows.block.verdict(term).possible.any():
+            return
         self._budget_s = _BUDGET_S + _BUDGET_PER_ROW_S * len(rows)
         self._deadlines_s = None
         context = rows.context.for_side_work(self._is_late)
@@ -157,12 +147,12 @@ class QueryCount:
 
     def _count(self, hits: SelectedRows, shared: SharedWork) -> None:
         """Count the hits of a block, and add their tallies to the result."""
-        table = counted_table(hits, self.counted_names, self.number_names)
+        table = counted_table(hits, self.query.counted_names, self.query.number_names)
         has_signatures = self._by_signature and len(hits) > selected_rows.HANDFUL
         if has_signatures:
             table = _with_signatures(table, hits)
         is_irregular = np.full(len(hits), self._by_signature and not has_signatures)
-        for name in self.counted_names:
+        for name in self.query.counted_names:
             is_irregular |= table.cells(name).irregular()
         regular = np.flatnonzero(~is_irregular)
         limit = self._tallies_max

@@ -10,6 +10,7 @@ Decoding is the larger cost of a search for a rare word. So the prefilter first 
 of a part that is not cached, and only the records with a literal are copied.
 """
 
+import sys
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from functools import cache
@@ -122,6 +123,21 @@ class BatchSource:
         self.part_count = len(self._parts)
         self._batch_bounds_ms: dict[tuple[int, bool], int] = {}
         self._last_step: SourceStep | None = None
+        self._whole: SourceStep | None = None
+
+    def load_whole(self, bytes_max: int) -> FewRecordsBlock | None:
+        """Return all records as one block, which ``steps`` yields from then on. Returns None if
+        there are none, or if they are invalid or too large. Raises CorruptBatchError."""
+        batches = range(len(self._frames.ends))
+        if not batches:
+            return None
+        self._frames.verify(batches)
+        records = self._copied(dict.fromkeys(batches), bytes_max, headers_max=sys.maxsize)
+        if not records:
+            return None
+        block = FewRecordsBlock(records)
+        self._whole = self._step(batches, block)
+        return block
 
     def offsets(self, parts: range) -> range:
         """Return the offsets of some parts."""
@@ -135,7 +151,10 @@ class BatchSource:
         return len(self._frames.span(batches)) if batches else 0
 
     def steps(self, selection: Selection) -> Iterator[SourceStep]:
-        """Yield one or more steps for each part."""
+        """Yield one or more steps for each part, or the single step of ``load_whole``."""
+        return self._part_steps(selection) if self._whole is None else iter([self._whole])
+
+    def _part_steps(self, selection: Selection) -> Iterator[SourceStep]:
         prefilter = compiled(selection.filter).prefilter
         unscreened_left = 0
         for part in self._parts[:: -1 if selection.backwards else 1]:
@@ -156,7 +175,9 @@ class BatchSource:
             if not any(self._newest_ms(index) >= selection.times_ms.start for index in batches):
                 yield self._step(part, None)
                 continue
-            records = None if literals is None else self._copied(literals)
+            records = None
+            if literals is not None:
+                records = self._copied(literals, _BLOCK_BYTES_MAX, _COPIED_HEADERS_MAX)
             if records is None:
                 if literals is not None:
                     unscreened_left = _UNSCREENED_PARTS
@@ -257,7 +278,9 @@ class BatchSource:
     def _has_few_records(self, part: range) -> bool:
         return len(self._offsets_of(part)) <= selected_rows.HANDFUL
 
-    def _copied(self, literals: _Literals) -> list[CopiedRecord] | None:
+    def _copied(
+        self, literals: _Literals, bytes_max: int, headers_max: int
+    ) -> list[CopiedRecord] | None:
         """Return the records with literals. Returns None if they are large, or if a batch is
         invalid, which decoding will report."""
         records: list[CopiedRecord] = []
@@ -275,7 +298,7 @@ class BatchSource:
                 return None
             size_bytes += len(payload)
             header_count += sum(len(record.fields[-1]) for record in copied)
-            if size_bytes > _BLOCK_BYTES_MAX or header_count > _COPIED_HEADERS_MAX:
+            if size_bytes > bytes_max or header_count > headers_max:
                 return None
             records += copied
         return records
