@@ -84,7 +84,7 @@ UNSHARED_BACKUP_VERSION = 16
 IDENTITY_VERSION = 16
 #: The version that stores the cluster's time, and the jumps of its clock.
 CLOCK_VERSION = 16
-#: The version from which all nodes know own values and ``@duration_ms``.
+#: The version from which all nodes know own values, ``@duration_ms`` and sealed format 4.
 FIELDS_VERSION = 16
 #: The highest version that this software supports.
 LATEST_VERSION = 16
