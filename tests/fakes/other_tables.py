@@ -70,7 +70,7 @@ def modules_with(table, *names):
 
 def _bind_late_import():
     """Sealing imports the patterns on first use. A copy must then get their copy too."""
-    cells = sys.modules.get("millstream_server.search.derived_fields.derived_cells")
+    cells = sys.modules.get("millstream_server.logs.derived_fields.derived_cells")
     if cells is None:
         return
     signatures = import_module("millstream_server.logs.patterns.bulk.line_signatures")

@@ -4,16 +4,16 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR
 from millstream_server.logs.columns.table import Cells
-from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.sealing.columns.cell_blocks import encode_cells
-from millstream_server.search.derived_fields.derived_cells import table_of
-from millstream_server.search.derived_fields.fields import (
+from millstream_server.logs.derived_fields.derived_cells import table_of
+from millstream_server.logs.derived_fields.fields import (
     DURATION,
     PATTERN,
     ROUTE,
     DerivedField,
     field_for,
 )
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.sealing.columns.cell_blocks import encode_cells
 
 #: Increase this whenever the rules of a stored field give any parsed line another value. Searches
 #: and merges then ignore the blocks of other versions.

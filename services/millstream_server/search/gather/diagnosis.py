@@ -13,8 +13,7 @@ from itertools import islice
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.search.derived_fields.fields import (
+from millstream_server.logs.derived_fields.fields import (
     DURATION,
     PATTERN,
     ROUTE,
@@ -24,6 +23,7 @@ from millstream_server.search.derived_fields.fields import (
     derived_field,
     field_for,
 )
+from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.search.language.needs import Need, need_to_match, needs_of
 from millstream_server.search.language.parser import extractions_in, parse_query
 from millstream_server.search.older_versions.leaders_0_3 import is_old_scan, old_scan_warning

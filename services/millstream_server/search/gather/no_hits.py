@@ -9,7 +9,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.search.derived_fields.extractions import with_extractions
+from millstream_server.logs.derived_fields.extractions import with_extractions
 from millstream_server.search.language.needs import Need, needs_of
 from millstream_server.search.language.parser import (
     QueryError,

@@ -3,13 +3,12 @@
 from collections.abc import Collection, Iterable, Iterator
 from typing import Literal, NamedTuple
 
-from millstream_server.logs.fields.keys import MESSAGE
-from millstream_server.search.derived_fields.extractions import (
+from millstream_server.logs.derived_fields.extractions import (
     Extraction,
     extracted_names,
     with_extractions,
 )
-from millstream_server.search.derived_fields.fields import (
+from millstream_server.logs.derived_fields.fields import (
     DurationField,
     ExtractedField,
     RouteField,
@@ -17,6 +16,7 @@ from millstream_server.search.derived_fields.fields import (
     field_named,
     shown_name_of,
 )
+from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.search.terms.term import Term
 from millstream_server.search.terms.values import quoted_name
 

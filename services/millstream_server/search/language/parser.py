@@ -24,20 +24,20 @@ import operator
 import re
 from functools import lru_cache
 
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.numbers import number_in
-from millstream_server.logs.formats.level_names import rank_of
-from millstream_server.search.derived_fields.extractions import (
+from millstream_server.logs.derived_fields.extractions import (
     EXTRACTIONS_MAX,
     Extraction,
     extraction_for,
 )
-from millstream_server.search.derived_fields.fields import (
+from millstream_server.logs.derived_fields.fields import (
     PATTERN,
     DerivedField,
     field_for,
     shown_name_of,
 )
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.numbers import number_in
+from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.search.language import foreign_syntax
 from millstream_server.search.language.pasted_json import PastedJson, pasted_json_at
 from millstream_server.search.terms.comparisons import Compares, Comparison

@@ -8,7 +8,7 @@ from millstream_metadata.metadata_version import (
     POLICIES_VERSION,
     check_allowed,
 )
-from millstream_server.search.derived_fields.fields import (
+from millstream_server.logs.derived_fields.fields import (
     BYTES,
     DURATION,
     PATTERN,

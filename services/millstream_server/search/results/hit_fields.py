@@ -2,12 +2,12 @@
 
 from collections.abc import Sequence
 
+from millstream_server.logs.derived_fields.extractions import Extraction, extracted_names
+from millstream_server.logs.derived_fields.fields import field_for
 from millstream_server.logs.fields.core_fields import CORE_NAMES
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.formats.text import without_surrogates
-from millstream_server.search.derived_fields.extractions import Extraction, extracted_names
-from millstream_server.search.derived_fields.fields import field_for
 
 _ALL = "*"
 

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 from millstream.v1 import errors_pb2
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.derived_fields.extractions import extracted_names
 from millstream_server.logs.fields.core_fields import interpret
 from millstream_server.logs.formats.text import without_surrogates
-from millstream_server.search.derived_fields.extractions import extracted_names
 from millstream_server.search.language.parser import extractions_in
 from millstream_server.search.results.hit_fields import values_of
 from millstream_server.search.scan.collectors import SortedCollector

@@ -18,12 +18,12 @@ from millstream_server.logs.columns.buffers import Strings, strings_of
 from millstream_server.logs.columns.cells import Mask, MatchVerdict
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.logs.derived_fields.derived_cells import table_of
+from millstream_server.logs.derived_fields.fields import SIZE_FIELD
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.origins import RowOrigins
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
-from millstream_server.search.derived_fields.derived_cells import table_of
-from millstream_server.search.derived_fields.fields import SIZE_FIELD
 from millstream_server.search.scan.block_cache import BlockMemory, ExtractedCells, ParsedRows
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.terms.term import Term

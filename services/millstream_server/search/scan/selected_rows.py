@@ -16,6 +16,7 @@ from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.lists import integers_of
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.logs.derived_fields.fields import derived_field
 from millstream_server.logs.fields.bulk.nanos import line_nanos
 from millstream_server.logs.fields.bulk.origins import RowOrigins, label_fields
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines, has_cells
@@ -23,7 +24,6 @@ from millstream_server.logs.fields.fine_time import NANOS_PER_MS
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.fields.streams import PUSHED_FIELD, derived_nanos, record_nanos
-from millstream_server.search.derived_fields.fields import derived_field
 from millstream_server.search.scan.record_block import RecordBlock
 from millstream_server.storage.batches.kafka_records import Fields
 

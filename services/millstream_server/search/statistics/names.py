@@ -4,7 +4,7 @@ import re
 from fractions import Fraction
 from typing import NamedTuple
 
-from millstream_server.search.derived_fields.fields import INTERNAL_PREFIX
+from millstream_server.logs.derived_fields.fields import INTERNAL_PREFIX
 from millstream_server.search.terms.values import quoted_name
 
 _CALL = re.compile(r'([\w.]+)\s*\(\s*+(?:"((?:[^"\\]|\\.)+)"\s*|([^"(),]+))\)')

@@ -13,8 +13,8 @@ from functools import lru_cache
 from msgspec import Struct, msgpack
 
 from millstream.v1.search_service_pb2 import SearchStatistic
+from millstream_server.logs.derived_fields.fields import field_named
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.search.derived_fields.fields import field_named
 from millstream_server.search.statistics.distinct import DistinctValues
 from millstream_server.search.statistics.field_values import FieldValues, texts_in_line
 from millstream_server.search.statistics.names import parse_statistic

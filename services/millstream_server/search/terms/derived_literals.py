@@ -6,8 +6,8 @@ of the field. For ``@route="/orders/<*>"``, it must contain ``orders``.
 
 from functools import lru_cache
 
+from millstream_server.logs.derived_fields.fields import DerivedField, ExtractedField
 from millstream_server.logs.fields.spelling.requirements import Requirements
-from millstream_server.search.derived_fields.fields import DerivedField, ExtractedField
 from millstream_server.search.terms.patterns import Regex
 
 

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Self
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.columns.text_tests import CellTest, TextTest
+from millstream_server.logs.derived_fields.fields import DerivedField
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.members import as_text
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.spelling.field_literals import required_for_field
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.fields.values import own_text
-from millstream_server.search.derived_fields.fields import DerivedField
 from millstream_server.search.terms.derived_literals import required_for
 from millstream_server.search.terms.term import FieldCondition, Term, ValueKind
 

@@ -6,13 +6,13 @@ it, or a time in another notation. A count cannot list all of these, so it has a
 
 from collections.abc import Callable
 
+from millstream_server.logs.derived_fields.fields import PATTERN
 from millstream_server.logs.fields.counted_texts import counted_texts
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.numbers import unmarked, without_padding
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.logs.formats.text import without_surrogates
-from millstream_server.search.derived_fields.fields import PATTERN
 from millstream_server.search.terms.values import (
     ABBREVIATION_LENGTH,
     abbreviated,

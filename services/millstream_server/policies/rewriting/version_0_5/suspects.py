@@ -10,6 +10,8 @@ import numpy as np
 from millstream_server.logs.columns.cells import CellReadings, Mask, as_cell
 from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.columns.texts import matching
+from millstream_server.logs.derived_fields.fields import DerivedField, DurationField, RouteField
+from millstream_server.logs.derived_fields.routes import PATH, ROUTE_SOURCES
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines, has_cells
 from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.line_field import LineField
@@ -19,8 +21,6 @@ from millstream_server.logs.fields.places import Source
 from millstream_server.logs.fields.version_1.corrections import corrected_spelling
 from millstream_server.logs.formats.level_names import LEVELS
 from millstream_server.policies.rewriting.version_0_5.values import has_new_alias
-from millstream_server.search.derived_fields.fields import DerivedField, DurationField, RouteField
-from millstream_server.search.derived_fields.routes import PATH, ROUTE_SOURCES
 from millstream_server.search.scan.selected_rows import HANDFUL, SelectedRows
 from millstream_server.search.terms.field_term import FieldTerm
 from millstream_server.search.terms.in_group import InGroup

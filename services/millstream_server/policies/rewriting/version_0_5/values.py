@@ -4,6 +4,13 @@ That version also preferred a line's layers, but ranked its pairs, parameters an
 Where these disagree, each of them is possible.
 """
 
+from millstream_server.logs.derived_fields.fields import (
+    DURATION,
+    DerivedField,
+    DurationField,
+    RouteField,
+)
+from millstream_server.logs.derived_fields.routes import PATH
 from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.members import as_text
@@ -11,13 +18,6 @@ from millstream_server.logs.fields.occurrences import occurrences_of
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.places import PAIR_SOURCES, Kind, Occurrence, Place, Role, Source
 from millstream_server.logs.fields.values import NO_VALUES, LineValues
-from millstream_server.search.derived_fields.fields import (
-    DURATION,
-    DerivedField,
-    DurationField,
-    RouteField,
-)
-from millstream_server.search.derived_fields.routes import PATH
 
 _NEW_ALIASES = ("time_iso8601", "time_local")
 

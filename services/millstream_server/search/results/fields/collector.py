@@ -8,6 +8,8 @@ import numpy as np
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.lists import numbered
+from millstream_server.logs.derived_fields.extractions import extracted_names
+from millstream_server.logs.derived_fields.fields import DerivedField, field_for
 from millstream_server.logs.fields.bulk.names import LineNames
 from millstream_server.logs.fields.bulk.own_values import OwnValues, spelled_types, with_all_lines
 from millstream_server.logs.fields.listed_names import (
@@ -18,8 +20,6 @@ from millstream_server.logs.fields.listed_names import (
 from millstream_server.logs.fields.names import KEY, TOPIC
 from millstream_server.logs.fields.numbers import unmarked
 from millstream_server.logs.formats.folding import fold
-from millstream_server.search.derived_fields.extractions import extracted_names
-from millstream_server.search.derived_fields.fields import DerivedField, field_for
 from millstream_server.search.language.parser import extractions_in
 from millstream_server.search.results.fields.derived import derived_values
 from millstream_server.search.results.fields.packed_ids import PackedIds

@@ -6,10 +6,10 @@ from collections.abc import Collection
 import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, as_readings
+from millstream_server.logs.derived_fields.derived_cells import table_of
+from millstream_server.logs.derived_fields.fields import SIZE_FIELD, DerivedField
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.cells import counted_cell
-from millstream_server.search.derived_fields.derived_cells import table_of
-from millstream_server.search.derived_fields.fields import SIZE_FIELD, DerivedField
 
 
 def derived_values(lines: ParsedLines, fields: Collection[DerivedField]) -> dict[str, Counter[str]]:

@@ -14,6 +14,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
 from millstream_server.logs.columns.lists import Objects, integers_of, mask_of, numbered
 from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.derived_fields.fields import PATTERN, field_for
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.fields.line_field import LineField
@@ -33,7 +34,6 @@ from millstream_server.logs.patterns.signatures import (
     signature_of,
 )
 from millstream_server.logs.patterns.trends import interval_for
-from millstream_server.search.derived_fields.fields import PATTERN, field_for
 from millstream_server.search.results.patterns.line_patterns import line_pattern
 from millstream_server.search.results.portions import (
     COPIED_LINES_MAX,

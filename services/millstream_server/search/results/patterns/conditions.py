@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.derived_fields.extractions import extracted_names
 from millstream_server.logs.patterns.clustering import Steps, template_of
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.logs.patterns.words import WILDCARD, Phrase
-from millstream_server.search.derived_fields.extractions import extracted_names
 from millstream_server.search.language.parser import (
     QueryError,
     extractions_in,

@@ -10,10 +10,10 @@ import numpy as np
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_server.logs.columns.cells import Cell, CellReadings, Mask
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
+from millstream_server.logs.derived_fields.fields import derived_field
 from millstream_server.logs.fields.bulk.origins import label_fields
 from millstream_server.logs.fields.streams import LABEL_OR_METADATA_PREFIX, PUSHED_FIELD
 from millstream_server.sealing.columns.summaries import CountSummaries
-from millstream_server.search.derived_fields.fields import derived_field
 from millstream_server.search.scan.counting.bulk import add_counts, labels_for, padded_numbers
 from millstream_server.search.scan.counting.counter import (
     FineBorders,

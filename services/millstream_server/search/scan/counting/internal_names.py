@@ -3,7 +3,7 @@
 from copy import deepcopy
 
 from millstream.v1.search_service_pb2 import SearchCounting
-from millstream_server.search.derived_fields.fields import field_for
+from millstream_server.logs.derived_fields.fields import field_for
 from millstream_server.search.language.parser import extractions_in
 from millstream_server.search.statistics.names import parse_statistic, with_field
 

@@ -11,6 +11,8 @@ import numpy as np
 import pyarrow as pa
 
 from millstream_server.logs.columns.cells import Mask, MatchVerdict
+from millstream_server.logs.derived_fields.derived_cells import table_of
+from millstream_server.logs.derived_fields.fields import DerivedField
 from millstream_server.logs.fields.bulk.model.table import PlacedValues
 from millstream_server.logs.fields.bulk.spelling.nested_names import has_spelled_path, may_have_path
 from millstream_server.logs.fields.bulk.unparsed import (
@@ -24,8 +26,6 @@ from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.names import KEY
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.spelling.requirements import with_parsers
-from millstream_server.search.derived_fields.derived_cells import table_of
-from millstream_server.search.derived_fields.fields import DerivedField
 from millstream_server.search.scan.filtering.line_block import LineBlock
 from millstream_server.search.terms.exists import Exists
 from millstream_server.search.terms.field_term import FieldTerm, OwnValueTerm, ValueTerm

@@ -21,6 +21,11 @@ from millstream_server.logs.columns.buffers import Numbers, numbers_of
 from millstream_server.logs.columns.cells import IRREGULAR, Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import Cells, FieldTable
+from millstream_server.logs.derived_fields.derived_cells import (
+    has_stored_source,
+    stored_sources,
+    with_derived,
+)
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.nanos import line_nanos, with_pushed_nanos
 from millstream_server.logs.fields.bulk.origins import (
@@ -65,11 +70,6 @@ from millstream_server.sealing.parquet.derived import (
 from millstream_server.sealing.parquet.reader import LruCache, SealedFile
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.schema import Rows
-from millstream_server.search.derived_fields.derived_cells import (
-    has_stored_source,
-    stored_sources,
-    with_derived,
-)
 from millstream_server.search.scan.block_cache import header_sets_bytes, table_bytes
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.messages import ScanFilter

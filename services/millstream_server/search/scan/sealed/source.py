@@ -10,7 +10,7 @@ from itertools import groupby
 
 import numpy as np
 
-from millstream_server.search.derived_fields.derived_cells import stored_sources
+from millstream_server.logs.derived_fields.derived_cells import stored_sources
 from millstream_server.search.logql.columns.stored_labels import rows_needing_lines
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.compiled import compiled

@@ -14,6 +14,7 @@ from millstream._search.deep_json import DEPTH_MAX
 from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
 from millstream_server.logs.columns.cells import IRREGULAR, CellReadings
 from millstream_server.logs.columns.table import Cells
+from millstream_server.logs.derived_fields.fields import field_for
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.sealing.broker.rules import sealed_format_for
@@ -25,7 +26,6 @@ from millstream_server.sealing.format_changes import suspects
 from millstream_server.sealing.parquet import derived
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.worker import row_output
-from millstream_server.search.derived_fields.fields import field_for
 from millstream_server.search.scan.sealed.segment import SearchedSegment, SegmentCache
 from tests.fakes import sealed_files
 from tests.fakes.odd_lines import Records
@@ -43,8 +43,8 @@ SLOWEST = {"fields": ["@route"], "statistics": ["p95(@duration_ms)", "sum(@durat
 REQUESTS = [b"GET /orders/%d took %d ms" % (row, row % 7) for row in range(1000, 1400)]
 # The modules with the rules of each field, and the digest of their constants.
 RULES = {
-    "@route": (["search.derived_fields.routes"], "d52cb201ebbbb9d2"),
-    "@duration_ms": (["search.derived_fields.durations"], "505b7816fcfc859c"),
+    "@route": (["logs.derived_fields.routes"], "d52cb201ebbbb9d2"),
+    "@duration_ms": (["logs.derived_fields.durations"], "505b7816fcfc859c"),
     "@pattern": (
         [
             "logs.formats.stack_traces",

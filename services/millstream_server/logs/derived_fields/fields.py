@@ -11,6 +11,22 @@ from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from functools import cached_property, lru_cache
 from itertools import product
 
+from millstream_server.logs.derived_fields.durations import (
+    IN_TEXT,
+    OF_SERVERS,
+    duration_names,
+    durations_in,
+)
+from millstream_server.logs.derived_fields.extractions import (
+    EXTRACTIONS_MAX,
+    Extraction,
+    extracted_names,
+    extraction_for,
+)
+from millstream_server.logs.derived_fields.routes import (
+    ROUTE_SOURCES,
+    routes_in,
+)
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.members import as_text
 from millstream_server.logs.fields.parsed_line import ParsedLine
@@ -18,22 +34,6 @@ from millstream_server.logs.fields.places import PAIR_SOURCES, Source
 from millstream_server.logs.fields.possible_names import is_listed, possible_names
 from millstream_server.logs.fields.values import NO_VALUES, LineValues
 from millstream_server.logs.formats.level_names import rank_of
-from millstream_server.search.derived_fields.durations import (
-    IN_TEXT,
-    OF_SERVERS,
-    duration_names,
-    durations_in,
-)
-from millstream_server.search.derived_fields.extractions import (
-    EXTRACTIONS_MAX,
-    Extraction,
-    extracted_names,
-    extraction_for,
-)
-from millstream_server.search.derived_fields.routes import (
-    ROUTE_SOURCES,
-    routes_in,
-)
 
 ROUTE = "@route"
 DURATION = "@duration_ms"

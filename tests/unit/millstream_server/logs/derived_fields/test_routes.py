@@ -4,9 +4,9 @@ import json
 
 import pytest
 
+from millstream_server.logs.derived_fields.fields import field_for
+from millstream_server.logs.derived_fields.routes import routes_in
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.search.derived_fields.fields import field_for
-from millstream_server.search.derived_fields.routes import routes_in
 
 IDS = [
     "7",

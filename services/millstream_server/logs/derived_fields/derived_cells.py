@@ -24,14 +24,8 @@ from millstream_server.logs.columns.lists import (
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.columns.texts import visible_texts
-from millstream_server.logs.fields.bulk.messages import RowTexts
-from millstream_server.logs.fields.bulk.names import LineNames
-from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.levels import usual_name
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.places import Role, Source
-from millstream_server.search.derived_fields.extractions import Extraction
-from millstream_server.search.derived_fields.fields import (
+from millstream_server.logs.derived_fields.extractions import Extraction
+from millstream_server.logs.derived_fields.fields import (
     DerivedField,
     DurationField,
     ExtractedField,
@@ -41,7 +35,13 @@ from millstream_server.search.derived_fields.fields import (
     SizeField,
     derived_field,
 )
-from millstream_server.search.derived_fields.routes import PATH
+from millstream_server.logs.derived_fields.routes import PATH
+from millstream_server.logs.fields.bulk.messages import RowTexts
+from millstream_server.logs.fields.bulk.names import LineNames
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.levels import usual_name
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.places import Role, Source
 
 _PLAIN_ROUTE = RouteField(())
 # Finds the lines whose `path` may be a parameter of a URL. The search index needs six characters
