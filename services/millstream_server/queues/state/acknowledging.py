@@ -72,9 +72,10 @@ def _apply(
         state.release_lost(offsets, settings, outcome.error or "the worker disappeared")
     elif outcome.type == pb.ACKNOWLEDGE_TYPE_RELEASE:
         due_ms = now.timeline.continuous_ms + outcome.delay_ms if outcome.delay_ms else None
-        state.release(offsets, settings, outcome.error or "the worker released the record", due_ms)
+        error = outcome.error or "the worker released the record"
+        retried = state.release(offsets, settings, error, due_ms)
         if outcome.delay_ms and now.timeline.is_provisional:
-            state.delayed.hold(offsets, now.monotonic_ms + outcome.delay_ms)
+            state.delayed.hold(retried, now.monotonic_ms + outcome.delay_ms)
     elif outcome.type == pb.ACKNOWLEDGE_TYPE_REJECT:
         state.reject(offsets, outcome.error or "the worker rejected the record")
     else:

@@ -120,15 +120,17 @@ class DelayedRecords:
 
     def hold(self, offsets: Iterable[int], monotonic_ms: int) -> None:
         """Let delayed records wait until a monotonic time, even if their due times come earlier."""
-        self._ends_ms.update(dict.fromkeys(self.among(set(offsets)), monotonic_ms))
+        self._ends_ms.update(dict.fromkeys(offsets, monotonic_ms))
 
-    def without_held(self, due: dict[int, int], now_ms: int, monotonic_ms: int) -> dict[int, int]:
+    def without_held(
+        self, due: dict[int, int], continuous_ms: int, monotonic_ms: int
+    ) -> dict[int, int]:
         """Delay the results of ``take_due`` again that are still held, and return the others."""
         released = {}
         for offset, delivery_count in due.items():
             remaining_ms = self._ends_ms.get(offset, monotonic_ms) - monotonic_ms
             if remaining_ms > 0:
-                self.add(now_ms + remaining_ms, offset, delivery_count)
+                self.add(continuous_ms + remaining_ms, offset, delivery_count)
             else:
                 self._ends_ms.pop(offset, None)
                 released[offset] = delivery_count

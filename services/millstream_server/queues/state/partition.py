@@ -223,9 +223,9 @@ class SharePartition:
 
     def release(
         self, offsets: Sequence[int], settings: QueueSettings, error: str, due_ms: int | None = None
-    ) -> None:
+    ) -> Counts:
         """Deliver records again, at once or from a due time on, unless this was their last
-        delivery."""
+        delivery. Returns the records that are delivered again."""
         self.suspects.difference_update(offsets)
         retried = self._count_failure(offsets, settings.delivery_count_limit, error)
         if due_ms is None:
@@ -233,6 +233,7 @@ class SharePartition:
         else:
             for offset, count in retried.items():
                 self.delayed.add(due_ms, offset, count)
+        return retried
 
     def release_lost(self, offsets: Sequence[int], settings: QueueSettings, error: str) -> None:
         """Release the records of a worker that has disappeared, and that they may have killed."""
