@@ -29,6 +29,7 @@ from millstream_server.alerts.decisions.condition import (
     update_samples,
     update_value,
 )
+from millstream_server.alerts.decisions.group_names import distinguish
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.search.standing.windows.model import Key, QueryWindow
 
@@ -69,6 +70,8 @@ class AlertDelays:
         new = {key: alert for key, alert in verdict.fired.items() if not self._continue(key, alert)}
         transitions.has_changed |= len(new) < len(verdict.fired)
         self._resolve_absent(window, transitions)
+        for key, alert in new.items():
+            distinguish(alert, key, self._state, window)
         self._begin(new, transitions)
         self._fire_lasting(verdict, values, (*earlier, window), transitions)
         return transitions
@@ -101,8 +104,7 @@ class AlertDelays:
         state = self._state
         if kept := state.alerts.get(key):
             state.alerts[key] = replace(
-                new,
-                since_ms=kept.since_ms,
+                _continuing(kept, new),
                 is_announced=kept.is_announced,
                 is_summarized=kept.is_summarized,
                 announced_ms=kept.announced_ms,
@@ -112,7 +114,7 @@ class AlertDelays:
         interrupted = state.pending.pop(key, None)
         if interrupted is None or new.since_ms > interrupted.absent_ms:
             return False
-        state.pending[key] = replace(new, since_ms=interrupted.since_ms)
+        state.pending[key] = _continuing(interrupted, new)
         return True
 
     def _resolve_absent(self, window: QueryWindow, transitions: AlertTransitions) -> None:
@@ -157,3 +159,10 @@ class AlertDelays:
             update_samples(values, alert, window, key)
             state.alerts[key] = state.pending.pop(key)
             transitions.fired.append(alert)
+
+
+def _continuing(old: Alert, new: Alert) -> Alert:
+    """Return a new alert with the identity of an old one."""
+    return replace(
+        new, since_ms=old.since_ms, labels=old.labels, ambiguous_columns=old.ambiguous_columns
+    )

@@ -112,7 +112,8 @@ class NewPatternCondition(RuleCondition):
             recognition = recognize(signature, self._marks)
             self._seen.add(key)
             self._marks.update(recognition.marks)
-            has_fired = key in state.alerts or group.first_ms < state.covered_ms.get(key, 0)
+            covered_ms = state.covered_until_ms(key, group.labels)
+            has_fired = key in state.alerts or group.first_ms < covered_ms
             is_current = group.first_ms >= state.floor_ms and newest.last_ms >= self._late_ms()
             if recognition.is_new and is_current and not has_fired:
                 verdict.fired[key] = alert_for(values, window, key, key)

@@ -25,6 +25,8 @@ class Alert(Struct, kw_only=True, omit_defaults=True):
     since_ms: int
     #: The values of ``EvaluatedRule.group_by``, or the id of a pattern.
     labels: tuple[str, ...] = ()
+    #: The positions of the labels for which ``===`` would also find the numbers of another group.
+    ambiguous_columns: tuple[int, ...] = ()
     count: int = 0
     value: float | None = None
     samples: tuple[LineRef, ...] = ()
@@ -94,8 +96,8 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
     parsers_checksum: int = 0
     #: The fields that the rule has warned about, and that no line has had since.
     missing_fields: tuple[str, ...] = ()
-    #: Whether ``with_stored_keys`` has last found a key of version 0.5.0, which drops this member.
-    has_merged_keys: bool | None = None
+    #: The time since which no group has a merged key of version 0.5.0, which drops this member.
+    separated_ms: int | None = None
 
     def note_missing_fields(self, reported: Set[str], unseen: Set[str]) -> bool:
         """Update ``missing_fields``, and return True if they have changed. A rule that reloads its
@@ -108,7 +110,7 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
         """Return a query whose groups have the keys in this state. Version 0.5.0 has stored a group
         such as 2.10 under the key of 2.1. With another key, that group would seem to be silent.
         The JSON number 2.10 still has that key, so the state notes when no such group is left."""
-        if self.has_merged_keys is False:
+        if self.separated_ms is not None:
             return query
         alerts = chain(self.pending.items(), self.alerts.items())
         groups = {**{key: alert.labels for key, alert in alerts}, **(self.expected or {})}
@@ -117,10 +119,19 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
             for key, labels in groups.items()
             for part, label in zip(key, labels, strict=False)
         )
-        if self.has_merged_keys and not merges_notations:
-            self.floor_ms = self.evaluated_ms  # The past windows must not fire under new keys.
-        self.has_merged_keys = merges_notations
+        if not merges_notations:
+            self.separated_ms = self.evaluated_ms
         return replace(query, merges_notations=merges_notations)
+
+    def covered_until_ms(self, key: Key, labels: tuple[str, ...]) -> int:
+        """Return the end of the last window that a resolved alert of a group has covered. That
+        alert may have had a merged key."""
+        if not self.covered_ms:
+            return 0
+        count = len(self.rule.group_by)
+        merged_key = (*map(digest, map(without_padding, labels[:count])), *key[count:])
+        merged_ms = min(self.covered_ms.get(merged_key, 0), self.separated_ms or 0)
+        return max(self.covered_ms.get(key, 0), merged_ms)
 
     def active(self) -> dict[Key, Alert]:
         """Return the pending and firing groups whose condition held in the last window."""

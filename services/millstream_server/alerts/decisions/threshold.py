@@ -54,6 +54,8 @@ class ThresholdCondition(RuleCondition):
         for key, alert in active.items():
             exceeded_ms = alert.late_ms or max(state.evaluated_ms, alert.since_ms)
             if newest_ms.get(key, 0) > exceeded_ms:
+                if key in state.pending and alert.late_ms:
+                    self._skip_interruption(key, alert, earlier, newest_ms[key])
                 verdict.has_changed |= self._hold(alert, newest_ms[key], window.end_ms)
                 verdict.confirmed_ms[key] = newest_ms[key]
             elif window.is_complete and window.end_ms > max(alert.hold_ms, alert.since_ms):
@@ -82,7 +84,7 @@ class ThresholdCondition(RuleCondition):
         group = window.groups.get(key)
         if group is None or group.value is None or group.value <= self._state.rule.above:
             return False
-        return window.end_ms > self._state.covered_ms.get(key, 0)
+        return window.end_ms > self._state.covered_until_ms(key, group.labels)
 
     def _earlier_period(
         self, key: Key, pending: Alert, windows: Sequence[QueryWindow]
@@ -100,6 +102,18 @@ class ThresholdCondition(RuleCondition):
             if is_earlier and (period[-1].end_ms >= open_ms or self._lasts(period)):
                 return period
         return []
+
+    def _skip_interruption(
+        self, key: Key, pending: Alert, windows: Sequence[QueryWindow], exceeded_ms: int
+    ) -> None:
+        """Begin a period again if the windows for which it has awaited late lines have stayed below
+        the threshold. Should those lines still arrive, they reveal an earlier period."""
+        for window in windows:
+            is_awaited = pending.late_ms < window.end_ms < exceeded_ms
+            if is_awaited and window.is_complete and not self._is_above(window, key):
+                if window.end_ms - self._step_ms - pending.since_ms >= self._state.rule.for_ms:
+                    return  # The period has already lasted long enough.
+                pending.since_ms = window.end_ms + self._step_ms
 
     def _lasts(self, period: Sequence[QueryWindow]) -> bool:
         return period[-1].end_ms - period[0].end_ms >= self._state.rule.for_ms

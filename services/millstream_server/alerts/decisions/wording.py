@@ -76,7 +76,10 @@ def group_of(rule: EvaluatedRule, alert: Alert) -> dict[str, str]:
 
 def query_of(rule: EvaluatedRule, alert: Alert) -> str:
     """Return the query for the lines of an alert's group."""
-    terms = map(condition_for, map(LineField, rule.group_by), alert.labels)
+    terms = (
+        condition_for(LineField(name), label, column in alert.ambiguous_columns)
+        for column, (name, label) in enumerate(zip(rule.group_by, alert.labels, strict=False))
+    )
     return rule.narrowed(" ".join(terms))
 
 

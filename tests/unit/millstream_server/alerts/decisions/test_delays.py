@@ -279,3 +279,10 @@ def test_only_a_change_of_the_condition_restarts_a_pending_group(change, time_s)
     world.run(30)
     world.edit(**change)
     assert world.run(100) == [("firing", "group", time_s)]
+
+
+def test_the_wait_for_late_lines_does_not_bridge_empty_windows():
+    world = World(window_ms=10_000, for_ms=15_000)
+    world.log(38, late_s=27)
+    world.log(67)
+    assert world.run(200) == []

@@ -3,9 +3,10 @@
 import pytest
 
 from millstream_server.alerts.decisions.machine import initial_state
+from millstream_server.alerts.decisions.wording import query_of
 from millstream_server.logs.fields.numbers import marked
 from millstream_server.search.standing.reading.reader import _identified
-from millstream_server.search.terms.values import digest
+from millstream_server.search.terms.values import abbreviated, digest
 from tests.fakes.alert_world import World
 
 
@@ -27,15 +28,44 @@ def test_the_group_of_a_number_keeps_its_name_and_key_without_merging_versions()
     assert not state.with_stored_keys(query).merges_notations
 
 
-def test_the_lines_of_a_resolved_merged_group_do_not_fire_under_their_new_key():
+def log_under(world, second, label, stored_as, **options):
+    known = list(world.lines)
+    world.lines = []
+    world.log(second, label, **options)
+    world.lines = known + [(*line[:2], (digest(stored_as),), line[3]) for line in world.lines]
+
+
+@pytest.mark.parametrize("is_open_at_upgrade", [True, False])
+def test_the_lines_of_a_resolved_merged_group_do_not_fire_under_their_new_key(is_open_at_upgrade):
     world = World(group_by=("version",))
     query = world.rule.standing_query(1000)
-    world.log(1, "2.10")
-    separate = world.lines
-    world.lines = [(*line[:2], (digest("2.1"),), line[3]) for line in separate]
+    log_under(world, 1, "2.10", "2.1")
     assert world.run(5) == [("firing", "2.10", 5)]
-    assert world.machine.state.with_stored_keys(query).merges_notations
+    if is_open_at_upgrade:
+        assert world.machine.state.with_stored_keys(query).merges_notations
     assert world.run(35) == [("resolved", "2.10", 35)]
     assert not world.machine.state.with_stored_keys(query).merges_notations
-    world.lines = separate
-    assert world.run(100) == []
+    world.lines = []
+    log_under(world, 1, "2.10", "2.10")
+    log_under(world, 1, "3", "3", late_s=37)
+    assert [label for status, label, _ in world.run(100) if status == "firing"] == ["3"]
+
+
+@pytest.mark.parametrize(
+    ("number_s", "text_s", "names"),
+    [(1, 1, ["2.1", "2.10"]), (6, 1, ["2.1", "2.10"]), (1, 6, ["2.10", abbreviated("2.10")])],
+)
+def test_a_number_and_a_text_with_one_spelling_have_distinct_alerts(number_s, text_s, names):
+    world = World(group_by=("version",))
+    log_under(world, number_s, "2.10", "2.1")
+    log_under(world, text_s, "2.10", "2.10")
+    assert sorted(label for _, label, _ in world.run(10)) == names
+
+
+def test_the_query_of_a_text_excludes_the_group_of_a_number():
+    world = World(group_by=("version",))
+    log_under(world, 1, "2.1", "2.1")
+    log_under(world, 1, "2.10", "2.10")
+    world.run(5)
+    alert = world.machine.state.alerts[digest("2.10"),]
+    assert f'version==="{abbreviated("2.10")}"' in query_of(world.rule, alert)
