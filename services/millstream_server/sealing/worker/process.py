@@ -6,14 +6,11 @@ from millstream_server.sealing.format.jobs import decode_job, encode
 from millstream_server.sealing.parquet.reader import ReadCache
 from millstream_server.sealing.worker.run import run_job
 
-# A fill reads only one row group, so parsing its footer again would be a large part of the job.
-_FOOTER_CACHE_BYTES = 64 * 1024 * 1024
-
 
 def main() -> None:
     """Run jobs until the broker closes the socket."""
     files = SystemFiles()
-    cache = ReadCache(footer_bytes=_FOOTER_CACHE_BYTES)
+    cache = ReadCache()
     serve(lambda task: encode(run_job(decode_job(task), files, cache)))
 
 

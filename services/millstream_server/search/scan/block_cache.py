@@ -16,9 +16,11 @@ from millstream_server.logs.columns.cells import MatchVerdict
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.runtime.system.cache_budget import PROCESS_BUDGET, CacheBudget
 from millstream_server.search.terms.term import Term
 
-_CACHE_BYTES = 64 << 20
+# Blocks get about half of a full budget.
+_WEIGHT = 8
 # The objects of a parsed line take about this many times its size, and a fixed amount.
 _PARSED_GROWTH = 5
 _PARSED_ROW_BYTES = 500
@@ -97,21 +99,16 @@ def header_sets_bytes(headers: HeaderSets) -> int:
 
 
 class BlockCache:
-    """The memories of the most recently used blocks, up to a total size."""
+    """The memories of the most recently used blocks."""
 
-    def __init__(self, bytes_max: int = _CACHE_BYTES) -> None:
-        self._bytes_max = bytes_max
+    def __init__(self, budget: CacheBudget = PROCESS_BUDGET) -> None:
+        self._budget = budget
         self._memories: OrderedDict[Hashable, BlockMemory] = OrderedDict()
         # The last measured size of each memory, and the memories that may have grown since then.
         self._sizes: dict[Hashable, int] = {}
         self._in_use: set[Hashable] = set()
-
-    @property
-    def size_bytes(self) -> int:
-        """An estimate of the memory. It grows while a scan works on the blocks."""
-        for key in self._in_use & self._memories.keys():
-            self._sizes[key] = self._memories[key].size_bytes
-        return sum(self._sizes.values())
+        self.size_bytes = 0
+        budget.add(self, _WEIGHT)
 
     def get(self, key: Hashable) -> BlockMemory | None:
         """Return the memory of a block, if it is cached."""
@@ -125,22 +122,29 @@ class BlockCache:
         self._memories.pop(key, None)
         self._memories[key] = memory
         self._in_use.add(key)
-        self._evict()
+        self._enforce_budget()
 
     def trim(self) -> None:
-        """Free memory after a scan, until the cache is within its limit."""
-        self._evict()
+        """Free memory after a scan, until the caches are within their budget."""
+        self._enforce_budget()
         self._in_use.clear()
 
-    def _evict(self) -> None:
-        excess_bytes = self.size_bytes - self._bytes_max
+    def evict(self) -> None:
+        """Drop the oldest parsed lines, or the oldest memory if there are none."""
         for key, memory in self._memories.items():
-            if excess_bytes <= 0:
-                return
             if memory.parsed:
                 memory.parsed = []
-                excess_bytes -= self._sizes[key] - memory.size_bytes
-                self._sizes[key] = memory.size_bytes
-        while excess_bytes > 0:
-            key, _ = self._memories.popitem(last=False)
-            excess_bytes -= self._sizes.pop(key)
+                self._measure(key)
+                return
+        key, _ = self._memories.popitem(last=False)
+        self.size_bytes -= self._sizes.pop(key)
+
+    def _enforce_budget(self) -> None:
+        for key in self._in_use & self._memories.keys():
+            self._measure(key)
+        self._budget.enforce()
+
+    def _measure(self, key: Hashable) -> None:
+        size_bytes = self._memories[key].size_bytes
+        self.size_bytes += size_bytes - self._sizes.get(key, 0)
+        self._sizes[key] = size_bytes

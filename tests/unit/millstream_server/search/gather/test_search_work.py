@@ -11,6 +11,7 @@ import pytest
 from millstream.record import parse_header
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.runtime.system.cache_budget import CacheBudget
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.gather.memory import MergeMemory
 from millstream_server.search.gather.position import PartitionRange, SearchPosition
@@ -46,7 +47,7 @@ class CountingLeaders:
         self.work = Counter()
         self._late = late
         self._batches = []
-        self._blocks = BlockCache(cache_bytes)
+        self._blocks = BlockCache(CacheBudget(cache_bytes))
         for times_ms in partitions:
             records = [(offset, time_ms, None, line, []) for offset, time_ms in enumerate(times_ms)]
             starts = range(0, len(records), per_batch)

@@ -11,6 +11,7 @@ import pytest
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.bulk import parsed_lines
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.runtime.system.cache_budget import CacheBudget
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.search.results.counts import collector as count_collector
 from millstream_server.search.scan.batches import payload_layout
@@ -120,8 +121,9 @@ def test_a_full_cache_drops_parsed_lines_before_columns_and_cells(work):
     batches = [batch_at(number) for number in range(8)]
     unlimited = BlockCache()
     scan_of(unlimited, batches, counts=BY_LEVEL)
+    unlimited.trim()
     bytes_max = unlimited.size_bytes - 1
-    blocks = BlockCache(bytes_max)
+    blocks = BlockCache(CacheBudget(bytes_max))
     scan_of(blocks, batches, counts=BY_LEVEL)
     blocks.trim()
     work.clear()
@@ -141,7 +143,7 @@ def test_a_block_outside_the_cache_is_freed_without_the_cycle_collector(monkeypa
     monkeypatch.setattr(batch_source, "BatchColumns", observed)
     gc.disable()
     try:
-        scan_of(BlockCache(0), [batch_at(0)], query="user=u*", counts=BY_LEVEL)
+        scan_of(BlockCache(CacheBudget(0)), [batch_at(0)], query="user=u*", counts=BY_LEVEL)
         assert [reference() for reference in references] == [None]
     finally:
         gc.enable()
