@@ -8,7 +8,7 @@ from millstream_metadata.image import Handover, Trim
 from millstream_metadata.image_codec import decode_image
 from tests.fakes.moved_partitions import partition
 
-GOLDEN = Path(__file__).parent / "golden" / "version-16.hex"
+GOLDEN = Path(__file__).parent / "golden"
 CLOCK = ClockState(
     revision=1,
     steady_ms=2,
@@ -22,7 +22,18 @@ CLOCK = ClockState(
 )
 
 
+def golden_image(name):
+    return decode_image(bytes.fromhex((GOLDEN / name).read_text()))
+
+
 def test_a_stored_snapshot_keeps_its_clock_jumps_handover_and_trim():
-    image = decode_image(bytes.fromhex(GOLDEN.read_text()))
+    image = golden_image("version-16.hex")
     assert image.clock == CLOCK
     assert (partition(image).handover, partition(image).trims) == (Handover(2), (Trim(1, 40),))
+
+
+def test_a_stored_snapshot_keeps_its_downtime_and_the_confirmation_of_a_policy():
+    image = golden_image("version-16-downtime-policies.hex")
+    assert image.clock.jumps == (ClockJump(2, 6, 4, is_unexplained=True, is_downtime=True),)
+    confirmed = {name: record.uses_own_values for name, record in image.catalog.policies.items()}
+    assert confirmed == {"confirmed": True, "unconfirmed": False}
