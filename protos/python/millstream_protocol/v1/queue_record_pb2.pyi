@@ -512,9 +512,31 @@ class DelayedRecordsValue(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class ProvisionalEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.int
+        @_builtins.property
+        def value(self) -> Global___ProvisionalDelayValue: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.int = ...,
+            value: Global___ProvisionalDelayValue | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     DUE_MS_FIELD_NUMBER: _builtins.int
     OFFSETS_FIELD_NUMBER: _builtins.int
     DELIVERY_COUNTS_FIELD_NUMBER: _builtins.int
+    PROVISIONAL_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def due_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """When each record is due, in milliseconds since 1970 UTC, less the jumps of the cluster's clock."""
@@ -527,20 +549,53 @@ class DelayedRecordsValue(_message.Message):
     def delivery_counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """How often each of them has been delivered."""
 
+    @_builtins.property
+    def provisional(self) -> _containers.MessageMap[_builtins.int, Global___ProvisionalDelayValue]:
+        """The retries among them whose due times may come too early, by offset."""
+
     def __init__(
         self,
         *,
         due_ms: _abc.Iterable[_builtins.int] | None = ...,
         offsets: _abc.Iterable[_builtins.int] | None = ...,
         delivery_counts: _abc.Iterable[_builtins.int] | None = ...,
+        provisional: _abc.Mapping[_builtins.int, Global___ProvisionalDelayValue] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["delivery_counts", b"delivery_counts", "due_ms", b"due_ms", "offsets", b"offsets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["delivery_counts", b"delivery_counts", "due_ms", b"due_ms", "offsets", b"offsets", "provisional", b"provisional"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___DelayedRecordsValue: _TypeAlias = DelayedRecordsValue  # noqa: Y015
+
+@_typing.final
+class ProvisionalDelayValue(_message.Message):
+    """A delay that began while a jump of the clock was unexplained, or while the coordinator's own clock was wrong."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DELAY_MS_FIELD_NUMBER: _builtins.int
+    START_MS_FIELD_NUMBER: _builtins.int
+    delay_ms: _builtins.int
+    """Its length in milliseconds."""
+    start_ms: _builtins.int
+    """When it began, in milliseconds since 1970 UTC. Unset: the coordinator's own clock was wrong."""
+    def __init__(
+        self,
+        *,
+        delay_ms: _builtins.int = ...,
+        start_ms: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_start_ms", b"_start_ms", "start_ms", b"start_ms"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_start_ms", b"_start_ms", "delay_ms", b"delay_ms", "start_ms", b"start_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__start_ms: _TypeAlias = _typing.Literal["start_ms"]  # noqa: Y015
+    _WhichOneofArgType__start_ms: _TypeAlias = _typing.Literal["_start_ms", b"_start_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__start_ms) -> _WhichOneofReturnType__start_ms | None: ...
+
+Global___ProvisionalDelayValue: _TypeAlias = ProvisionalDelayValue  # noqa: Y015
 
 @_typing.final
 class PageProgressValue(_message.Message):

@@ -133,8 +133,8 @@ class PartitionFeed:
     def refill(self) -> None:
         """Start the work that the state now calls for."""
         if (stock := self.stock) is not None and stock.state.delayed.count and self._is_wanted():
-            continuous_ms = self.context.clock.timeline().continuous_ms
-            stock.state.take_due(self._group.settings, continuous_ms, self._now_ms())
+            timeline = self.context.clock.timeline()
+            stock.state.take_due(self._group.settings, timeline, self._now_ms())
         for job in self._jobs:
             job.start_if_needed()
         if stock is not None:

@@ -71,11 +71,10 @@ def _apply(
     elif outcome.type == pb.ACKNOWLEDGE_TYPE_RELEASE and outcome.worker_lost:
         state.release_lost(offsets, settings, outcome.error or "the worker disappeared")
     elif outcome.type == pb.ACKNOWLEDGE_TYPE_RELEASE:
-        due_ms = now.timeline.continuous_ms + outcome.delay_ms if outcome.delay_ms else None
         error = outcome.error or "the worker released the record"
-        retried = state.release(offsets, settings, error, due_ms)
-        if outcome.delay_ms and now.timeline.is_provisional:
-            state.delayed.hold(retried, now.monotonic_ms + outcome.delay_ms)
+        retried = state.release(offsets, settings, error)
+        if outcome.delay_ms:
+            state.postpone(retried, outcome.delay_ms, now.timeline, now.monotonic_ms)
     elif outcome.type == pb.ACKNOWLEDGE_TYPE_REJECT:
         state.reject(offsets, outcome.error or "the worker rejected the record")
     else:

@@ -10,7 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from heapq import heapify, heappop, heappush
 from itertools import islice
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.v1 import queue_record_pb2 as pb
+from millstream_server.queues.state.provisional import ProvisionalDelay
 from millstream_server.queues.state.slots import Part, Slots
 
 # The due time as in ``Timeline.continuous_ms``, the offset, and the number of deliveries so far.
@@ -53,26 +55,22 @@ class _Page:
 class DelayedRecords:
     """The offsets that wait for their due times."""
 
-    def __init__(self, stored: Mapping[int, Mapping[int, bytes]]) -> None:
-        """``stored`` has the values of the partition's parts, by kind and slot."""
+    def __init__(self, stored: Mapping[int, Mapping[int, bytes]], now_ms: int) -> None:
+        """``stored`` has the partition's parts, by kind and slot. ``now_ms`` is monotonic."""
+        self._provisional: dict[int, ProvisionalDelay] = {}
         progress = stored.get(pb.QUEUE_RECORD_KIND_PAGE_PROGRESS, {})
         self._pages = Slots(
             {
-                slot: _Page(
-                    pb.DelayedRecordsValue.FromString(value),
-                    pb.PageProgressValue.FromString(progress.get(slot, b"")).taken,
-                )
+                slot: self._load(value, progress.get(slot, b""), now_ms)
                 for slot, value in stored.get(pb.QUEUE_RECORD_KIND_PAGE, {}).items()
             }
         )
         loose = stored.get(pb.QUEUE_RECORD_KIND_LOOSE, {}).get(0, b"")
         # Both lists are heaps. The second has the next due time and the slot of each page.
-        self._loose = sorted(_Page(pb.DelayedRecordsValue.FromString(loose)).entries(0))
+        self._loose = sorted(self._load(loose, b"", now_ms).entries(0))
         self._next_pages = self._order_pages()
         self._loose_changed = False
         self._advanced: set[int] = set()
-        # The monotonic ends of the delays whose due times are provisional. They are not stored.
-        self._ends_ms: dict[int, int] = {}
         self.count = len(self._loose) + sum(map(len, self._pages.items.values()))
 
     def among(self, offsets: set[int]) -> set[int]:
@@ -118,27 +116,30 @@ class DelayedRecords:
             self.count -= 1
         return taken
 
-    def hold(self, offsets: Iterable[int], monotonic_ms: int) -> None:
-        """Let delayed records wait until a monotonic time, even if their due times come earlier."""
-        self._ends_ms.update(dict.fromkeys(offsets, monotonic_ms))
+    def add_retry(
+        self, delay_ms: int, offset: int, delivery_count: int, timeline: Timeline, now_ms: int
+    ) -> None:
+        """Delay a record for a duration that begins now."""
+        if timeline.is_provisional:
+            self._provisional[offset] = ProvisionalDelay.starting(delay_ms, timeline, now_ms)
+        self.add(timeline.continuous_ms + delay_ms, offset, delivery_count)
 
-    def without_held(
-        self, due: dict[int, int], continuous_ms: int, monotonic_ms: int
-    ) -> dict[int, int]:
-        """Delay the results of ``take_due`` again that are still held, and return the others."""
+    def without_early(self, due: dict[int, int], timeline: Timeline, now_ms: int) -> dict[int, int]:
+        """Delay the results of ``take_due`` again that may be early, and return the others."""
         released = {}
         for offset, delivery_count in due.items():
-            remaining_ms = self._ends_ms.get(offset, monotonic_ms) - monotonic_ms
-            if remaining_ms > 0:
-                self.add(continuous_ms + remaining_ms, offset, delivery_count)
+            delay = self._provisional.pop(offset, None)
+            if delay is not None and (remaining_ms := delay.remaining_ms(timeline, now_ms)) > 0:
+                self.add_retry(remaining_ms, offset, delivery_count, timeline, now_ms)
             else:
-                self._ends_ms.pop(offset, None)
                 released[offset] = delivery_count
         return released
 
     def keep_only(self, offsets: range) -> int:
         """Remove all other offsets, and return their number."""
-        self._ends_ms = {offset: ms for offset, ms in self._ends_ms.items() if offset in offsets}
+        self._provisional = {
+            offset: delay for offset, delay in self._provisional.items() if offset in offsets
+        }
         entries, self._loose = self._loose, []
         count = self.count
         self.count -= len(entries)
@@ -158,11 +159,11 @@ class DelayedRecords:
         """Yield the parts that have changed since the last call."""
         if self._loose_changed:
             self._loose_changed = False
-            value = _encode(self._loose).SerializeToString() or None
+            value = self._serialize(self._loose) or None
             yield Part(pb.QUEUE_RECORD_KIND_LOOSE, 0, value)
         advanced, self._advanced = self._advanced, set()
         for slot, page in self._pages.take_changes():
-            value = None if page is None else _encode(page.entries(0)).SerializeToString()
+            value = None if page is None else self._serialize(page.entries(0))
             yield Part(pb.QUEUE_RECORD_KIND_PAGE, slot, value)
             advanced.add(slot)
         for slot in sorted(advanced):
@@ -171,6 +172,20 @@ class DelayedRecords:
             yield Part(
                 pb.QUEUE_RECORD_KIND_PAGE_PROGRESS, slot, progress.SerializeToString() or None
             )
+
+    def _load(self, data: bytes, progress: bytes, now_ms: int) -> _Page:
+        value = pb.DelayedRecordsValue.FromString(data)
+        page = _Page(value, pb.PageProgressValue.FromString(progress).taken)
+        for offset in set(value.provisional).difference(page.offsets[: page.taken]):
+            self._provisional[offset] = ProvisionalDelay.of(value.provisional[offset], now_ms)
+        return page
+
+    def _serialize(self, entries: Iterable[Entry]) -> bytes:
+        value = _encode(entries)
+        if self._provisional:
+            for offset in self._provisional.keys() & value.offsets:
+                value.provisional[offset].CopyFrom(self._provisional[offset].value())
+        return value.SerializeToString(deterministic=True)
 
     def _take_from_page(self) -> tuple[int, int]:
         _, slot = heappop(self._next_pages)

@@ -12,6 +12,7 @@ Finished offsets are not stored, so a record that is stuck for days holds back n
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.v1 import queue_record_pb2 as pb
 from millstream_server.queues.state.delays import DelayedRecords
 from millstream_server.queues.state.settings import QueueSettings
@@ -75,7 +76,7 @@ class SharePartition:
         #: The records whose locks keep expiring. A member receives only one of them at a time, so
         #: that a record that kills its workers does not use up the deliveries of other records.
         self.suspects = set(ready.suspects)
-        self.delayed = DelayedRecords(stored)
+        self.delayed = DelayedRecords(stored, now_ms)
         self._locks = Slots(_stored_locks(stored.get(pb.QUEUE_RECORD_KIND_LOCK, {}), now_ms))
         self._lock_of = {
             offset: lock for lock in self._locks.items.values() for offset in lock.counts
@@ -157,15 +158,15 @@ class SharePartition:
                 self.delayed.add(due_ms, offset, 0)
             self._on_change()
 
-    def take_due(self, settings: QueueSettings, continuous_ms: int, now_ms: int) -> None:
+    def take_due(self, settings: QueueSettings, timeline: Timeline, now_ms: int) -> None:
         """Make records ready whose delays have passed, unless many are ready already."""
         if len(self.ready) >= settings.locks_max + _DUE_PORTION:  # They are mostly suspects.
             return
         waiting = len(self.ready.keys() - self.suspects)
         if waiting < _DUE_PORTION // 2 and (
-            due := self.delayed.take_due(continuous_ms, _DUE_PORTION - waiting)
+            due := self.delayed.take_due(timeline.continuous_ms, _DUE_PORTION - waiting)
         ):
-            self.ready.update(self.delayed.without_held(due, continuous_ms, now_ms))
+            self.ready.update(self.delayed.without_early(due, timeline, now_ms))
             self._on_change()
 
     def delay_again(self, due_times_ms: Mapping[int, int], continuous_ms: int) -> None:
@@ -221,19 +222,19 @@ class SharePartition:
         """Make records ready without counting their delivery."""
         self.ready.update({offset: count - 1 for offset, count in self._unlock(offsets).items()})
 
-    def release(
-        self, offsets: Sequence[int], settings: QueueSettings, error: str, due_ms: int | None = None
-    ) -> Counts:
-        """Deliver records again, at once or from a due time on, unless this was their last
-        delivery. Returns the records that are delivered again."""
+    def release(self, offsets: Sequence[int], settings: QueueSettings, error: str) -> Counts:
+        """Make records ready again, unless this was their last delivery, and return them."""
         self.suspects.difference_update(offsets)
         retried = self._count_failure(offsets, settings.delivery_count_limit, error)
-        if due_ms is None:
-            self.ready.update(retried)
-        else:
-            for offset, count in retried.items():
-                self.delayed.add(due_ms, offset, count)
+        self.ready.update(retried)
         return retried
+
+    def postpone(
+        self, offsets: Iterable[int], delay_ms: int, timeline: Timeline, now_ms: int
+    ) -> None:
+        """Delay records that ``release`` has just returned."""
+        for offset in offsets:
+            self.delayed.add_retry(delay_ms, offset, self.ready.pop(offset), timeline, now_ms)
 
     def release_lost(self, offsets: Sequence[int], settings: QueueSettings, error: str) -> None:
         """Release the records of a worker that has disappeared, and that they may have killed."""

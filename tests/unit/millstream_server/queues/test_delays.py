@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.queues.state.delays import PAGE_ENTRIES, DelayedRecords
 
 
@@ -22,7 +23,7 @@ def store(delayed, stored):
 @pytest.mark.parametrize("seed", range(10))
 def test_records_become_due_in_order_across_reloads(seed):
     random, stored, model = Random(seed), defaultdict(dict), {}
-    delayed, now_ms, end = DelayedRecords({}), 0, 0
+    delayed, now_ms, end = DelayedRecords({}, 0), 0, 0
     for _ in range(120):
         for offset in range(end, end := end + random.choice((0, 1, 50, 400))):
             model[offset] = (now_ms + random.randrange(10 ** random.randint(1, 4)), offset % 5)
@@ -40,7 +41,7 @@ def test_records_become_due_in_order_across_reloads(seed):
             assert delayed.keep_only(kept) == len(removed)
         if random.random() < 0.5:
             store(delayed, stored)
-            delayed = DelayedRecords(stored) if random.random() < 0.3 else delayed
+            delayed = DelayedRecords(stored, 0) if random.random() < 0.3 else delayed
         assert (delayed.count, delayed.lowest_offset()) == (len(model), min(model, default=None))
     assert delayed.among(set(range(end))) == model.keys()
     assert delayed.take_due(10**9, end).keys() == model.keys()
@@ -49,7 +50,7 @@ def test_records_become_due_in_order_across_reloads(seed):
 
 
 def test_taking_one_of_many_records_writes_a_few_bytes():
-    delayed, stored = DelayedRecords({}), defaultdict(dict)
+    delayed, stored = DelayedRecords({}, 0), defaultdict(dict)
     for offset in range(20 * PAGE_ENTRIES):
         delayed.add(offset * 7919 % 10_000, offset, 0)
     store(delayed, stored)
@@ -58,10 +59,24 @@ def test_taking_one_of_many_records_writes_a_few_bytes():
 
 
 def test_a_few_long_delays_do_not_keep_their_pages():
-    delayed, stored = DelayedRecords({}), defaultdict(dict)
+    delayed, stored = DelayedRecords({}, 0), defaultdict(dict)
     for offset in range(100 * PAGE_ENTRIES):
         delayed.add(0 if offset % PAGE_ENTRIES else 10**12, offset, 0)
     delayed.take_due(0, delayed.count)
     store(delayed, stored)
     assert delayed.count == 100
     assert sum(len(value) for values in stored.values() for value in values.values()) < 2_000
+
+
+def test_a_page_loads_the_provisional_delays_of_its_remaining_records_only():
+    delayed, stored = DelayedRecords({}, 0), defaultdict(dict)
+    for offset in range(PAGE_ENTRIES + 1):
+        delayed.add_retry(100 + offset, offset, 1, Timeline(0, is_estimated=True), 0)
+    store(delayed, stored)
+    assert delayed.without_early(delayed.take_due(100, 1), Timeline(100), 100) == {0: 1}
+    delayed.add_retry(1, 0, 2, Timeline(100), 100)
+    store(delayed, stored)
+    delayed = DelayedRecords(stored, 100)
+    due = delayed.take_due(10**6, delayed.count)
+    assert delayed.without_early(due, Timeline(10**6), 101) == {0: 2}
+    assert delayed.count == PAGE_ENTRIES

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import queue_service_pb2 as pb
-from millstream_metadata.clock.timeline import ClockJump, Timeline
+from millstream_metadata.clock.timeline import TOLERANCE_MS, ClockJump, Timeline
 from millstream_metadata.image import SHARE_GROUPS_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.queues.state.partition import LOCK_EXPIRED
@@ -163,6 +163,50 @@ async def test_an_accepted_gap_in_the_clock_shortens_only_the_earlier_delays(que
     assert await queues.receive("a") == {0: 2}
     await queues.pass_time(500)
     assert await queues.receive("a") == {1: 2}
+
+
+async def release_after_gap(queues, delay_ms, *, is_estimated=False):
+    """Release a record after a gap of a day, which the coordinator sees as an unexplained jump or
+    as an error of its own clock. Returns a function that lets the gap count as real."""
+    clock = queues.clock
+    gap_ms = 86_400_000
+    queues.send(1)
+    await queues.receive("a")
+    jump = ClockJump(clock.wall_ms(), clock.wall_ms() + gap_ms, gap_ms, is_unexplained=True)
+    clock.jump_wall(gap_ms)
+    if is_estimated:
+        clock.timeline = lambda: Timeline(clock.wall_ms() - gap_ms, is_estimated=True)
+    else:
+        clock.timeline = lambda: Timeline(clock.wall_ms(), (jump,))
+    await queues.acknowledge("a", "release", [0], delay_ms=delay_ms)
+    return lambda: delattr(clock, "timeline")
+
+
+@pytest.mark.parametrize("is_estimated", [False, True])
+@pytest.mark.parametrize("failover_second", range(4))
+async def test_a_retry_after_a_gap_is_not_early_after_a_failover(
+    queues, failover_second, is_estimated
+):
+    accept_gap = await release_after_gap(queues, 4_000, is_estimated=is_estimated)
+    for second in range(4):
+        if second == 2:
+            accept_gap()
+        if second == failover_second:
+            await queues.fail_over()
+        assert await queues.receive("a") == {}
+        await queues.pass_time(1_000)
+    await queues.pass_time(failover_second * 1_000)
+    assert await queues.receive("a") == {0: 2}
+
+
+async def test_failovers_during_an_unexplained_jump_do_not_restart_a_long_delay(queues):
+    await release_after_gap(queues, 3 * TOLERANCE_MS)
+    for _ in range(3):
+        assert await queues.receive("a") == {}
+        queues.clock.advance(TOLERANCE_MS)
+        await queues.fail_over()
+    queues.clock.advance(TOLERANCE_MS)
+    assert await queues.receive("a") == {0: 2}
 
 
 async def test_delayed_records_do_not_hold_back_the_records_behind_them(queues):

@@ -99,11 +99,22 @@ GOLDEN = [
         "0a016710092210000102030405060708090a0b0c0d0e0f28023003",
         "0801",
     ),
+    (
+        part(pb.QUEUE_RECORD_KIND_PAGE, 4),
+        pb.DelayedRecordsValue(
+            due_ms=[DUE_MS + 3],
+            offsets=[60],
+            delivery_counts=[1],
+            provisional={60: pb.ProvisionalDelayValue(delay_ms=3, start_ms=DUE_MS)},
+        ),
+        "0a016710082210000102030405060708090a0b0c0d0e0f28023004",
+        "0a0683a0f1c2b13412013c1a0101220d083c120908031080a0f1c2b134",
+    ),
 ]
 
 
 def test_every_kind_of_record_has_golden_bytes():
-    assert [key.kind for key, *_ in GOLDEN] == pb.QueueRecordKind.values()[1:]
+    assert sorted({key.kind for key, *_ in GOLDEN}) == pb.QueueRecordKind.values()[1:]
 
 
 def fields_set_in(message):
@@ -123,7 +134,9 @@ def test_every_stored_field_has_golden_bytes():
 
 
 @pytest.mark.parametrize(
-    ("key", "value", "key_hex", "value_hex"), GOLDEN, ids=pb.QueueRecordKind.keys()[1:]
+    ("key", "value", "key_hex", "value_hex"),
+    GOLDEN,
+    ids=[pb.QueueRecordKind.Name(key.kind) for key, *_ in GOLDEN],
 )
 def test_a_record_is_written_as_its_golden_bytes(key, value, key_hex, value_hex):
     record = QueueRecord(key, value.SerializeToString(deterministic=True))
