@@ -1,5 +1,6 @@
 """A node with every feature that expires something, whose wall clock jumps."""
 
+import os
 import time
 from contextlib import ExitStack
 
@@ -249,6 +250,23 @@ def test_a_broker_below_metadata_version_16_pauses_retention_and_health_names_it
     assert held_back.count("before") == 1
 
 
+def test_a_restart_below_metadata_version_16_accepts_a_clock_only_on_request(held_back, tmp_path):
+    def restart():
+        held_back.cluster.stop(1)
+        # The file system's clock is wrong too.
+        os.utime(marker.with_name("log"), (0, time.time() + YEAR_S))
+        held_back.cluster.restart(1)
+
+    held_back.set_clock(YEAR_S)
+    (marker,) = wait_until(lambda: list(tmp_path.glob("data/*/clock-distrusted")))
+    restart()
+    assert f"delete the file {marker.name}" in held_back.findings()["CLOCK_JUMPED"].text
+    assert held_back.count("before") == 1
+    marker.unlink()
+    restart()
+    wait_until(lambda: not held_back.count("before"))
+
+
 def test_advanced_time_counts_across_a_restart_below_metadata_version_16(held_back):
     held_back.cluster.stop(1)
     held_back.cluster.advance(8 * DAY_S)
@@ -265,5 +283,6 @@ def test_a_wrong_clock_at_the_first_start_after_an_upgrade_deletes_nothing(held_
         held_back.let_retention_run()
         assert held_back.count("before") == 1
         assert "`millstream cluster accept-clock`" in held_back.findings()["CLOCK_JUMPED"].text
+        wait_until(lambda: not list(tmp_path.glob("data/*/clock-distrusted")))
         held_back.admin.accept_clock()
         wait_until(lambda: not held_back.count("before"))

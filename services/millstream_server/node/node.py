@@ -29,6 +29,7 @@ from millstream_server.cluster.serving.metadata_servicer import MetadataServicer
 from millstream_server.cluster.session.view import ClusterView
 from millstream_server.node import secret_files, settings
 from millstream_server.node.ballast import Ballast
+from millstream_server.node.clock_marker import ClockMarker
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
 from millstream_server.node.node_dial import dial_with
@@ -100,7 +101,7 @@ class Node:
         self._metrics = CollectorRegistry()
         register_process_metrics(self._metrics)
         self._folder = DataFolder(config.data_dir, files)
-        self._cluster_clock = ClusterClock(clock, self._folder.last_active_ms())
+        self._clock_marker = ClockMarker(self._folder, files)
         self._ballast = Ballast(self._folder.path, files)
         self._ballast_task: asyncio.Task[None] | None = None
         self._voters_file = VotersFile(self._folder.path, files)
@@ -151,6 +152,9 @@ class Node:
         self._descriptor_limit = raise_descriptor_limit()
         self._folder.lock()
         cluster_id = self._own_cluster_id()
+        self._cluster_clock = ClusterClock(self._clock, self._clock_marker.load())
+        if "broker" in self._config.process_roles:
+            await self._clock_marker.start(self._cluster_clock)
         self._certificates = self._load_certificates(cluster_id)
         self._secret = secret_files.node_secret(self._config)
         self._security_config = settings.security_config(
@@ -285,6 +289,7 @@ class Node:
         self._descriptors.stop()
         if self._ballast_task is not None:
             self._ballast_task.cancel()
+        await self._clock_marker.stop()
         await self._admin.stop()
         self._folder.unlock()
         _log.info("stopped", node_id=self._config.node_id)

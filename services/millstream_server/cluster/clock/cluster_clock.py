@@ -20,7 +20,7 @@ class ClusterClock:
     Until the cluster stores a time, the node checks its clock by itself."""
 
     def __init__(self, machine: MachineClock, last_active_ms: int | None = None) -> None:
-        """``last_active_ms`` is the newest time that the node's previous process has stored."""
+        """``last_active_ms`` is the newest time that the node's previous process has trusted."""
         self.machine = machine
         self.monotonic_ms = machine.monotonic_ms
         #: The monotonic time at which the session expires. Afterwards, the image may lack a jump.
@@ -34,24 +34,31 @@ class ClusterClock:
 
     def wall_ms(self) -> int:
         """Return the machine's time if it agrees with the cluster's, because it is more precise."""
-        own_ms = self.machine.wall_ms()
-        if self._steady_base_ms is None or not self._state.has_time:
-            return own_ms
-        cluster_ms = self.machine.elapsed_ms() + self._steady_base_ms + self._state.offset_ms
-        return own_ms if abs(own_ms - cluster_ms) <= TOLERANCE_MS else cluster_ms
+        return self._checked_ms(self.machine.wall_ms())
 
     def timeline(self) -> Timeline:
         """Return the time with its jumps. Any thread may call this."""
         state = self._state
-        wall_ms = self.wall_ms()
+        own_ms = self.machine.wall_ms()
+        wall_ms = self._checked_ms(own_ms)
         is_stale = (
             state is not self._state
             or (not state.has_time and self._ahead_ms(wall_ms) > 0)
             or (state.has_time and self._steady_base_ms is None)
             or self.monotonic_ms() >= self.informed_until_ms
         )
-        is_estimated = abs(wall_ms - self.machine.wall_ms()) > TOLERANCE_MS
-        return Timeline(wall_ms, state.jumps, is_stale, is_estimated)
+        return Timeline(wall_ms, state.jumps, is_stale, is_estimated=wall_ms != own_ms)
+
+    @property
+    def has_cluster_time(self) -> bool:
+        """True once the cluster stores the time, so that the node's own check is obsolete."""
+        return self._state.has_time
+
+    def verified_ms(self) -> int | None:
+        """Return the time that counts as real, if the node's own check distrusts its clock."""
+        own_ms = self.machine.wall_ms()
+        ahead_ms = 0 if self.has_cluster_time else self._ahead_ms(own_ms)
+        return own_ms - ahead_ms if ahead_ms else None
 
     def image_changed(self, delta: Delta) -> None:
         """Follow the stored state."""
@@ -73,6 +80,12 @@ class ClusterClock:
         elapsed_ms = self.machine.elapsed_ms()
         if self._steady_base_ms is None or elapsed_ms - reading.reported_elapsed_ms <= DELAY_MS_MAX:
             self._steady_base_ms = reading.steady_ms - elapsed_ms
+
+    def _checked_ms(self, own_ms: int) -> int:
+        if self._steady_base_ms is None or not self._state.has_time:
+            return own_ms
+        cluster_ms = self.machine.elapsed_ms() + self._steady_base_ms + self._state.offset_ms
+        return own_ms if abs(own_ms - cluster_ms) <= TOLERANCE_MS else cluster_ms
 
     def _ahead_ms(self, wall_ms: int) -> int:
         return self._local.ahead_ms(wall_ms=wall_ms, elapsed_ms=self.machine.elapsed_ms())

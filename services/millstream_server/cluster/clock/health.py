@@ -8,6 +8,8 @@ from millstream_metadata.clock.timeline import unexplained_ms
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
 from millstream_server.runtime.text.time_formats import format_rough_duration, format_timestamp
 
+#: The file in the data folder of a broker that distrusts its clock below metadata version 16.
+MARKER_FILE_NAME = "clock-distrusted"
 # How long a jump is mentioned although it needs no action.
 _MENTION_MS = 3_600_000
 
@@ -45,8 +47,8 @@ def paused_retention_findings(node_ids: Iterable[int]) -> Iterator[Finding]:
     for node_id in sorted(node_ids):
         text = (
             f"broker {node_id} deletes nothing by age, because its clock has jumped ahead or it "
-            "was down for days: if the clock is right, restart the broker, and otherwise correct "
-            "the clock before the next restart"
+            "was down for days: if the clock is wrong, correct it; if it is right, delete the file "
+            f"{MARKER_FILE_NAME} in the broker's data.dir, and restart the broker"
         )
         yield Finding(FindingCode.CLOCK_JUMPED, Severity.WARNING, text, (node_id,), advisory=True)
 

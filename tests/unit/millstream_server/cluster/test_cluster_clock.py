@@ -1,11 +1,15 @@
 """A node checks its own clock until the cluster stores the time."""
 
 import sys
+from types import SimpleNamespace
 
 import pytest
 from structlog.testing import capture_logs
 
 from millstream_metadata.clock.decisions import RUNNING_PROBATION_MS
+from millstream_metadata.clock.state import ClockState
+from millstream_metadata.clock.timeline import TOLERANCE_MS
+from millstream_protocol.v1.clock_pb2 import ClockReading
 from millstream_server.cluster.clock.cluster_clock import ClusterClock
 from tests.fakes.manual_clock import ManualClock
 
@@ -57,3 +61,16 @@ def test_expiry_resumes_when_the_wrong_clock_of_a_start_is_corrected(error_days)
     clock.machine.jump_wall(-error_days * DAY_MS)
     pass_probation(clock)
     assert not clock.timeline().is_stale
+
+
+@pytest.mark.parametrize("sign", [1, -1])
+def test_the_time_is_estimated_once_the_machine_disagrees_with_the_cluster(sign):
+    clock = started()
+    right_ms = clock.wall_ms()
+    clock.image_changed(SimpleNamespace(image=SimpleNamespace(clock=ClockState(boot_id="boot"))))
+    clock.synchronize(ClockReading(steady_ms=right_ms))
+    clock.machine.jump_wall(sign * TOLERANCE_MS)
+    assert not clock.timeline().is_provisional
+    clock.machine.jump_wall(sign)
+    now = clock.timeline()
+    assert (now.wall_ms, now.is_estimated, now.is_provisional) == (right_ms, True, True)
