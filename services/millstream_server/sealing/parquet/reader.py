@@ -6,17 +6,18 @@ only those bytes. Corruption therefore raises CorruptFileError, and never reache
 """
 
 from bisect import bisect_left, bisect_right
-from collections import OrderedDict, defaultdict
-from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
 from functools import cached_property
 from io import RawIOBase
 from operator import attrgetter
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 
 from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.runtime.system.cache_budget import PROCESS_BUDGET, CacheBudget, LruCache
 from millstream_server.sealing.format.cached import Range, require
 from millstream_server.sealing.format.manifest import (
     CHUNK,
@@ -36,37 +37,10 @@ from millstream_server.sealing.parquet.thrift import Struct
 from millstream_server.sealing.rows.groups import RecordRows
 from millstream_server.sealing.rows.schema import HEADERS, WITHOUT_HEADERS, Rows
 
-T = TypeVar("T")
-_MIB = 1024 * 1024
 # When parsed, a manifest and a footer take about this many times the memory of their bytes.
 _MANIFEST_GROWTH = 3
 _FOOTER_GROWTH = 10
-_MANIFEST_CACHE_BYTES = 16 * _MIB
-_METADATA_CACHE_BYTES = 4 * _MIB
 _METADATA_ENTRY_BYTES = 1024
-
-
-class LruCache(Generic[T]):
-    """The most recently used values, up to a total size."""
-
-    def __init__(self, bytes_max: int) -> None:
-        self._bytes_max = bytes_max
-        self._entries: OrderedDict[Hashable, tuple[T, int]] = OrderedDict()
-        self.size_bytes = 0
-
-    def get(self, key: Hashable, load: Callable[[], tuple[T, int]]) -> T:
-        """Return a value. ``load`` returns a missing value and its size."""
-        if key in self._entries:
-            self._entries.move_to_end(key)
-            value, _ = self._entries[key]
-            return value
-        value, size_bytes = load()
-        self._entries[key] = (value, size_bytes)
-        self.size_bytes += size_bytes
-        while self.size_bytes > self._bytes_max:
-            _, (_, evicted_bytes) = self._entries.popitem(last=False)
-            self.size_bytes -= evicted_bytes
-        return value
 
 
 class _VerifiedChunks(RawIOBase):
@@ -100,14 +74,12 @@ class ReadCache:
     """Recently used footers and rows, for one thread. Entries are found by the digest of a file's
     content and hold no descriptor, so they are never stale and never occupy disk space."""
 
-    def __init__(self, footer_bytes: int = 8 * _MIB, row_bytes: int = 32 * _MIB) -> None:
-        """A parsed footer takes about 40 kB for each row group, so the default suffices for 700 MB
-        of lines. Parsing it again is cheap compared with a scan of its file."""
-        self.manifests: LruCache[ParquetManifest] = LruCache(_MANIFEST_CACHE_BYTES)
+    def __init__(self, budget: CacheBudget = PROCESS_BUDGET) -> None:
+        self.manifests: LruCache[ParquetManifest] = LruCache(weight=2, budget=budget)
         #: The metadata outlasts its footer, because a search that reads no row needs nothing else.
-        self.metadata: LruCache[dict[bytes, bytes]] = LruCache(_METADATA_CACHE_BYTES)
-        self.footers: LruCache[_Footer] = LruCache(footer_bytes)
-        self.rows: LruCache[Rows] = LruCache(row_bytes)
+        self.metadata: LruCache[dict[bytes, bytes]] = LruCache(budget=budget)
+        self.footers: LruCache[_Footer] = LruCache(budget=budget)
+        self.rows: LruCache[Rows] = LruCache(budget=budget)
 
 
 class SealedFile:

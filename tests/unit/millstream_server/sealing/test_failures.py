@@ -8,6 +8,7 @@ import pyarrow as pa
 import pytest
 from msgspec.structs import astuple
 
+from millstream_server.runtime.system.cache_budget import CacheBudget
 from millstream_server.sealing.format import manifest
 from millstream_server.sealing.format.jobs import Failed, FailureKind, Rewritten, VerifyJob
 from millstream_server.sealing.parquet import footer, writer
@@ -160,7 +161,7 @@ def test_the_cache_serves_neither_a_replaced_nor_a_deleted_file():
 
 
 def test_the_cache_keeps_the_metadata_of_a_footer_that_it_has_dropped():
-    disk, cache = Disk(), ReadCache(footer_bytes=0)
+    disk, cache = Disk(), ReadCache(CacheBudget(10_000))
     file = disk.files.open(disk.seal(Batches().add([b"line"])).paths.parquet, read_only=True)
     first, second = (SealedFile(file, cache).metadata for _ in range(2))
     assert not cache.footers.size_bytes
@@ -168,8 +169,8 @@ def test_the_cache_keeps_the_metadata_of_a_footer_that_it_has_dropped():
 
 
 def test_the_cache_stays_within_its_limits():
-    disk, cache = Disk(), ReadCache(footer_bytes=200_000, row_bytes=5000)
+    disk, cache = Disk(), ReadCache(CacheBudget(500_000))
     for number in range(10):
-        disk.filled(disk.seal(Batches().add([b"%d" % number * 1000])), cache)
-        assert 0 < cache.footers.size_bytes <= 200_000
-        assert 0 < cache.rows.size_bytes <= 5000
+        disk.filled(disk.seal(Batches().add([b"%d" % number * 60_000])), cache)
+        assert 0 < cache.footers.size_bytes <= 500_000 - cache.rows.size_bytes
+        assert 0 < cache.rows.size_bytes < 400_000
