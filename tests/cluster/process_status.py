@@ -3,6 +3,7 @@
 import os
 import signal
 import time
+from contextlib import suppress
 from pathlib import Path
 
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
@@ -20,9 +21,41 @@ def rss_megabytes(pid: int) -> float:
     return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * _PAGE_BYTES / 1e6
 
 
+def pss_megabytes(pid: int) -> float:
+    """Like ``rss_megabytes``, but each shared page is divided among its processes."""
+    words = Path(f"/proc/{pid}/smaps_rollup").read_text().split()
+    return int(words[words.index("Pss:") + 1]) * 1024 / 1e6 if words else 0
+
+
 def children(pid: int) -> list[int]:
     """The processes that a process's main thread has started. Raises OSError if it is gone."""
     return list(map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split()))
+
+
+def descendants(pid: int) -> list[int]:
+    """The children of a process, and theirs. Raises OSError if the process is gone."""
+    found = []
+    for child in children(pid):
+        with suppress(OSError):  # It has just exited.
+            found += [child, *descendants(child)]
+    return found
+
+
+def own_workers(module: str) -> list[int]:
+    """The running workers of the brokers in this process, by a part of their module's name."""
+    found = []
+    for parent in children(os.getpid()):
+        if "worker_parent" in _command(parent):
+            with suppress(OSError):
+                found += [pid for pid in children(parent) if module in _command(pid)]
+    return found
+
+
+def _command(pid: int) -> str:
+    try:
+        return Path(f"/proc/{pid}/cmdline").read_text()
+    except OSError:
+        return ""
 
 
 def is_asleep(pid: int) -> bool:

@@ -39,7 +39,6 @@ from millstream import (
 from millstream_server.backup.format.names import CHUNK
 from millstream_server.local_cluster import ReservedPorts
 from millstream_server.local_cluster.supervisor import LocalCluster
-from millstream_server.policies.rewriting.messages import WORKER_MODULE
 from tests.cluster.dashboards import Viewer, all_panels, expressions, labels_shown
 from tests.cluster.process_status import children
 from tests.cluster.prometheus import DEPLOY, INTERVAL_S, Prometheus
@@ -136,7 +135,7 @@ class Watched:
 
     @contextlib.contextmanager
     def failing_policies(self) -> Iterator[None]:
-        """Kill the brokers' policy workers before they can finish their start."""
+        """Kill the parents of the brokers' workers before they can start a policy worker."""
         stop = threading.Event()
         brokers = [self.cluster.pid(name) for name in ("broker-1", "broker-2")]
 
@@ -144,8 +143,7 @@ class Watched:
             while not stop.wait(0.05):
                 for pid in itertools.chain.from_iterable(map(children, brokers)):
                     with contextlib.suppress(OSError):
-                        if WORKER_MODULE in Path(f"/proc/{pid}/cmdline").read_text():
-                            os.kill(pid, signal.SIGKILL)
+                        os.kill(pid, signal.SIGKILL)
 
         thread = threading.Thread(target=run, daemon=True)
         thread.start()

@@ -12,7 +12,7 @@ from millstream import Admin, NewTopic, Producer, Search, search_counts
 from millstream._search.stream import new_stream
 from millstream.v1.search_service_pb2 import SearchCounting, SearchRequest
 from millstream_server.local_cluster.supervisor import LocalCluster
-from tests.cluster.process_status import children
+from tests.cluster.process_status import descendants
 from tests.cluster.replicated import TOPIC, partitions, wait_in_sync
 from tests.cluster.test_search_failover import _every_broker_leads, serving  # noqa: F401
 from tests.fakes.statistics_reference import SQL, access_lines, check_against_duckdb
@@ -60,7 +60,7 @@ def test_statistics_agree_with_duckdb(cluster: LocalCluster, victim: str, tmp_pa
     stream = new_stream(request, False, {"bootstrap_servers": servers})
     # While the workers of two leaders are stopped, the query can merge only a part of the lines.
     stalled = [cluster.node_by_id(state.leader_id or 0) for state in partitions(cluster)[:2]]
-    workers = [pid for node in stalled for pid in children(cluster.pid(node.name) or 0)]
+    workers = [pid for node in stalled for pid in descendants(cluster.pid(node.name) or 0)]
     with Search(stream) as found:
         pages = found.pages()
         try:

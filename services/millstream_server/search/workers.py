@@ -7,6 +7,8 @@ from millstream_server.runtime.system.worker_pool import WorkerPool
 from millstream_server.search.task_bundles import TaskBundles, suits_bundle
 
 _MODULE = "millstream_server.search.worker"
+# Alerts parse lines anyway. A search may need no parser, so it does not wait for the warm-up.
+_WARM_UP = "millstream_server.search.warm_up"
 # On a fully loaded machine, a worker still gets a tenth of a processor.
 _NICENESS = 10
 _ALERT_NICENESS = 2
@@ -28,8 +30,12 @@ class Workers:
     def __init__(self, count: int) -> None:
         self._searches = WorkerPool("search", _MODULE, count, _NICENESS)
         self._alert_count = min(count, _ALERT_WORKERS_MAX)
-        self._alerts = WorkerPool("alert", _MODULE, self._alert_count, _ALERT_NICENESS)
-        self._spare = WorkerPool("alert", _MODULE, 1, _ALERT_NICENESS, idle_s=_SPARE_IDLE_S)
+        self._alerts = WorkerPool(
+            "alert", _MODULE, self._alert_count, _ALERT_NICENESS, warm_up=_WARM_UP
+        )
+        self._spare = WorkerPool(
+            "alert", _MODULE, 1, _ALERT_NICENESS, idle_s=_SPARE_IDLE_S, warm_up=_WARM_UP
+        )
         self._large_scans: Counter[WorkerPool] = Counter()
         self._bundles = TaskBundles(self._submit)
 
@@ -45,7 +51,8 @@ class Workers:
             pool = self._spare
         self._large_scans[pool] += is_large
         try:
-            return pb.ScanResult.FromString(await pool.submit(task.SerializeToString()))
+            result = await pool.submit(task.SerializeToString(), _search_of(request))
+            return pb.ScanResult.FromString(result)
         finally:
             self._large_scans[pool] -= is_large
 
@@ -63,6 +70,15 @@ class Workers:
         await self._searches.close()
         await self._alerts.close()
         await self._spare.close()
+
+
+def _search_of(request: pb.SearchSpanRequest) -> int | None:
+    """Identify a search by what all its requests have in common. The result is a hash, because the
+    queue remembers it, and a query may have erased text. Alerts keep the order of their scans."""
+    if request.is_urgent:
+        return None
+    times = request.since_ms, request.until_ms, request.newest_first
+    return hash((request.query, request.logql, request.WhichOneof("kind"), times))
 
 
 def _is_large(request: pb.SearchSpanRequest) -> bool:

@@ -8,7 +8,7 @@ import time
 from abc import abstractmethod
 from pathlib import Path
 
-from tests.cluster.process_status import children, is_asleep
+from tests.cluster.process_status import descendants, is_asleep
 from tools.campaigns.faults.fault import Fault, NotPossibleNow
 from tools.campaigns.faults.world import FSYNC, LeaderLoss
 
@@ -80,10 +80,13 @@ class KillWorkers(Fault):
         """Kill the workers once one is busy, or the time is up. The broker replaces them."""
         world = self.world
         with contextlib.suppress(OSError):  # A process has exited.
-            pids = children(world.pid(self._name)) if world.cluster.is_running(self._name) else []
+            pids = (
+                descendants(world.pid(self._name)) if world.cluster.is_running(self._name) else []
+            )
             if all(map(is_asleep, pids)) and time.monotonic() < self._until_s and not world.ending:
                 return False
-            for pid in pids:
+            # The first process is the workers' parent, which survives half of these faults.
+            for pid in reversed(pids[self.random.randrange(2) :]):
                 os.kill(pid, signal.SIGKILL)
                 world.counts["workers-killed"] += 1
         world.release(self._name)
@@ -245,7 +248,7 @@ class _Limit(Fault):
         """Restore the limit, and restart the broker if its log directory is offline."""
         if self.world.cluster.is_running(self._name):
             resource.prlimit(self._pid, self.kind, self._before)
-            for pid in children(self._pid):  # A new worker has inherited the lower limit.
+            for pid in descendants(self._pid):  # A new worker has inherited the lower limit.
                 with contextlib.suppress(ProcessLookupError):
                     resource.prlimit(pid, self.kind, self._before)
         return self.world.mend(self._name)

@@ -11,5 +11,10 @@ def _run(task: bytes) -> bytes:
     return report_of(msgspec.msgpack.decode(task, type=TrialTask)).SerializeToString()
 
 
-if __name__ == "__main__":
+def main() -> None:
+    """Run tasks until the broker closes the socket."""
     serve(_run)
+
+
+if __name__ == "__main__":
+    main()

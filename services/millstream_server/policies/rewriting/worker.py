@@ -47,5 +47,10 @@ def _failure(error: Exception) -> RewriteResult:
     return RewriteResult(problem=f"{type(error).__name__} at {place}")
 
 
-if __name__ == "__main__":
+def main() -> None:
+    """Run tasks until the broker closes the socket."""
     serve(run_task)
+
+
+if __name__ == "__main__":
+    main()

@@ -342,6 +342,31 @@ def _cpu_quota(cgroup: Path) -> float:
 
 # ---- child processes
 
+#: True if a child may keep running after a fork. The system libraries of macOS do not support that.
+CAN_FORK = not _IS_MACOS
+# The positions of arg_start and arg_end in /proc/self/stat, after the name. See proc_pid_stat(5).
+_ARGUMENT_BOUNDS = slice(45, 47)
+
+
+def has_one_thread() -> bool:
+    """True if Linux shows that this process has no further threads, not even those of libraries."""
+    try:
+        return len(os.listdir("/proc/self/task")) == 1
+    except OSError:
+        return False
+
+
+def show_command(command: list[str]) -> None:
+    """Replace the command line that ``ps`` shows on Linux, as PostgreSQL's processes do. It is
+    truncated to the length of the original, of which Python has its own copy."""
+    with suppress(OSError, ValueError):
+        fields = Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()
+        start, end = map(int, fields[_ARGUMENT_BOUNDS])
+        if 0 < start < end:
+            text = b"\0".join(map(os.fsencode, command))[: end - start - 1]
+            ctypes.memmove(start, text.ljust(end - start, b"\0"), end - start)
+
+
 # Each of these programs arranges to be killed when its parent exits, and then becomes the command
 # in ``argv[2:]``, with the same process id. Doing that between fork and exec would run Python in a
 # forked child of a process with threads, which is not safe.

@@ -5,17 +5,17 @@ kernel kills them first. A task fails only if its worker exits after it has rece
 """
 
 import asyncio
-import contextlib
-import os
 import socket
-import subprocess
-import sys
-from collections.abc import Mapping
+import time
+from collections.abc import Hashable
+from typing import NamedTuple
 
 import structlog
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.runtime.system.platform import schedule_as_batch, usable_processors
+from millstream_server.runtime.system.fair_queue import FairQueue
+from millstream_server.runtime.system.worker_launcher import WorkerLauncher
+from millstream_server.runtime.system.worker_parent import WorkerKind
 from millstream_server.runtime.system.worker_process import LENGTH
 
 _IDLE_S = 600
@@ -27,30 +27,23 @@ _NOT_RECEIVED = (BrokenPipeError, ConnectionResetError)
 _log = structlog.get_logger()
 
 
+class _QueuedTask(NamedTuple):
+    task: bytes
+    result: asyncio.Future[bytes]
+    owner: Hashable
+
+
 class _Worker:
-    def __init__(self, module: str, niceness: int, environment: Mapping[str, str]) -> None:
+    def __init__(self, launcher: WorkerLauncher) -> None:
         """Start the process. Raises OSError."""
-        # Arrow would otherwise size its thread pool for all processors of a container's host.
-        defaults = {"OMP_NUM_THREADS": str(usable_processors()), **environment}
         self._socket, theirs = socket.socketpair()
-        try:
-            # A separate process group does not receive the Ctrl-C that stops the broker.
-            self._process = subprocess.Popen(
-                [sys.executable, "-P", "-m", module],
-                stdin=theirs.fileno(),
-                process_group=0,
-                # Importing numpy would start a thread for each processor, which no worker uses.
-                env={**defaults, **os.environ, "OPENBLAS_NUM_THREADS": "1"},
-            )
-        except OSError:
-            self._socket.close()
-            raise
-        finally:
-            theirs.close()
-        with contextlib.suppress(OSError):
-            os.setpriority(os.PRIO_PROCESS, self._process.pid, os.nice(0) + niceness)
-            # With this policy, a worker that wakes up does not interrupt the broker.
-            schedule_as_batch(self._process.pid)
+        with theirs:
+            try:
+                self._stop = launcher.start(theirs)
+            except OSError:
+                self._socket.close()
+                raise
+        self._exit: asyncio.Future[int] | None = None
         self._socket.setblocking(False)
 
     async def run(self, task: bytes) -> bytes:
@@ -74,13 +67,18 @@ class _Worker:
 
     async def close(self) -> int:
         """End the process, and return its exit code."""
-        self._process.kill()
-        self._socket.close()
-        return await asyncio.to_thread(self._process.wait)
+        if self._exit is None:
+            self._socket.close()
+            self._exit = asyncio.ensure_future(self._stop())
+        try:
+            return await asyncio.shield(self._exit)
+        except asyncio.CancelledError:
+            await self._exit  # The parent must reap the worker before the pool stops the parent.
+            raise
 
 
 class WorkerPool:
-    """Runs tasks in the order of their arrival, on at most ``count`` processes."""
+    """Runs tasks on at most ``count`` processes."""
 
     def __init__(
         self,
@@ -90,34 +88,40 @@ class WorkerPool:
         niceness: int,
         *,
         idle_s: float = _IDLE_S,
-        environment: Mapping[str, str] | None = None,
+        warm_up: str = "",
     ) -> None:
-        """Each process runs ``module``, which calls ``worker_process.serve``. It exits after
-        ``idle_s`` without a task. ``environment`` has defaults for its variables."""
+        """``WorkerKind`` explains the arguments. A process exits after ``idle_s`` without work."""
         self._name = name
-        self._module = module
-        self._niceness = niceness
+        self._launcher = WorkerLauncher(WorkerKind(module, niceness, warm_up))
         self._count = count
         self._idle_s = idle_s
-        self._environment = environment or {}
-        self._queue: asyncio.Queue[tuple[bytes, asyncio.Future[bytes]]] = asyncio.Queue()
+        self._queue: FairQueue[_QueuedTask] = FairQueue()
+        # Has one item for each queued task.
+        self._tickets: asyncio.Queue[None] = asyncio.Queue()
         # Each of these tasks owns one process.
         self._serving: set[asyncio.Task[None]] = set()
+        # Also has the tasks that only wait for the exit of their process.
+        self._alive: set[asyncio.Task[None]] = set()
         self._unfinished = 0
         self._is_closed = False
         # The serving tasks that wait for work, and those that must end their process.
         self._waiting: dict[object, asyncio.Timeout] = {}
         self._outdated: set[object] = set()
 
-    async def submit(self, task: bytes) -> bytes:
-        """Run a task on a worker. Raises ServiceError."""
+    async def submit(self, task: bytes, owner: Hashable = None) -> bytes:
+        """Run a task on a worker. Owners get equal shares of the workers' time, and the tasks of
+        one owner start in order. Raises ServiceError."""
         if self._is_closed:
             raise _stopping()
         result: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-        self._queue.put_nowait((task, result))
+        self._queue.put(owner, _QueuedTask(task, result, owner))
+        self._tickets.put_nowait(None)
         self._unfinished += 1
         while len(self._serving) < min(self._count, self._unfinished):
-            self._serving.add(asyncio.create_task(self._serve(), name=f"{self._name}-worker"))
+            serving = asyncio.create_task(self._serve(), name=f"{self._name}-worker")
+            self._serving.add(serving)
+            self._alive.add(serving)
+            serving.add_done_callback(self._alive.discard)
         return await result
 
     def restart(self) -> None:
@@ -130,22 +134,26 @@ class WorkerPool:
     async def close(self) -> None:
         """End the processes. Tasks that have not finished fail."""
         self._is_closed = True
-        serving = list(self._serving)
+        serving = list(self._alive)
         for task in serving:
             task.cancel()
         await asyncio.gather(*serving, return_exceptions=True)
-        while not self._queue.empty():
-            _fail(self._queue.get_nowait()[1], _stopping())
+        while not self._tickets.empty():
+            self._tickets.get_nowait()
+            _fail(self._queue.pop().result, _stopping())
+        await self._launcher.close()
 
     async def _serve(self) -> None:
         worker = None
         try:
             while item := await self._next():
+                begin_s = time.monotonic()
                 try:
-                    worker = await self._run_on(worker, *item)
+                    worker = await self._run_on(worker, item.task, item.result)
                 finally:
                     self._unfinished -= 1
-                    _fail(item[1], _stopping())
+                    _fail(item.result, _stopping())
+                self._queue.charge(item.owner, time.monotonic() - begin_s)
                 del item  # An idle worker must not keep its last task and result in memory.
                 if worker is not None and asyncio.current_task() in self._outdated:
                     self._outdated.remove(asyncio.current_task())
@@ -156,16 +164,19 @@ class WorkerPool:
             if worker is not None:
                 await worker.close()
 
-    async def _next(self) -> tuple[bytes, asyncio.Future[bytes]] | None:
+    async def _next(self) -> _QueuedTask | None:
         """Return the next task, or None if there was none for a long time."""
         try:
             async with asyncio.timeout(self._idle_s) as timeout:
                 self._waiting[asyncio.current_task()] = timeout
-                return await self._queue.get()
+                await self._tickets.get()
         except TimeoutError:
-            return None if self._queue.empty() else self._queue.get_nowait()
+            if self._tickets.empty():
+                return None
+            self._tickets.get_nowait()
         finally:
             del self._waiting[asyncio.current_task()]
+        return self._queue.pop()
 
     async def _run_on(
         self, worker: _Worker | None, task: bytes, result: asyncio.Future[bytes]
@@ -175,7 +186,7 @@ class WorkerPool:
             return worker
         was_idle = worker is not None
         try:
-            worker = worker or _Worker(self._module, self._niceness, self._environment)
+            worker = worker or _Worker(self._launcher)
         except OSError as error:
             _log.error("a worker cannot start", pool=self._name, reason=str(error))
             _fail(

@@ -6,14 +6,14 @@ from millstream_server.runtime.system.worker_pool import WorkerPool
 from millstream_server.sealing.format.jobs import Job, Result, decode_result, encode
 
 _WORKER_MODULE = "millstream_server.sealing.worker.process"
-# A worker holds more memory than an idle broker, and takes about half a second to start. Clients
-# wait for the start of a fill worker, so it stays longer. The rewrite worker outlasts the 15 quiet
-# seconds after which, by default, the end of a burst is sealed and merged.
+# Sealing parses lines as searches do.
+_WARM_UP_MODULE = "millstream_server.search.warm_up"
+# An idle worker holds memory. A fill worker stays longer, because clients benefit from its cache.
+# The rewrite worker outlasts the 15 quiet seconds after which, by default, the end of a burst is
+# sealed and merged.
 _REWRITE_IDLE_S = 20
 _FILL_IDLE_S = 60
 _FILL_WORKERS = 2
-# Arrow's own allocator holds about 60 MB more while sealing, and is no faster.
-_REWRITE_ENVIRONMENT = {"ARROW_DEFAULT_MEMORY_POOL": "system"}
 
 
 class _WorkerJobs(WorkerPool):
@@ -34,5 +34,5 @@ def rewrite_worker(niceness: int) -> SealedJobs:
         1,
         niceness=niceness,
         idle_s=_REWRITE_IDLE_S,
-        environment=_REWRITE_ENVIRONMENT,
+        warm_up=_WARM_UP_MODULE,
     )

@@ -22,7 +22,8 @@ pytestmark = pytest.mark.slow
 WORKER = """
 import os, time
 from millstream_server.runtime.system.worker_process import serve
-serve(lambda task: time.sleep(int(task)) or b"%d" % os.getpid())
+def main():
+    serve(lambda task: time.sleep(int(task)) or b"%d" % os.getpid())
 """
 
 
@@ -41,7 +42,7 @@ async def test_an_idle_worker_exits_and_is_replaced_on_demand(
 def test_a_worker_abandons_its_task_when_the_broker_dies() -> None:
     ours, theirs = socket.socketpair()
     with ours, theirs:
-        worker = subprocess.Popen([sys.executable, "-c", WORKER], stdin=theirs.fileno())
+        worker = subprocess.Popen([sys.executable, "-c", WORKER + "main()"], stdin=theirs.fileno())
         ours.sendall(LENGTH.pack(3) + b"600")
     try:
         assert worker.wait(LIMIT_S) == 0
@@ -73,7 +74,8 @@ def run(task):
     with open(os.environ["TASKS"], "ab") as file:
         file.write(task.strip() + b" ")
     return os._exit(3) if task == b"exit" else b"%d" % os.getpid()
-serve(run)
+def main():
+    serve(run)
 """
 
 
@@ -81,14 +83,15 @@ serve(run)
 async def recorders(tmp_path, monkeypatch):
     (tmp_path / "recorder.py").write_text(RECORDER)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=":")
-    pool = WorkerPool("test", "recorder", 1, 0, environment={"TASKS": str(tmp_path / "tasks")})
+    monkeypatch.setenv("TASKS", str(tmp_path / "tasks"))
+    pool = WorkerPool("test", "recorder", 1, 0)
     yield pool
     await pool.close()
 
 
 async def signal_and_wait(pid: int, number: signal.Signals) -> None:
     os.kill(pid, number)
-    await asyncio.to_thread(os.waitid, os.P_PID, pid, os.WEXITED | os.WSTOPPED | os.WNOWAIT)
+    await until(lambda: Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] in "TZ")
 
 
 async def test_a_killed_idle_worker_is_replaced_without_failing_a_task(recorders, tmp_path):

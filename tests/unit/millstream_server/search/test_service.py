@@ -4,7 +4,6 @@ import asyncio
 import os
 import signal
 from collections import Counter
-from contextlib import suppress
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
@@ -27,6 +26,7 @@ from millstream_server.search.gather.leaders import Leaders
 from millstream_server.search.older_versions.leaders_0_3 import interpret_hits
 from millstream_server.storage.segment.segment import Segment
 from millstream_server.storage.segment.time_index import NO_TIMESTAMP_MS
+from tests.cluster.process_status import own_workers
 from tests.fakes.broker_node import with_config
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.search_reference import random_query, random_records, record_of
@@ -88,12 +88,7 @@ async def next_hits(responses, count):
 
 
 def workers():
-    found = []
-    for child in Path(f"/proc/self/task/{os.getpid()}/children").read_text().split():
-        with suppress(OSError):  # It has just exited.
-            if "search.worker" in Path(f"/proc/{child}/cmdline").read_text():
-                found.append(int(child))
-    return found
+    return own_workers("search.worker")
 
 
 @pytest.mark.full

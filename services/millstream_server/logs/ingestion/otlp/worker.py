@@ -26,5 +26,10 @@ def run_task(task: bytes) -> bytes:
     return msgpack.encode(convert(*_TASKS.decode(task)))
 
 
-if __name__ == "__main__":
+def main() -> None:
+    """Run tasks until the broker closes the socket."""
     serve(run_task)
+
+
+if __name__ == "__main__":
+    main()

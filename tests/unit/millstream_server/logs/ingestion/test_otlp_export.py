@@ -4,8 +4,6 @@ import json
 import os
 import signal
 import time
-from contextlib import suppress
-from pathlib import Path
 
 import grpc
 import pytest
@@ -23,6 +21,7 @@ from millstream_server.logs.ingestion.otlp.conversion import ScopeRecords, conve
 from millstream_server.logs.ingestion.otlp.core_fields import ResourceFields, ScopeFields
 from millstream_server.logs.ingestion.otlp.lines import LineScope
 from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP, decode
+from tests.cluster.process_status import own_workers
 from tests.fakes.broker_node import with_config
 from tests.waiting import until
 
@@ -297,12 +296,7 @@ async def test_a_worker_writes_the_same_line_as_the_event_loop(broker):
 
 
 def conversion_workers():
-    found = []
-    for child in Path(f"/proc/self/task/{os.getpid()}/children").read_text().split():
-        with suppress(OSError):  # It has just exited.
-            if "ingestion.otlp.worker" in Path(f"/proc/{child}/cmdline").read_text():
-                found.append(int(child))
-    return found
+    return own_workers("ingestion.otlp.worker")
 
 
 async def test_only_large_exports_need_a_worker_and_a_dead_one_is_replaced(broker):

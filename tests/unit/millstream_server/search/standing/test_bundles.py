@@ -47,7 +47,7 @@ def submitted(monkeypatch):
     """The number of chunks in each task. The topic `crash` ends its worker."""
     sizes = []
 
-    async def submit(pool, data):
+    async def submit(pool, data, owner):
         task = pb.ScanTask.FromString(data)
         topics = [each.request.topic for each in task.bundled or [task]]
         sizes.append(len(topics))
