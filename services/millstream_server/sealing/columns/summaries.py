@@ -4,7 +4,8 @@ A summary is MessagePack. It names its fields, so it stays valid in a file with 
 
 The *value summary* lists the distinct cells of each field that has few. If ``service`` is only ever
 ``shop``, a search for ``service=mail`` skips the row group. The *count summary* has the number of
-rows for each period, level and service, which is all that a histogram of errors needs.
+rows for each period, level and service, which is all that a histogram of errors needs. From format
+4 on, it also has the bytes of these rows, for ``millstream usage``.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -28,7 +29,7 @@ _COUNTS_MAX = 1024
 _COUNTS_BYTES_MAX = 8192
 
 
-class _CountSummary(msgspec.Struct, array_like=True):
+class _CountSummary(msgspec.Struct, array_like=True, omit_defaults=True):
     #: The combinations of cells of ``_COUNTED_FIELDS``.
     combinations: list[tuple[Cell, ...]]
     #: The smallest and the largest timestamp in each period.
@@ -38,6 +39,8 @@ class _CountSummary(msgspec.Struct, array_like=True):
     period_indexes: list[int]
     combination_indexes: list[int]
     counts: list[int]
+    #: For each count, the total size of its values.
+    value_bytes: list[int] | None = None
 
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -58,15 +61,16 @@ def summarize_values(table: FieldTable) -> bytes:
     return _encode(fields)
 
 
-def summarize_counts(table: FieldTable, sort_ms: Integers) -> bytes:
+def summarize_counts(table: FieldTable, sort_ms: Integers, sizes: Integers | None = None) -> bytes:
     """Return the number of rows by period, level and service. If that is too large, the periods
-    become longer, and then the service and the level become irregular."""
+    become longer, and then the service and the level become irregular. ``sizes`` are those of the
+    values."""
     fields = list(_COUNTED_FIELDS)
     while True:
         kept = FieldTable(table.row_count, {field: table.cells(field) for field in fields})
         codes, combinations = _combinations(kept)
         for period_ms in _PERIODS_MS:
-            if data := _encoded_counts(codes, combinations, sort_ms, period_ms):
+            if data := _encoded_counts(codes, combinations, sort_ms, sizes, period_ms):
                 return data
         fields.pop()
 
@@ -81,7 +85,11 @@ def _combinations(table: FieldTable) -> tuple[Integers, list[tuple[Cell, ...]]]:
 
 
 def _encoded_counts(
-    codes: Integers, combinations: list[tuple[Cell, ...]], sort_ms: Integers, period_ms: int
+    codes: Integers,
+    combinations: list[tuple[Cell, ...]],
+    sort_ms: Integers,
+    sizes: Integers | None,
+    period_ms: int,
 ) -> bytes | None:
     periods, period_rows = group_rows(len(codes), [sort_ms // period_ms])
     groups, rows = group_rows(len(codes), [periods, codes])
@@ -92,8 +100,12 @@ def _encoded_counts(
     np.minimum.at(first_ms, periods, sort_ms)
     np.maximum.at(last_ms, periods, sort_ms)
     arrays = (first_ms, last_ms, periods[rows], codes[rows], np.bincount(groups))
-    data = _encode(_CountSummary(combinations, *(array.tolist() for array in arrays)))
-    return data if len(data) <= _COUNTS_BYTES_MAX else None
+    summary = _CountSummary(combinations, *(array.tolist() for array in arrays))
+    if len(_encode(summary)) > _COUNTS_BYTES_MAX:
+        return None
+    if sizes is not None:
+        summary.value_bytes = np.bincount(groups, sizes).astype(np.int64).tolist()
+    return _encode(summary)
 
 
 class ValueSummaries:
@@ -136,6 +148,8 @@ class CountSummaries:
         groups = list(map(_decode_counts, sections))
         self.row_groups = np.repeat(np.arange(len(groups)), [len(each.counts) for each in groups])
         self.counts = _joined(each.counts for each in groups)
+        #: The total size of the counted values, or -1 if the summary lacks it.
+        self.value_bytes = _joined(each.value_bytes or [-1] * len(each.counts) for each in groups)
         periods = _joined(each.period_indexes for each in groups)
         periods += _starts(len(each.first_ms) for each in groups)[self.row_groups]
         #: The timestamps of the counted lines lie between these two, inclusive.

@@ -8,9 +8,10 @@ one more column, only that field is extracted, and the bitmap and the compressed
 from collections.abc import Callable, Sequence
 from functools import cache
 
+import numpy as np
 import pyarrow as pa
 
-from millstream_server.logs.columns.buffers import number_array, numbers_of
+from millstream_server.logs.columns.buffers import number_array, numbers_of, strings_of
 from millstream_server.logs.fields.bulk.nanos import line_nanos, with_pushed_nanos
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
@@ -123,7 +124,9 @@ class RowOutput:
             cells = reusable.summaries.cells
         else:  # This comes first, because the columns can use the pairs that it finds.
             cells = derived_blocks(lines()) if self._stores_cells else {}
-        derived, summaries = _derive(rows, lines, self._columns, reusable)
+        derived, summaries = _derive(
+            rows, lines, self._columns, reusable, with_sizes=self._stores_cells
+        )
         lines.cache_clear()  # Parsed lines take several times the memory of their text.
         self._summaries.append(summaries._replace(cells=cells))
         compressed_bytes = self._writer.write(records, stored | derived, encoded)
@@ -139,6 +142,8 @@ def _derive(
     lines: Callable[[], ParsedLines],
     columns: Sequence[FieldColumn],
     reusable: ReusableParts,
+    *,
+    with_sizes: bool,
 ) -> tuple[Rows, Summaries]:
     """Return the derived columns that a row group needs, and its summaries."""
     names = stored_names(columns)
@@ -157,7 +162,8 @@ def _derive(
             nanos = with_pushed_nanos(numbers_of(rows[schema.NANOS]), lines().raw.headers)
             derived[schema.NANOS] = number_array(nanos, pa.int32())
     values = summarize_values(with_parser_marks(table, lines(), rows[schema.KEY]))
-    counts = summarize_counts(table, sort_ms)
+    sizes = np.diff(strings_of(rows[schema.VALUE]).bounds) if with_sizes else None
+    counts = summarize_counts(table, sort_ms, sizes)
     if reusable.columns is not None and reusable.summaries is not None:
         labels = labels_of_fields(reusable.summaries.labels, table.columns)
         return derived, reusable.summaries._replace(values=values, counts=counts, labels=labels)
