@@ -39,6 +39,7 @@ from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserS
 from millstream_server.logs.fields.streams import JSON_PREFIX
 from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.logs.fields.version_1.corrections import has_corrections
+from millstream_server.runtime.system.cache_budget import LruCache
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names
 from millstream_server.sealing.columns.cell_blocks import decode_cells
 from millstream_server.sealing.columns.derived_blocks import STORED_FIELDS
@@ -67,7 +68,7 @@ from millstream_server.sealing.parquet.derived import (
     read_summaries,
     stored_columns,
 )
-from millstream_server.sealing.parquet.reader import LruCache, SealedFile
+from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.search.scan.block_cache import header_sets_bytes, table_bytes
@@ -85,8 +86,6 @@ T = TypeVar("T")
 # Decoded summaries take up to about this many times the memory of their bytes.
 _SUMMARY_GROWTH = 12
 _ENTRY_BYTES = 4096
-_SUMMARY_CACHE_BYTES = 32 << 20
-_SMALL_COLUMN_CACHE_BYTES = 24 << 20
 # A refresh copies the whole file. It pays if at least this share of the row groups are suspects.
 _REFRESHED_SHARE_MIN = 0.1
 
@@ -100,10 +99,10 @@ class SegmentCache:
     digest of their file, so they are never stale."""
 
     def __init__(self) -> None:
-        self.summaries: LruCache[Any] = LruCache(_SUMMARY_CACHE_BYTES)
-        #: Headers and field columns. They have a limit of their own, so that a long scan cannot
+        self.summaries: LruCache[Any] = LruCache(weight=4)
+        #: Headers and field columns. They have a share of their own, so that a long scan cannot
         #: evict the summaries.
-        self.small_columns: LruCache[Any] = LruCache(_SMALL_COLUMN_CACHE_BYTES)
+        self.small_columns: LruCache[Any] = LruCache(weight=3)
 
 
 class SearchedSegment:
