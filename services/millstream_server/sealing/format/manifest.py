@@ -4,7 +4,7 @@ Parquet's own checksums cover neither page headers nor the footer. The manifest 
 just before the footer, where other Parquet readers do not look::
 
     "PAR1"
-    column chunks    each has a CRC-32C in the manifest
+    column chunks    each has a CRC-32C in the manifest, and so has each page of the values
     manifest         MessagePack
     24 bytes         manifest length (4) · format version (4) · digest (16), little-endian
     footer · footer length (4) · "PAR1"
@@ -32,11 +32,15 @@ FIRST_FORMAT_VERSION = 1
 HEADER_SETS_FORMAT_VERSION = 2
 #: The outline of format 3 merges the batches that have lost their first record or all records.
 MERGED_GAPS_FORMAT_VERSION = 3
-#: The search index of format 4 may have cell blocks.
+#: Format 4 lists the pages of the values. Its search index has vocabularies and cell blocks.
 FORMAT_VERSION = 4
 MAGIC = b"PAR1"
 # The length and the CRC-32C of a column chunk.
 CHUNK = struct.Struct("<II")
+# The number of rows, the length and the CRC-32C of a page.
+PAGE = struct.Struct("<III")
+#: The search index has a bit for each page of a row group, and one more, in 32 bits.
+PAGES_MAX = 31
 _TRAILER = struct.Struct("<II16s")
 _END = struct.Struct("<I4s")
 
@@ -55,7 +59,7 @@ class RangeReader(Protocol):
         """Return the length in bytes."""
 
 
-class RowGroup(Struct, frozen=True):
+class RowGroup(Struct, frozen=True, omit_defaults=True):
     """A row group. It has at least one row."""
 
     first_offset: int
@@ -74,6 +78,8 @@ class RowGroup(Struct, frozen=True):
     chunks: bytes = b""
     # The sum of ``RecordRows.weights``. Release 0.4.0 did not store it.
     stored_weight_bytes: int = 0
+    # A ``PAGE`` for each page of the column ``value``. If empty, the chunk counts as one page.
+    pages: bytes = b""
 
     @property
     def weight_bytes(self) -> int:
@@ -85,6 +91,12 @@ class RowGroup(Struct, frozen=True):
         """The position of each column chunk, followed by the end of the last."""
         lengths = (length for length, _ in CHUNK.iter_unpack(self.chunks))
         return [*accumulate(lengths, initial=self.position)]
+
+    @property
+    def page_bounds(self) -> list[int]:
+        """The first row of each page of values, followed by the number of rows."""
+        row_counts = [row_count for row_count, _, _ in PAGE.iter_unpack(self.pages)]
+        return [0, *accumulate(row_counts or [self.row_count])]
 
     @property
     def has_keys(self) -> bool:
@@ -223,16 +235,23 @@ def read_chunks(file: RangeReader, group: RowGroup, leaves: Iterable[int]) -> di
     """Read and verify column chunks, and return them by their positions."""
     lengths, checksums = zip(*CHUNK.iter_unpack(group.chunks), strict=True)
     positions = [*accumulate(lengths, initial=group.position)]
-    chunks = {}
-    for leaf in leaves:
-        position = positions[leaf]
-        chunks[position] = read_exactly(file, position, lengths[leaf])
-        if google_crc32c.value(chunks[position]) != checksums[leaf]:
-            raise CorruptFileError(
-                f"the checksum of the column chunk at byte {position} does not match, in the "
-                f"rows from offset {group.first_offset}"
-            )
-    return chunks
+    return {
+        positions[leaf]: read_verified(file, group, positions[leaf], lengths[leaf], checksums[leaf])
+        for leaf in leaves
+    }
+
+
+def read_verified(
+    file: RangeReader, group: RowGroup, position: int, length: int, checksum: int
+) -> bytes:
+    """Read a column chunk or one of its pages. Raises CorruptFileError and OSError."""
+    data = read_exactly(file, position, length)
+    if google_crc32c.value(data) != checksum:
+        raise CorruptFileError(
+            f"the checksum of the column chunk at byte {position} does not match, in the "
+            f"rows from offset {group.first_offset}"
+        )
+    return data
 
 
 def read_exactly(file: RangeReader, position: int, length: int) -> bytes:

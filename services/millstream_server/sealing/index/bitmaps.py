@@ -1,13 +1,15 @@
 r"""Builds the bitmap of a row group from its raw and its decoded text. No I/O.
 
 The bitmap is a Bloom filter of the text's windows. It includes the texts that escapes hide, so the
-record ``dead\u006cock`` sets the bits of ``deadlock`` too. If the hidden texts are uncertain, all
-bits are set, and every search reads the row group.
+record ``dead\u006cock`` sets the bits of ``deadlock`` too. The vocabulary is built from the same
+text. If the hidden texts of a page are uncertain, every search reads that page. A format without
+pages sets all bits instead.
 """
 
 from collections.abc import Iterable, Sequence
-from itertools import filterfalse
+from itertools import filterfalse, pairwise
 from math import ceil
+from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -20,7 +22,8 @@ from millstream_server.logs.fields.bulk.hidden_texts import (
     decoded_texts,
 )
 from millstream_server.logs.formats.folding import FOLDS_TO_ASCII
-from millstream_server.sealing.index.layout import STRIPES, Bitmap
+from millstream_server.sealing.index.layout import ENVELOPES, STRIPES, Bitmap
+from millstream_server.sealing.index.vocabulary import build_vocabulary
 from millstream_server.sealing.index.windows import (
     THINNINGS,
     WINDOW_BYTES,
@@ -49,16 +52,67 @@ _WINDOWS_PER_STEP = 1 << 13
 _ANY_TEXT = Bitmap(b"\xff" * STRIPES, has_escapes=True)
 
 
-def build_bitmap(texts: Iterable[bytes | None], compressed_bytes: int | None = None) -> Bitmap:
+class _PlaceText(NamedTuple):
+    """The raw and hidden texts of a place. They are ASCII or folded."""
+
+    data: bytes = b""
+    raw_bytes: int = 0
+    has_escapes: bool = True
+
+
+def build_bitmap(
+    texts: Sequence[bytes | None],
+    compressed_bytes: int | None = None,
+    page_bounds: Sequence[int] | None = None,
+) -> Bitmap:
     """Return the bitmap for the values, keys, header names and header values of a row group.
-    ``compressed_bytes`` is the stored size of its values. Without it, the bitmap is not thinned."""
+
+    ``compressed_bytes`` is the stored size of its values. Without it, the bitmap is not thinned.
+    ``page_bounds`` divides the values, which come first. Without it, there is no vocabulary.
+    """
+    places = {}
+    uncertain_places = 0
+    for place, own_texts in _by_place(texts, page_bounds or [0]).items():
+        try:
+            places[place] = _place_text(own_texts)
+        except UncertainTextError:
+            if page_bounds is None:
+                return _ANY_TEXT
+            places[place] = _PlaceText()
+            uncertain_places |= place
+    by_place = {place: text.data for place, text in places.items()}
+    data = BOUNDARY.join(by_place.values())
+    text_bytes = sum(text.raw_bytes for text in places.values())
+    if compressed_bytes is not None and text_bytes >= _REPETITIVE_RATIO_MIN * compressed_bytes:
+        data = _without_repeated_phrases(data)
+    else:
+        data = _without_repeated_members(data)
+    windows = distinct_windows(data)
+    thinning = 0
+    if compressed_bytes is not None:
+        thinning = _thinning_for(windows, text_bytes, compressed_bytes)
+    return Bitmap(
+        _bits_for(windows, thinning, text_bytes),
+        any(text.has_escapes for text in places.values()),
+        thinning,
+        b"" if page_bounds is None else build_vocabulary(by_place),
+        uncertain_places,
+    )
+
+
+def _by_place(
+    texts: Sequence[bytes | None], page_bounds: Sequence[int]
+) -> dict[int, Sequence[bytes | None]]:
+    pages = {1 << page: texts[start:end] for page, (start, end) in enumerate(pairwise(page_bounds))}
+    return {**pages, ENVELOPES: texts[page_bounds[-1] :]}
+
+
+def _place_text(texts: Iterable[bytes | None]) -> _PlaceText:
+    """Raises UncertainTextError."""
     present = list(filter(None, texts))
     data = BOUNDARY.join(present)
-    text_bytes = len(data)
-    try:
-        decoded = decoded_texts(data)
-    except UncertainTextError:
-        return _ANY_TEXT
+    raw_bytes = len(data)
+    decoded = decoded_texts(data)
     has_escapes = bool(decoded)
     if not data.isascii():
         # Folding is slow, so it is limited to the texts that need it.
@@ -66,15 +120,7 @@ def build_bitmap(texts: Iterable[bytes | None], compressed_bytes: int | None = N
         others = BOUNDARY.join(non_ascii)
         has_escapes |= any(stringzilla.contains(others, each.encode()) for each in FOLDS_TO_ASCII)
         data = BOUNDARY.join([*filter(bytes.isascii, present), folded(others)])
-    if compressed_bytes is not None and text_bytes >= _REPETITIVE_RATIO_MIN * compressed_bytes:
-        data = _without_repeated_phrases(data)
-    else:
-        data = _without_repeated_members(data)
-    windows = distinct_windows(BOUNDARY.join([data, *map(folded, decoded)]))
-    thinning = 0
-    if compressed_bytes is not None:
-        thinning = _thinning_for(windows, text_bytes, compressed_bytes)
-    return Bitmap(_bits_for(windows, thinning, text_bytes), has_escapes, thinning)
+    return _PlaceText(BOUNDARY.join([data, *map(folded, decoded)]), raw_bytes, has_escapes)
 
 
 def _without_repeated_phrases(data: bytes) -> bytes:

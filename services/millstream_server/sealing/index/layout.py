@@ -6,6 +6,7 @@ directory   ``IndexDirectory`` in MessagePack
 stripes     ``STRIPES`` blocks. Block *n* has the *n*-th slice of every row group's bitmap.
 sections    a block for each section, in the order of the directory
 cells       for each field in the order of the directory, a block for each row group
+words       a block with the vocabulary of each row group
 ==========  ======================================================================================
 
 All bits of a window are in the same stripe, so a lookup reads one block per window, however many
@@ -18,22 +19,30 @@ import struct
 import google_crc32c
 import msgspec
 
+from millstream_server.sealing.format.manifest import PAGES_MAX
+
 MAGIC = b"MSIX"
 #: The format of release 0.4.0, which an index without a thinned bitmap still has.
 FIRST_FORMAT_VERSION = 1
-FORMAT_VERSION = 2
+#: The format of release 0.5.0, which an index without vocabularies has.
+THINNED_FORMAT_VERSION = 2
+FORMAT_VERSION = 3
 #: Increase this whenever the same records would get another bitmap: after a change of the decoded
-#: texts, the windows or their hashes. A new log format or field does not affect it.
+#: texts, the words, the windows or their hashes. A new log format or field does not affect it.
 NORMALIZATION_VERSION = 1
 HEADER = struct.Struct("<4sIII")
 CHECKSUM_BYTES = 4
 STRIPES = 512
 #: This covers the header and the directory of a file with over 1,000 row groups.
 FIRST_READ_BYTES = 8 << 10
+#: In a set of *places*, bit *n* stands for page *n* of a row group's values, and this bit for the
+#: keys and headers of all its rows.
+ENVELOPES = 1 << PAGES_MAX
+ALL_PLACES = 2 * ENVELOPES - 1
 
 
 class Bitmap(msgspec.Struct, frozen=True):
-    """A Bloom filter of the windows of one row group."""
+    """A Bloom filter of the windows of one row group, with its vocabulary."""
 
     #: ``STRIPES`` slices of equal size.
     bits: bytes
@@ -42,6 +51,10 @@ class Bitmap(msgspec.Struct, frozen=True):
     has_escapes: bool
     #: One of ``windows.THINNINGS``.
     thinning: int = 0
+    #: Empty before format 3.
+    vocabulary: bytes = b""
+    #: The places that may hold any text. Neither the bits nor the vocabulary cover them.
+    uncertain_places: int = 0
 
 
 class Section(msgspec.Struct, frozen=True):
@@ -76,6 +89,10 @@ class IndexDirectory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     thinnings: list[int] = []
     #: For each field with cell blocks, its name, their version and their sizes.
     cells: list[tuple[str, int, list[int]]] = []
+    #: The size of each row group's vocabulary, if any has one.
+    vocabulary_bytes: list[int] = []
+    #: The uncertain places of the row groups that have any.
+    uncertain_places: dict[int, int] = {}
 
 
 def block_checksum(directory_crc: int, position: int, data: bytes) -> bytes:

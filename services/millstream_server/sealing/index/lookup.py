@@ -1,17 +1,20 @@
-"""Finds the row groups that may contain the texts that a query requires.
+"""Finds the row groups and the pages that may contain the texts that a query requires.
 
 For example, a trace ID of 32 characters has 27 windows. They are looked up in four *rounds* of up
 to eight windows, and each window costs one read. A row group is ruled out as soon as its
 bitmap lacks a bit, so the first round or two are usually the only ones for a file without the ID.
+The vocabularies of the remaining row groups then show which of their pages have the words.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import cached_property
 
 import numpy as np
 from numpy.typing import NDArray
 
+from millstream_server.sealing.index.layout import ALL_PLACES
 from millstream_server.sealing.index.reader import SearchIndex
+from millstream_server.sealing.index.vocabulary import Fragment, Vocabulary, fragments_in
 from millstream_server.sealing.index.windows import (
     Windows,
     all_hashes,
@@ -49,59 +52,100 @@ class _LookupRound:
         return remaining
 
 
-#: For each requirement, the rounds of each of its alternative texts.
-_LookupPlan = list[list[list[_LookupRound]]]
+class _Alternatives:
+    """Folded texts, of which a matching record contains at least one."""
+
+    def __init__(self, texts: Sequence[bytes]) -> None:
+        self._texts = texts
+
+    @cached_property
+    def _rounds(self) -> list[list[_LookupRound]]:
+        """The rounds of each text. Empty if a text has no window, and is possible everywhere."""
+        windows = list(map(windows_in, self._texts))
+        return list(map(_rounds_for, windows)) if all(len(own.kinds) for own in windows) else []
+
+    @cached_property
+    def fragments(self) -> list[list[Fragment]]:
+        """The fragments of each text. Empty if a text has none."""
+        fragments = list(map(fragments_in, self._texts))
+        return fragments if all(fragments) else []
+
+    def excluded(self, index: SearchIndex, groups: Sequence[int]) -> set[int]:
+        """Return the row groups whose bitmaps have none of the texts."""
+        if not (groups and self._rounds):
+            return set()
+        starts = np.array(index.slice_starts)
+        excluded = set(groups)
+        index.announce(stripe for rounds in self._rounds for stripe in rounds[0].stripes)
+        for rounds in self._rounds:
+            possible = np.fromiter(excluded, np.int64)
+            for number, lookup_round in enumerate(rounds):
+                if not len(possible):
+                    break
+                if number == 1:  # A text that has passed one round will probably pass all.
+                    index.announce(stripe for later in rounds[1:] for stripe in later.stripes)
+                possible = lookup_round.narrow(index, starts, possible)
+            excluded.difference_update(possible.tolist())
+        return excluded
+
+    def places(self, vocabulary: Vocabulary | None) -> int:
+        """Return the places in which a vocabulary allows any of the texts."""
+        if vocabulary is None or not self.fragments:
+            return ALL_PLACES
+        places = 0
+        for fragments in self.fragments:
+            places |= vocabulary.places_with(fragments)
+        return places
 
 
 class TextLookup:
     """Sets of texts. A matching record contains a text of every set, in any letter case, either in
-    its raw bytes or after decoding."""
+    its raw bytes or after decoding. The methods raise UnusableIndexError."""
 
     def __init__(self, required: Iterable[Iterable[str]]) -> None:
         self._required = list(map(list, required))
-
-    @cached_property
-    def _plan(self) -> _LookupPlan:
-        return _plan_for(self._required, "utf-8")
-
-    @cached_property
-    def _ascii_plan(self) -> _LookupPlan:
-        """Uses only the windows that are the same in every version of Unicode."""
-        return _plan_for(self._required, "ascii")
+        self._by_encoding: dict[str, list[_Alternatives]] = {}
 
     def candidates(self, index: SearchIndex, groups: Iterable[int]) -> list[int]:
-        """Return those of the row groups that may have a match, in the same order. Raises
-        UnusableIndexError."""
+        """Return the row groups that the bitmaps do not rule out, in the same order."""
         remaining = list(groups)
-        if not index.has_current_normalization:
-            return remaining
-        starts = np.array(index.slice_starts)
-        for texts in self._plan if index.has_current_unicode else self._ascii_plan:
-            if not remaining:
-                break
-            excluded = set(remaining)
-            index.announce(stripe for rounds in texts for stripe in rounds[0].stripes)
-            for rounds in texts:
-                possible = np.fromiter(excluded, np.int64)
-                for number, lookup_round in enumerate(rounds):
-                    if not len(possible):
-                        break
-                    if number == 1:  # A text that has passed one round will probably pass all.
-                        index.announce(stripe for later in rounds[1:] for stripe in later.stripes)
-                    possible = lookup_round.narrow(index, starts, possible)
-                excluded.difference_update(possible.tolist())
+        for texts in self._sets_for(index):
+            excluded = texts.excluded(index, remaining).difference(index.uncertain_places)
             remaining = [group for group in remaining if group not in excluded]
         return remaining
 
+    def places(self, index: SearchIndex, groups: Sequence[int]) -> list[list[int]]:
+        """For each of some ``candidates``, return the places that may have a text of each set.
+        The lists are empty if the index is outdated."""
+        sets = self._sets_for(index)
+        has_words = any(texts.fragments for texts in sets)
+        blocks = index.vocabularies(groups) if has_words else [b""] * len(groups)
+        # These are candidates even if their bitmaps rule out all their other places.
+        uncertain_groups = [group for group in groups if group in index.uncertain_places]
+        excluded = [texts.excluded(index, uncertain_groups) for texts in sets]
+        found = []
+        for group, block in zip(groups, blocks, strict=True):
+            vocabulary = Vocabulary(block) if block else None
+            uncertain = index.uncertain_places.get(group, 0)
+            found.append(
+                [
+                    uncertain if group in lacking else uncertain | texts.places(vocabulary)
+                    for texts, lacking in zip(sets, excluded, strict=True)
+                ]
+            )
+        return found
 
-def _plan_for(required: list[list[str]], encoding: str) -> _LookupPlan:
-    """Omit the sets with a text that has no window, and is thus possible everywhere."""
-    sets = [
-        [windows_in(folded(text.encode(encoding, "replace"))) for text in texts]
-        for texts in required
-    ]
-    usable = [texts for texts in sets if texts and all(len(text.kinds) for text in texts)]
-    return [list(map(_rounds_for, texts)) for texts in usable]
+    def _sets_for(self, index: SearchIndex) -> list[_Alternatives]:
+        if not index.has_current_normalization:
+            return []
+        # Only ASCII folds in the same way in every version of Unicode.
+        encoding = "utf-8" if index.has_current_unicode else "ascii"
+        if encoding not in self._by_encoding:
+            self._by_encoding[encoding] = [
+                _Alternatives([folded(text.encode(encoding, "replace")) for text in texts])
+                for texts in self._required
+            ]
+        return self._by_encoding[encoding]
 
 
 def _rounds_for(windows: Windows) -> list[_LookupRound]:

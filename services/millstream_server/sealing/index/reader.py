@@ -65,6 +65,12 @@ class SearchIndex:
         for name, _, sizes in directory.cells:
             self._cell_places[name] = position, sizes
             position += sum(sizes) + len(sizes) * CHECKSUM_BYTES
+        self._vocabulary_ranges = []
+        for size in directory.vocabulary_bytes:
+            self._vocabulary_ranges.append((position, size))
+            position += size + CHECKSUM_BYTES
+        #: The places that may hold any text, for the row groups that have such places.
+        self.uncertain_places: Mapping[int, int] = directory.uncertain_places
 
     @property
     def is_outdated(self) -> bool:
@@ -105,16 +111,28 @@ class SearchIndex:
         """Read the blocks of some row groups, for a field in ``cell_versions``."""
         return [self._read_block(*place) for place in self._cell_ranges(name, groups)]
 
+    def vocabularies(self, groups: Sequence[int]) -> list[bytes]:
+        """Read the vocabularies of some row groups. A missing one is empty."""
+        if not self._vocabulary_ranges:
+            return [b""] * len(groups)
+        ranges = [self._vocabulary_ranges[group] for group in groups]
+        blocks = ((position, size + CHECKSUM_BYTES) for position, size in ranges)
+        require(self._file, blocks, is_index=True)
+        return [self._read_block(position, size) for position, size in ranges]
+
     def bitmaps(self) -> list[Bitmap] | None:
         """Read each row group's bitmap, for use in another file. None if they are outdated."""
         if self.is_outdated:
             return None
         stripes = [self.stripe(number) for number in range(STRIPES)]
+        vocabularies = self.vocabularies(range(len(self.thinnings)))
         return [
             Bitmap(
                 b"".join([stripe[start:end] for stripe in stripes]),
                 self.has_escapes(group),
                 self.thinnings[group],
+                vocabularies[group],
+                self.uncertain_places.get(group, 0),
             )
             for group, (start, end) in enumerate(pairwise(self.slice_starts))
         ]
@@ -123,7 +141,7 @@ class SearchIndex:
         """Check every block of the file."""
         for number in range(STRIPES):
             self.stripe(number)
-        for position, size in self._section_ranges.values():
+        for position, size in (*self._section_ranges.values(), *self._vocabulary_ranges):
             self._read_block(position, size)
         for name, (_, sizes) in self._cell_places.items():
             self.cell_blocks(name, range(len(sizes)))

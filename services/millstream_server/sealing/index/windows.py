@@ -48,11 +48,11 @@ THINNINGS = range(len(_QUARTER_BITS))
 WINDOW_BYTES = 6
 # No window has a character that JSON must escape, so wrapping a line in JSON keeps its windows.
 # The question mark also stands for invalid UTF-8 and for lone surrogates.
-_SEPARATORS = bytes(range(0x20)) + b'"\\?'
+SEPARATORS = bytes(range(0x20)) + b'"\\?'
 # A separator becomes zero, and only digits have the highest bit. Some bytes share a code, which can
 # only add candidates.
 _CODES = bytes(
-    0 if byte in _SEPARATORS else byte | 0x80 if byte in b"0123456789" else max(1, byte & 0x7F)
+    0 if byte in SEPARATORS else byte | 0x80 if byte in b"0123456789" else max(1, byte & 0x7F)
     for byte in bytes(range(256)).lower()
 )
 # Flags for the classes of bytes. Those of a window's bytes determine its kind.
@@ -66,7 +66,7 @@ _PIECE_BYTES = 1 << 16
 
 
 def _byte_class(byte: bytes) -> int:
-    if byte in _SEPARATORS:
+    if byte in SEPARATORS:
         return _SEPARATOR
     if byte.isdigit():
         return _DIGIT

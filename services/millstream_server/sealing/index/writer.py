@@ -14,6 +14,7 @@ from millstream_server.sealing.index.layout import (
     MAGIC,
     NORMALIZATION_VERSION,
     STRIPES,
+    THINNED_FORMAT_VERSION,
     Bitmap,
     FieldBlocks,
     IndexDirectory,
@@ -32,7 +33,11 @@ def encode_index(
     comes in small pieces, so that the bitmaps of a large file are in memory only once."""
     slices = [(bitmap.bits, len(bitmap.bits) // STRIPES) for bitmap in bitmaps]
     thinnings = [bitmap.thinning for bitmap in bitmaps]
-    version = FORMAT_VERSION if any(thinnings) else FIRST_FORMAT_VERSION
+    version = THINNED_FORMAT_VERSION if any(thinnings) else FIRST_FORMAT_VERSION
+    vocabularies = []
+    if any(bitmap.vocabulary for bitmap in bitmaps):
+        version = FORMAT_VERSION
+        vocabularies = [bitmap.vocabulary for bitmap in bitmaps]
     directory = msgspec.msgpack.encode(
         IndexDirectory(
             identity=identity,
@@ -43,13 +48,20 @@ def encode_index(
             sections=[(name, each.version, len(each.data)) for name, each in sections.items()],
             thinnings=thinnings if any(thinnings) else [],
             cells=[(name, each.version, [*map(len, each.blocks)]) for name, each in cells.items()],
+            vocabulary_bytes=list(map(len, vocabularies)),
+            uncertain_places={
+                group: bitmap.uncertain_places
+                for group, bitmap in enumerate(bitmaps)
+                if bitmap.uncertain_places
+            },
         )
     )
     crc = google_crc32c.value(directory)
     yield HEADER.pack(MAGIC, version, len(directory), crc) + directory
     position = HEADER.size + len(directory)
     section_blocks = (section.data for section in sections.values())
-    for data in chain(_stripes(slices), section_blocks, *(each.blocks for each in cells.values())):
+    cell_blocks = (each.blocks for each in cells.values())
+    for data in chain(_stripes(slices), section_blocks, *cell_blocks, vocabularies):
         block = data + block_checksum(crc, position, data)
         yield block
         position += len(block)

@@ -6,7 +6,7 @@ Only a full row group is compressed hard. Merges copy such a group, but compress
 one again.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from inspect import signature
 from io import BytesIO
 from math import isclose
@@ -27,11 +27,18 @@ _HARD_LEVEL = 8
 _SAMPLE_BYTES = 512 * 1024
 _SAMPLE_SAVING_MIN = 0.075
 _SIMILAR_SAMPLES = 0.05
-# Readers always read whole column chunks, which compress best as one page. Later versions of
-# pyarrow also limit the rows of a page.
-_PAGE_LIMITS = {"data_page_size": 8 * 1024 * 1024}
+# Column chunks compress best as one page.
+_WHOLE_PAGE_BYTES = 8 * 1024 * 1024
+_OPTIONS = {
+    "compression": "zstd",
+    # Version 2 would not compress the levels that say which row each header belongs to.
+    "data_page_version": "1.0",
+    "write_page_checksum": True,
+    "store_schema": False,
+}
+# Later versions of pyarrow also limit the rows of a page.
 if "max_rows_per_page" in signature(pq.write_table).parameters:
-    _PAGE_LIMITS["max_rows_per_page"] = 1 << 30
+    _OPTIONS["max_rows_per_page"] = 1 << 30
 _ASCENDING = (schema.OFFSET, schema.TIMESTAMP, schema.APPEND_TIME, schema.CREATE_TIME)
 _REPETITIVE = (
     schema.KEY,
@@ -83,24 +90,36 @@ def encode_group(table: pa.Table, field_names: Collection[str], level: int) -> E
         bit_packed.append(schema.NANOS)
     else:
         repetitive.append(schema.NANOS)
-    # pyarrow writes to memory, so that it never sees an error of the disk.
-    file = BytesIO()
-    pq.write_table(
+    file = _encoded(
         table,
-        file,
-        row_group_size=table.num_rows,
-        compression="zstd",
         compression_level=level,
-        # Version 2 would not compress the levels that say which row each header belongs to.
-        data_page_version="1.0",
         use_dictionary=repetitive,
         column_encoding=dict.fromkeys(bit_packed, "DELTA_BINARY_PACKED"),
         write_statistics=[schema.OFFSET, schema.TIMESTAMP],
-        write_page_checksum=True,
-        store_schema=False,
-        **_PAGE_LIMITS,
+        data_page_size=_WHOLE_PAGE_BYTES,
     )
-    return EncodedGroup.only_one_of(file.getvalue())
+    return EncodedGroup.only_one_of(file)
+
+
+def value_file(pages: Sequence[pa.Array], level: int) -> bytes:
+    """Return a Parquet file with only the column ``value``, which has a page for each array."""
+    table = pa.Table.from_arrays([pa.chunked_array(pages)], [schema.VALUE])
+    return _encoded(
+        table,
+        compression_level=level,
+        use_dictionary=False,
+        write_statistics=False,
+        # pyarrow checks the size of a page after each array, or each batch of a longer array.
+        data_page_size=0,
+        write_batch_size=table.num_rows,
+    )
+
+
+def _encoded(table: pa.Table, **options: object) -> bytes:
+    # pyarrow writes to memory, so that it never sees an error of the disk.
+    file = BytesIO()
+    pq.write_table(table, file, row_group_size=table.num_rows, **_OPTIONS, **options)
+    return file.getvalue()
 
 
 def empty_file(file_schema: pa.Schema, metadata: Mapping[bytes, bytes]) -> bytes:

@@ -55,6 +55,10 @@ STORED = pa.schema(
         schema.RECORDS.field(schema.HEADERS).with_name(header_columns.HEADERS_BYTES),
     ]
 )
+#: Each of the columns before the values has one chunk, so this is also the number of their chunk.
+VALUE_LEAF = STORED.names.index(schema.VALUE)
+#: The column with the values that are not UTF-8.
+VALUE_BYTES = _AS_BYTES[schema.VALUE]
 
 
 def file_schema(fields: Iterable[pa.Field], format_version: int) -> pa.Schema:

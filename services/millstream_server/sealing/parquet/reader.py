@@ -7,9 +7,10 @@ only those bytes. Corruption therefore raises CorruptFileError, and never reache
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cached_property
 from io import RawIOBase
+from itertools import accumulate
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -22,20 +23,31 @@ from millstream_server.sealing.format.cached import Range, require
 from millstream_server.sealing.format.manifest import (
     CHUNK,
     MAGIC,
+    PAGE,
     ParquetManifest,
     RangeReader,
+    RowGroup,
     Trailer,
     read_chunks,
     read_tail,
     read_trailer,
+    read_verified,
     verify_start,
 )
 from millstream_server.sealing.parquet.footer import EncodedGroup, group_entries
 from millstream_server.sealing.parquet.header_columns import header_sets_from
-from millstream_server.sealing.parquet.layout import STORED, from_stored, stored_names
+from millstream_server.sealing.parquet.layout import (
+    STORED,
+    VALUE_BYTES,
+    VALUE_LEAF,
+    from_stored,
+    stored_names,
+)
+from millstream_server.sealing.parquet.pages import decode_pages
+from millstream_server.sealing.parquet.text_columns import joined_bytes
 from millstream_server.sealing.parquet.thrift import Struct
 from millstream_server.sealing.rows.groups import RecordRows
-from millstream_server.sealing.rows.schema import HEADERS, WITHOUT_HEADERS, Rows
+from millstream_server.sealing.rows.schema import HEADERS, VALUE, WITHOUT_HEADERS, Rows
 
 # When parsed, a manifest and a footer take about this many times the memory of their bytes.
 _MANIFEST_GROWTH = 3
@@ -153,18 +165,44 @@ class SealedFile:
         headers = HeaderSets.concatenated([self.read_header_sets([group])])
         return RecordRows(self.read(group, WITHOUT_HEADERS), headers)
 
-    def require(self, groups: Sequence[int], names: Collection[str]) -> None:
-        """Raise one NotCachedError for all that ``read_groups`` would miss in an archived file."""
-        require(self._file, self.chunk_ranges(groups, names), is_index=False)
+    def read_pages(self, group: int, pages: Sequence[int]) -> pa.Array:
+        """Return the values in some pages of a row group, whose numbers are ascending."""
+        stored = self.groups[group]
+        bounds = stored.page_bounds
+        if len(pages) == len(bounds) - 1:
+            return self.read(group, [VALUE])[VALUE]
+        places = _page_places(stored, pages)
+        require(self._file, (place[:2] for place in places), is_index=False)
+        verified = [read_verified(self._file, stored, *place) for place in places]
+        row_count = sum(bounds[page + 1] - bounds[page] for page in pages)
+        values = _whole(decode_pages(verified, row_count))
+        if not (values.null_count and VALUE_BYTES in stored.used_columns):
+            return values
+        others = self.read(group, [VALUE_BYTES])[VALUE_BYTES]
+        own = pa.concat_arrays([others[bounds[page] : bounds[page + 1]] for page in pages])
+        return joined_bytes(values, own, pa.binary())
 
-    def chunk_ranges(self, groups: Sequence[int], names: Collection[str]) -> Iterator[Range]:
-        """Yield the ranges that ``read_groups`` reads."""
+    def require(
+        self, groups: Sequence[int], names: Collection[str], pages: Mapping[int, Sequence[int]] = {}
+    ) -> None:
+        """Raise one NotCachedError for all ``chunk_ranges`` that an archived file would miss."""
+        require(self._file, self.chunk_ranges(groups, names, pages), is_index=False)
+
+    def chunk_ranges(
+        self, groups: Sequence[int], names: Collection[str], pages: Mapping[int, Sequence[int]] = {}
+    ) -> Iterator[Range]:
+        """Yield the ranges that ``read_groups`` reads. ``pages`` limits the values of some row
+        groups to these pages."""
         for own_groups, own_names in _separate_reads(groups, names):
             _, leaves = self._stored_columns(self._footer, own_groups, own_names)
             for group in own_groups:
-                positions = self.groups[group].chunk_positions
+                stored = self.groups[group]
+                positions = stored.chunk_positions
                 for leaf in leaves:
-                    yield positions[leaf], positions[leaf + 1] - positions[leaf]
+                    if leaf == VALUE_LEAF and group in pages:
+                        yield from (place[:2] for place in _page_places(stored, pages[group]))
+                    else:
+                        yield positions[leaf], positions[leaf + 1] - positions[leaf]
 
     def read_cached(self, group: int, names: tuple[str, ...]) -> Rows:
         """Like ``read``, for rows that are likely to be read again soon."""
@@ -181,7 +219,8 @@ class SealedFile:
 
     def read_encoded(self, group: int) -> EncodedGroup:
         """Return a row group without decoding it."""
-        return EncodedGroup(self._group_entries[group], self.read_all_chunks(group))
+        chunks = self.read_all_chunks(group)
+        return EncodedGroup(self._group_entries[group], chunks, self.groups[group].pages)
 
     def read_all_chunks(self, group: int) -> list[bytes]:
         """Verify and return all column chunks of a row group."""
@@ -212,6 +251,13 @@ class SealedFile:
         """Parse the footer on demand, because the index lets most searches skip most files."""
         trailer = self._trailer
         return self._cache.footers.get(trailer, lambda: _read_footer(self._file, trailer))
+
+
+def _page_places(group: RowGroup, pages: Sequence[int]) -> list[tuple[int, int, int]]:
+    """Return the position, the length and the checksum of some pages."""
+    _, lengths, checksums = zip(*PAGE.iter_unpack(group.pages), strict=True)
+    positions = list(accumulate(lengths, initial=group.chunk_positions[VALUE_LEAF]))
+    return [(positions[page], lengths[page], checksums[page]) for page in pages]
 
 
 def _separate_reads(

@@ -12,6 +12,7 @@ from millstream_server.logs.columns.buffers import flags_of, headers_of, numbers
 from millstream_server.sealing.format.manifest import (
     CHUNK,
     MAGIC,
+    MERGED_GAPS_FORMAT_VERSION,
     CorruptFileError,
     ParquetManifest,
     ParserRecord,
@@ -26,15 +27,13 @@ from millstream_server.sealing.parquet.encoding import (
     encode_group,
 )
 from millstream_server.sealing.parquet.footer import EncodedGroup, with_groups
-from millstream_server.sealing.parquet.layout import STORED, file_schema, to_stored
+from millstream_server.sealing.parquet.layout import VALUE_LEAF, file_schema, to_stored
+from millstream_server.sealing.parquet.pages import encode_values
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.groups import RecordRows, is_full
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.sealing.worker.files.job_files import TargetFile
-
-# Each of the columns before the values has one chunk, so this is also the number of their chunk.
-_VALUE_LEAF = STORED.names.index(schema.VALUE)
 
 
 class SealedFileWriter:
@@ -46,6 +45,7 @@ class SealedFileWriter:
         """``fields`` describes the field columns. ``group_bytes`` is a row group's target size."""
         self._target = target
         self._format_version = format_version
+        self._is_paged = format_version > MERGED_GAPS_FORMAT_VERSION
         self._group_bytes = group_bytes
         self._field_names = [field.name for field in fields]
         self._schema = file_schema(fields, format_version)
@@ -78,14 +78,18 @@ class SealedFileWriter:
         level = FAST_LEVEL
         if is_full(group.weight_bytes, self._group_bytes):
             level = self._levels.level_for(records.columns[schema.VALUE])
-        if earlier:
-            stored[schema.VALUE] = pa.nulls(group.row_count, pa.string())
+        values = earlier or encode_values(stored[schema.VALUE], level, is_paged=self._is_paged)
+        stored[schema.VALUE] = pa.nulls(group.row_count, pa.string())
         encoded = encode_group(self._table_of(stored), self._field_names, level)
-        if earlier:
-            encoded.take_chunk(_VALUE_LEAF, earlier)
+        encoded.take_chunk(VALUE_LEAF, values, VALUE_LEAF if earlier else 0)
         self._fingerprints[len(self._groups)] = _fingerprint(records)
-        self._append(group, encoded)
-        return len(encoded.chunks[_VALUE_LEAF])
+        self._append(replace(group, pages=values.pages), encoded)
+        return len(encoded.chunks[VALUE_LEAF])
+
+    @property
+    def page_bounds(self) -> list[int] | None:
+        """``RowGroup.page_bounds`` of the last row group, or None if the format has no pages."""
+        return self._groups[-1].page_bounds if self._is_paged else None
 
     def can_copy(self, source: SealedFile) -> bool:
         """True if another file has the same columns."""

@@ -17,7 +17,7 @@ from millstream_server.sealing.format.jobs import SealedPaths, SealedSource
 from millstream_server.sealing.index.layout import HEADER
 from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.sealing.index.reader import SearchIndex
-from millstream_server.sealing.parquet import encoding, writer
+from millstream_server.sealing.parquet import encoding, pages, writer
 from tests.fakes.pushed_batches import pushed_batches, pushed_headers, trace_id
 from tests.fakes.sealed_files import Batches, Disk, rows_in
 
@@ -173,13 +173,13 @@ def test_a_sample_decides_whether_values_are_compressed_hard():
 def test_merges_compress_each_value_hard_only_once(monkeypatch):
     hard_values = []
 
-    def encode_group(table, names, level):
+    def encode_values(values, level, **options):
         if level > encoding.FAST_LEVEL:
-            hard_values.extend(map(str.encode, filter(None, table["value"].to_pylist())))
-        return encoding.encode_group(table, names, level)
+            hard_values.extend(map(str.encode, filter(None, values.to_pylist())))
+        return pages.encode_values(values, level, **options)
 
     monkeypatch.setattr(encoding.LevelChooser, "level_for", lambda *_: 9)
-    monkeypatch.setattr(writer, "encode_group", encode_group)
+    monkeypatch.setattr(writer, "encode_values", encode_values)
     batches = pushed_batches(400).add([b"region=eu number=%d" % number for number in range(900)])
     disk = Disk(group_bytes=30_000)
     *small, large = map(disk.rewrite, disk.divided(batches, [1, 2, 3, 4]))

@@ -5,7 +5,7 @@ need the same columns, the following ones probably do too.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from millstream_server.sealing.rows import schema
 
@@ -27,10 +27,13 @@ class ReadAhead:
 
     def __init__(self) -> None:
         self._order: Sequence[int] = ()
+        self._pages: Mapping[int, Sequence[int]] = {}
         self._names: defaultdict[int, set[str]] = defaultdict(set)
 
-    def expect(self, groups: Sequence[int]) -> None:
-        """Begin a pass over these row groups, in this order."""
+    def expect(self, groups: Sequence[int], pages: Mapping[int, Sequence[int]] = {}) -> None:
+        """Begin a pass over these row groups, in this order. A download has all their pages that
+        may match, because a further round trip costs more than those bytes."""
+        self._pages = pages
         self._order = groups
         self._names.clear()
 
@@ -48,8 +51,8 @@ class ReadAhead:
 
     def widen(
         self, groups: Sequence[int], names: Collection[str]
-    ) -> tuple[Sequence[int], set[str]]:
-        """Return the row groups and columns to download for a read that has missed the cache."""
+    ) -> tuple[Sequence[int], set[str], Mapping[int, Sequence[int]]]:
+        """Return the row groups, columns and pages to download after a read has missed them."""
         wanted = set(names)
         if len(groups) == 1 and groups[0] in self._order[1:]:
             at = self._order.index(groups[0])
@@ -61,4 +64,4 @@ class ReadAhead:
             wanted.update(_HIT_COLUMNS)
         elif schema.SORT_TIME in wanted:  # The nanoseconds order the rows of one millisecond.
             wanted.add(schema.NANOS)
-        return groups, wanted
+        return groups, wanted, self._pages

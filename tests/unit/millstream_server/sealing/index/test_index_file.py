@@ -101,4 +101,4 @@ def test_the_stored_bytes_change_only_with_a_version(monkeypatch):
     escaped = [rb"dead\u001b[0mlock \/srv\/shop", b'"MESSAGE":[97,98,99,100,101,102]', letters]
     data = encoded([*GROUPS, escaped], SECTIONS) + COLOUR.pattern.encode()
     digest = sha256(data).hexdigest()[:16]
-    assert (FORMAT_VERSION, NORMALIZATION_VERSION, digest) == (2, 1, "652b20d91ff3eca5")
+    assert (FORMAT_VERSION, NORMALIZATION_VERSION, digest) == (3, 1, "652b20d91ff3eca5")
