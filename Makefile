@@ -313,8 +313,8 @@ bench/backlog: setup ## Measure the latency of new records while consumers read 
 bench/partitions: setup ## Measure startup, recovery and idle cost with many partitions: PARTITIONS SECONDS
 	@$(BIN)/python -m tools.benchmarks.partitions
 
-bench/memory: setup ## Measure the memory of one node and its workers with a small team's logs, searches and alerts: MEGABYTES RATE SECONDS
-	@$(BIN)/python -m tools.benchmarks.memory
+bench/server: setup ## Measure one small server with everything on, and the console's pages, beside VictoriaLogs: TOPICS RATE HOURS DAYS CORPUS KEEP ONLY SECONDS REPEAT FOLDER VICTORIALOGS
+	@$(BIN)/python -m tools.benchmarks.server
 
 bench/idle: setup ## Measure CPU and memory of an idle node and an idle cluster: SECONDS
 	@$(BIN)/python -m tools.benchmarks.idle

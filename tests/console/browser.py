@@ -14,11 +14,16 @@ _FLAGS = (
 )
 
 
+def chromium_program() -> str | None:
+    """Return the path of the browser, if it is installed."""
+    # The headless shell needs much less processor time, because it has no user interface.
+    return shutil.which("chromium-headless-shell") or shutil.which("chromium")
+
+
 @contextmanager
 def chromium(*flags: str) -> Iterator[Browser]:
     """Yield a browser that can reach only this machine. Raises FileNotFoundError."""
-    # The headless shell needs much less processor time, because it has no user interface.
-    program = shutil.which("chromium-headless-shell") or shutil.which("chromium")
+    program = chromium_program()
     if program is None:
         raise FileNotFoundError("chromium is not installed")
     with sync_playwright() as playwright:

@@ -35,7 +35,6 @@ from millstream import Producer
 from millstream_server.cli.commands.nodes.local.sample.traffic import sample_lines
 from millstream_server.local_cluster import LocalCluster
 from millstream_server.local_cluster.supervisor import ClusterStartError
-from tests.cluster.process_status import cpu_seconds
 from tests.cluster.request_cost.versions import (
     CHECKOUT,
     BenchmarkError,
@@ -44,6 +43,7 @@ from tests.cluster.request_cost.versions import (
     unpack,
 )
 from tools.benchmarks.report import Report
+from tools.benchmarks.search.timing import cpu_seconds_with_workers
 from tools.figures import integer, progress
 
 _RELEASE = "deac5b1e"
@@ -94,38 +94,33 @@ def _distinct(bodies: list[bytes], encoding: str) -> Iterator[bytes]:
         yield before + encoded(time.time_ns()) + after
 
 
-def _cpu_with_workers_s(pid: int) -> float:
-    workers = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-    return sum(map(cpu_seconds, [pid, *map(int, workers)]))
-
-
 def _cpu_per_export_s(
     cluster: LocalCluster, bodies: list[bytes], encoding: str, seconds: float
 ) -> float:
     [pid], count, endless = broker_pids(cluster), 0, _distinct(bodies, encoding)
     headers = {"Content-Type": _CONTENT_TYPES[encoding]}
     with closing(HTTPConnection(cluster.bootstrap_servers, timeout=60)) as connection:
-        before_s, end_s = _cpu_with_workers_s(pid), time.monotonic() + seconds
+        before_s, end_s = cpu_seconds_with_workers(pid), time.monotonic() + seconds
         while not count or time.monotonic() < end_s:
             connection.request("POST", "/v1/logs", next(endless), headers)
             response = connection.getresponse()
             if (body := response.read()) not in (b"", b"{}") or response.status != 200:
                 raise BenchmarkError(f"an export failed with status {response.status}: {body!r}")
             count += 1
-        return (_cpu_with_workers_s(pid) - before_s) / count
+        return (cpu_seconds_with_workers(pid) - before_s) / count
 
 
 def _cpu_per_produce_s(cluster: LocalCluster, lines: list[bytes], seconds: float) -> float:
     [pid], count, endless = broker_pids(cluster), 0, cycle(lines)
     headers = [(key, name.encode()) for key, name in _RESOURCE.items()]
     with Producer(bootstrap_servers=cluster.bootstrap_servers, linger_ms=1_000) as producer:
-        before_s, end_s = _cpu_with_workers_s(pid), time.monotonic() + seconds
+        before_s, end_s = cpu_seconds_with_workers(pid), time.monotonic() + seconds
         while not count or time.monotonic() < end_s:
             for line in islice(endless, _SMALL):
                 producer.produce("otlp-logs", line, b"shop", headers=headers)
             producer.flush()
             count += 1
-        return (_cpu_with_workers_s(pid) - before_s) / count
+        return (cpu_seconds_with_workers(pid) - before_s) / count
 
 
 def _compare(stack: ExitStack) -> None:

@@ -11,6 +11,7 @@ import pytest
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.released import unpack_release
 from tests.cluster.request_cost.versions import BenchmarkError
+from tests.console.browser import chromium_program
 from tests.repository import ROOT
 from tools.benchmarks.peers.measures import advantages, rivals
 from tools.benchmarks.queues.ledger import Ledger, job
@@ -148,3 +149,32 @@ def test_bench_queues_runs_every_job_of_every_part_on_millstream() -> None:
         "delays, failover after full load until the next job, s",
     ):
         assert figures[row][0] > 0
+
+
+@pytest.mark.campaign
+def test_bench_server_gets_the_true_answers_from_a_new_store_and_from_a_kept_one(tmp_path) -> None:
+    sizes = {"RATE": "2", "DAYS": "1", "TOPICS": "one", "SECONDS": "10", "REPEAT": "1"}
+
+    def run(**variables: str) -> subprocess.CompletedProcess[str]:
+        return subprocess.run(
+            [sys.executable, "-m", "tools.benchmarks.server"],
+            cwd=ROOT,
+            env={**os.environ, **sizes, "KEEP": str(tmp_path), "ONLY": "searches", **variables},
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+
+    done = run(ONLY="" if chromium_program() else "searches,steady")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "processors in steady use" in done.stdout
+    assert "filled with other variables" in run(RATE="3").stderr
+
+    store = json.loads((tmp_path / "store.json").read_text())
+    store["facts"]["week_bytes"] += 1
+    (tmp_path / "store.json").write_text(json.dumps(store))
+    done = run(SECONDS="1")
+    assert done.returncode == 1
+    assert "filling" not in done.stderr
+    [failure] = json.loads(done.stdout.splitlines()[-1])["failures"]
+    assert "week_bytes" in failure

@@ -22,7 +22,7 @@ from millstream.v1.search_service_pb2 import SearchCounting, SearchRequest
 from millstream.v1.search_service_pb2_grpc import SearchServiceStub
 from tests.cluster import scraping
 from tests.cluster.embedded_node import EmbeddedNode
-from tests.cluster.process_status import children, cpu_seconds, rss_megabytes
+from tests.cluster.process_status import cpu_seconds, descendants, pss_megabytes
 from tests.cluster.request_cost.versions import BenchmarkError
 from tests.waiting import wait_until
 from tools.benchmarks.alerts.rules import FIRING_QUERY, WINDOW_MS, hundred_rules
@@ -160,7 +160,7 @@ def _processors(node: EmbeddedNode) -> tuple[float, float]:
 def _cpu_s(node: EmbeddedNode) -> float:
     """Return the CPU time of the broker and of the workers that scan, which outlive a run."""
     total_s = cpu_seconds(node.pid)
-    for pid in children(node.pid):
+    for pid in descendants(node.pid):
         with suppress(OSError):  # The sealing worker has exited.
             if "millstream_server.search.worker" in Path(f"/proc/{pid}/cmdline").read_text():
                 total_s += cpu_seconds(pid)
@@ -168,7 +168,7 @@ def _cpu_s(node: EmbeddedNode) -> float:
 
 
 def _megabytes(node: EmbeddedNode) -> float:
-    return sum(map(rss_megabytes, [node.pid, *children(node.pid)]))
+    return sum(map(pss_megabytes, [node.pid, *descendants(node.pid)]))
 
 
 def _statuses(channel: grpc.Channel) -> dict[str, pb.AlertStatus]:

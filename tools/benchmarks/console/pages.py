@@ -24,16 +24,23 @@ window.appeared = Promise.all(Object.entries(%s).map(([name, selectors]) =>
   })
 )).then(Object.fromEntries);
 """
+_SHIFT_CLOCK = "{ const now = Date.now; Date.now = () => now() + %d; }"
 
 
 @contextmanager
 def opened(
-    browser: Browser, address: str, route: str, pictures: Mapping[str, Sequence[str]]
+    browser: Browser,
+    address: str,
+    route: str,
+    pictures: Mapping[str, Sequence[str]],
+    clock_shift_ms: int = 0,
 ) -> Iterator[tuple[Page, dict[str, float]]]:
     """Open a page with an empty cache, and wait for the pictures, each of which is a list of CSS
     selectors. Yield the page, and the milliseconds from the navigation to each picture."""
     with browser.new_context(viewport={"width": 1440, "height": 900}) as context:
         page = context.new_page()
         page.add_init_script(_WATCH % json.dumps(pictures))
+        if clock_shift_ms:
+            page.add_init_script(_SHIFT_CLOCK % clock_shift_ms)
         page.goto(f"http://{address}/#/{route}", wait_until="commit")
         yield page, page.evaluate("window.appeared")

@@ -46,7 +46,7 @@ class FileCorpus:
     def __init__(self, path: Path, period_ns: range, megabytes_max: float) -> None:
         """If the files are too large, take an equal share from the start of each. Raises
         BenchmarkError if there are no lines."""
-        paths = [path] if path.is_file() else sorted(path.rglob("*.log"))
+        paths = log_files(path)
         size_bytes = sum(each.stat().st_size for each in paths)
         share = min(1, megabytes_max * 1e6 / max(1, size_bytes))
         streams = [_stream(each, number, share, period_ns) for number, each in enumerate(paths)]
@@ -94,7 +94,13 @@ class FileCorpus:
         return {name: questions[name] for name in names if name in questions}
 
 
-def _stream(path: Path, number: int, share: float, period_ns: range) -> list[Entry]:
+def log_files(path: Path) -> list[Path]:
+    """Return a file, or the ``.log`` files below a folder."""
+    return [path] if path.is_file() else sorted(path.rglob("*.log"))
+
+
+def pod_and_lines(path: Path, number: int, share: float = 1) -> tuple[Pod, list[str]]:
+    """Return a pod for the file with this number, and a share of its lines."""
     with path.open("rb") as file:
         content = file.read(round(share * path.stat().st_size)) + file.readline()
     texts = [line.decode(errors="replace") for line in content.splitlines() if line.strip()]
@@ -106,6 +112,11 @@ def _stream(path: Path, number: int, share: float, period_ns: range) -> list[Ent
         namespace=_JSON if has_json else _TEXT,
         node=f"node-{number % NODES}",
     )
+    return pod, texts
+
+
+def _stream(path: Path, number: int, share: float, period_ns: range) -> list[Entry]:
+    pod, texts = pod_and_lines(path, number, share)
     return [
         Entry(period_ns.start + len(period_ns) * index // len(texts), pod, text)
         for index, text in enumerate(texts)

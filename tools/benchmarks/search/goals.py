@@ -34,18 +34,19 @@ def add_json_goals(workload: JsonWorkload, report: Report) -> None:
 
 def add_peer_goals(sender: Sender, report: Report) -> None:
     """Add the goals for lines that agents send, as multiples of the figures of VictoriaLogs."""
-    _add_ratio(report, VICTORIA_LOGS, DISK, _DISK_TIMES_PEER_MAX)
-    _add_ratio(report, VICTORIA_LOGS, LOADING_CPU, _LOADING_TIMES_PEER_MAX[sender])
+    add_ratio(report, VICTORIA_LOGS, DISK, _DISK_TIMES_PEER_MAX)
+    add_ratio(report, VICTORIA_LOGS, LOADING_CPU, _LOADING_TIMES_PEER_MAX[sender])
 
 
 def add_baseline_goals(baseline: str, report: Report) -> None:
     """Add the goal that no disk use or CPU time is much higher than the baseline's."""
     for name in report.columns[baseline]:
         if name in (DISK, LOADING_CPU) or name.endswith("CPU ms"):
-            _add_ratio(report, baseline, name, _TIMES_BASELINE_MAX)
+            add_ratio(report, baseline, name, _TIMES_BASELINE_MAX)
 
 
-def _add_ratio(report: Report, rival: str, name: str, limit: float) -> None:
+def add_ratio(report: Report, rival: str, name: str, limit: float) -> None:
+    """Add the goal that a figure is at most ``limit`` times that of a rival."""
     ratio = _median(report, MILLSTREAM, name) / _median(report, rival, name)
     report.at_most(f"{name}, times that of {rival}", ratio, limit)
 

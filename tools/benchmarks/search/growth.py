@@ -4,7 +4,7 @@ from functools import partial
 from itertools import islice
 
 from tests.cluster.embedded_node import EmbeddedNode
-from tests.cluster.process_status import children, rss_megabytes
+from tests.cluster.process_status import descendants, pss_megabytes, rss_megabytes
 from tools.benchmarks.report import Report
 from tools.benchmarks.search.lines import Lines, count_in
 from tools.benchmarks.search.loading import send
@@ -35,7 +35,7 @@ def measure_growth(megabytes: int, repeat: int, report: Report) -> None:
                 report.add(f"{label}, {name}, ms", *runs_ms, at_most=None if count else goal_ms)
             memory.append(rss_megabytes(node.pid))
             report.add(f"{label}, broker's memory, MB", memory[-1])
-            workers = sum(map(rss_megabytes, children(node.pid)))
+            workers = sum(map(pss_megabytes, descendants(node.pid)))
             report.add(f"{label}, workers' memory, MB", workers)
     growth = memory[1] / memory[0]
     report.at_most("broker's memory, growth with ten times the logs", growth, _MEMORY_GROWTH_MAX)

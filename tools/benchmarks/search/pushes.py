@@ -20,6 +20,10 @@ from tests.cluster.request_cost.versions import BenchmarkError
 from tools.benchmarks.search.entries import Entry, Pod
 from tools.benchmarks.search.labeled_corpus import OTLP_NAMES
 
+LOKI_PATH = "/loki/api/v1/push"
+PEER_LOKI_PATH = "/insert/loki/api/v1/push?_msg_field=msg,message,log"
+TENANT = "X-Scope-OrgID"
+
 _CONNECTIONS = 3
 _TIMEOUT_S = 300
 _ATTEMPTS = 60
@@ -30,6 +34,11 @@ class Push(NamedTuple):
 
     headers: Mapping[str, str]
     body: bytes
+
+    def without_tenant(self) -> "Push":
+        """Return the request for VictoriaLogs, which has no topics, and numbers as tenants."""
+        headers = {name: value for name, value in self.headers.items() if name != TENANT}
+        return Push(headers, self.body)
 
 
 def loki_push(entries: Sequence[Entry]) -> Push:
@@ -94,7 +103,7 @@ def post_all(address: str, path: str, pushes: Iterable[Push]) -> None:
                     push = next(remaining, None)
                 if push is None:
                     return
-                _post(connection, path, push)
+                post(connection, path, push)
 
     with ThreadPoolExecutor(_CONNECTIONS) as pool:
         senders = [pool.submit(post_remaining) for _ in range(_CONNECTIONS)]
@@ -105,7 +114,8 @@ def post_all(address: str, path: str, pushes: Iterable[Push]) -> None:
             stopping.set()
 
 
-def _post(connection: HTTPConnection, path: str, push: Push) -> None:
+def post(connection: HTTPConnection, path: str, push: Push) -> None:
+    """Post a request, and retry while the server is overloaded. Raises BenchmarkError."""
     for _ in range(_ATTEMPTS):
         connection.request("POST", path, push.body, push.headers)
         response = connection.getresponse()

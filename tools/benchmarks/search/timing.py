@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from tests.cluster.process_status import children, cpu_seconds
+from tests.cluster.process_status import cpu_seconds, descendants
 from tools.benchmarks.report import Report
 
 _TURNS_PER_RUN = 5
@@ -86,11 +86,15 @@ def printed_lines(*command: str) -> int:
 def worker_cpu_seconds(pid: int) -> float:
     """Return the CPU time of a broker's workers so far, including those that have exited."""
     while True:
-        workers = children(pid)
-        # These fields are cutime and cstime of proc_pid_stat(5).
-        ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[13:15]
+        workers = descendants(pid)
         with suppress(OSError):  # A worker has exited meanwhile.
-            return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK") + sum(map(cpu_seconds, workers))
+            return sum(map(_exited_cpu_seconds, [pid, *workers])) + sum(map(cpu_seconds, workers))
+
+
+def _exited_cpu_seconds(parent_pid: int) -> float:
+    # These fields are cutime and cstime of proc_pid_stat(5).
+    ticks = Path(f"/proc/{parent_pid}/stat").read_text().rpartition(")")[2].split()[13:15]
+    return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
 
 
 def cpu_seconds_with_workers(pid: int) -> float:

@@ -2,22 +2,30 @@
 
 import re
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from tests.cluster.process_status import children, cpu_seconds
+from tests.cluster.process_status import cpu_seconds, descendants
 
-_INTERVAL_S = 0.2
-# This leaves out the files that a process has mapped, which the kernel can drop.
-_ANONYMOUS_KIB = re.compile(r"^RssAnon:\s+(\d+)", re.MULTILINE)
+# The kernel walks through all pages of a process for each sample.
+_INTERVAL_S = 0.5
+_ANONYMOUS_KIB = re.compile(r"^Pss_Anon:\s+(\d+)", re.MULTILINE)
 _SEALING_PACKAGE = "millstream_server.sealing"
+
+
+def _anonymous_megabytes(pid: int) -> float:
+    """Like ``pss_megabytes``, without the mapped files, which the kernel can drop."""
+    return sum(map(int, _ANONYMOUS_KIB.findall(_read(pid, "smaps_rollup")))) * 1024 / 1e6
 
 
 class ServerUsage:
     """The CPU time and memory that a server has used since the sampling began."""
 
-    def __init__(self, pid: int) -> None:
+    def __init__(
+        self, pid: int, megabytes_of: Callable[[int], float] = _anonymous_megabytes
+    ) -> None:
+        self._megabytes_of = megabytes_of
         self._pid = pid
         self._sealing_s_by_pid: dict[int, float] = {}
         #: The highest sum over the server and its workers.
@@ -30,19 +38,21 @@ class ServerUsage:
 
     def sample(self) -> None:
         """Read the current usage. Raises OSError if the server has exited."""
-        kibibytes = 0
-        for pid in (self._pid, *children(self._pid)):
+        megabytes = 0.0
+        for pid in (self._pid, *descendants(self._pid)):
             with suppress(OSError):  # A worker has exited meanwhile.
-                kibibytes += sum(map(int, _ANONYMOUS_KIB.findall(_read(pid, "status"))))
+                megabytes += self._megabytes_of(pid)
                 if _SEALING_PACKAGE in _read(pid, "cmdline"):
                     self._sealing_s_by_pid[pid] = cpu_seconds(pid)
-        self.peak_megabytes = max(self.peak_megabytes, kibibytes * 1024 / 1e6)
+        self.peak_megabytes = max(self.peak_megabytes, megabytes)
 
 
 @contextmanager
-def sampled_usage(pid: int) -> Iterator[ServerUsage]:
+def sampled_usage(
+    pid: int, megabytes_of: Callable[[int], float] = _anonymous_megabytes
+) -> Iterator[ServerUsage]:
     """Sample a server's usage in a thread during the block, and once more at its end."""
-    usage = ServerUsage(pid)
+    usage = ServerUsage(pid, megabytes_of)
     stopping = threading.Event()
 
     def sample_until_stopped() -> None:

@@ -20,7 +20,7 @@ _TIMEOUT_S = 600
 class VictoriaLogs:
     """A server on loopback. Its methods raise BenchmarkError if a request fails."""
 
-    def __init__(self, binary: str, port: int, folder: Path) -> None:
+    def __init__(self, binary: str, port: int, folder: Path, *flags: str) -> None:
         self.address = f"{LOOPBACK}:{port}"
         self.data_folder = folder / "data"
         command = [
@@ -28,6 +28,7 @@ class VictoriaLogs:
             f"-httpListenAddr={self.address}",
             f"-storageDataPath={self.data_folder}",
             f"-search.maxQueryDuration={_TIMEOUT_S}s",
+            *flags,
         ]
         self._process = NodeProcess(command, folder / "server.log", outlive_parent=False)
 

@@ -13,7 +13,16 @@ from tools.benchmarks.search.fleet.parsers import fleet_parsers
 from tools.benchmarks.search.labeled_corpus import LabeledCorpus, Sender
 from tools.benchmarks.search.lines import Lines
 from tools.benchmarks.search.loading import copied_to, send
-from tools.benchmarks.search.pushes import Push, PushFile, loki_push, otlp_export, post_all
+from tools.benchmarks.search.pushes import (
+    LOKI_PATH,
+    PEER_LOKI_PATH,
+    TENANT,
+    Push,
+    PushFile,
+    loki_push,
+    otlp_export,
+    post_all,
+)
 from tools.benchmarks.search.questions import (
     Question,
     questions_about,
@@ -24,8 +33,7 @@ from tools.benchmarks.search.victoria_logs import VictoriaLogs
 from tools.figures import progress
 
 _TOPIC = "logs"
-_TENANT = "X-Scope-OrgID"
-_PATHS = {Sender.LOKI: "/loki/api/v1/push", Sender.OTLP: "/v1/logs"}
+_PATHS = {Sender.LOKI: LOKI_PATH, Sender.OTLP: "/v1/logs"}
 _JSON_LINES_PATH = (
     "/insert/jsonline?_time_field=time&_msg_field=message&_stream_fields=service,host"
 )
@@ -103,6 +111,13 @@ class AgentOptions(NamedTuple):
         """Return the topic for a pod's lines."""
         return f"{_TOPIC}.{pod.service}" if self.has_topic_per_service else _TOPIC
 
+    def encoded(self, batch: Sequence[Entry]) -> Push:
+        """Return the request for some lines of one topic."""
+        push = otlp_export(batch) if self.sender is Sender.OTLP else loki_push(batch)
+        if self.has_topic_per_service and self.sender is Sender.LOKI:
+            return push._replace(headers={**push.headers, TENANT: batch[0].pod.service})
+        return push
+
 
 class AgentWorkload:
     """Lines with labels, which agents send. In place of ``ship``, VictoriaLogs gets Loki pushes."""
@@ -138,10 +153,8 @@ class AgentWorkload:
         if self._options.sender is Sender.OTLP:
             path = "/insert/opentelemetry/v1/logs"
         else:
-            path = "/insert/loki/api/v1/push?_msg_field=msg,message,log"
-        # VictoriaLogs has no topics, and its tenants are numbers.
-        pushes = (push._replace(headers=_without_tenant(push.headers)) for push in self.pushes)
-        post_all(server.address, path, pushes)
+            path = PEER_LOKI_PATH
+        post_all(server.address, path, map(Push.without_tenant, self.pushes))
 
     def questions(self, turn: int) -> dict[str, Question]:
         return self._corpus.questions(self._options.sender, turn)
@@ -155,10 +168,7 @@ class AgentWorkload:
         for batch in agent_batches(entries, period_ns, options.lines_per_request, options.topic_of):
             pods = {entry.pod for entry in batch}
             self._topics_by_service.update((pod.service, options.topic_of(pod)) for pod in pods)
-            push = otlp_export(batch) if options.sender is Sender.OTLP else loki_push(batch)
-            if options.has_topic_per_service and options.sender is Sender.LOKI:
-                push = push._replace(headers={**push.headers, _TENANT: batch[0].pod.service})
-            yield push
+            yield options.encoded(batch)
 
     def _copied_to_files(self, entries: Iterable[Entry]) -> Iterator[Entry]:
         """Yield the entries, and also write a file for each pod, in a folder for its service."""
@@ -182,7 +192,3 @@ class AgentWorkload:
             done = subprocess.run(command, capture_output=True, text=True, check=False)
             if done.returncode:
                 raise BenchmarkError(f"millstream ship failed: {done.stderr}")
-
-
-def _without_tenant(headers: Mapping[str, str]) -> dict[str, str]:
-    return {name: value for name, value in headers.items() if name != _TENANT}

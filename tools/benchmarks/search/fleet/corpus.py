@@ -45,7 +45,7 @@ class FleetCorpus:
         self.totals = EntryTotals()
         self.facts = FleetFacts()
         random = FleetRandom(1)
-        fleet = _Fleet(random, self.period_ns, self._chunks * _CHUNK_LINES)
+        fleet = Fleet(random, self.period_ns, self._chunks * _CHUNK_LINES)
         for first in range(0, self._chunks * _CHUNK_LINES, _CHUNK_LINES):
             entries = []
             lines = []
@@ -72,7 +72,7 @@ class FleetCorpus:
         return {name: questions[name] for name in _UNSEALED_QUESTIONS}
 
 
-class _Fleet:
+class Fleet:
     """The pods and clocks, which write ``line_count`` lines at an even pace."""
 
     def __init__(self, random: FleetRandom, period_ns: range, line_count: int) -> None:
