@@ -133,7 +133,8 @@ class RowOutput:
         bitmap = reusable.bitmap
         if bitmap is None:
             texts = indexed_texts(records)
-            bitmap = build_bitmap(texts, compressed_bytes if self._thins_bitmaps else None)
+            thinning_bytes = compressed_bytes if self._thins_bitmaps else None
+            bitmap = build_bitmap(texts, thinning_bytes, self._writer.page_bounds)
         self._bitmaps.append(bitmap)
 
 

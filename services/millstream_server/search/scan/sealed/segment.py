@@ -57,6 +57,7 @@ from millstream_server.sealing.format_changes.suspects import (
     SuspectColumns,
     SuspectGroups,
 )
+from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
 from millstream_server.sealing.parquet.derived import (
     COUNT_SUMMARIES,
@@ -145,6 +146,11 @@ class SearchedSegment:
         """Return columns of some row groups, other than the headers."""
         with self._reading(groups, names):
             return self._file.read_groups(groups, names)
+
+    def read_pages(self, group: int, pages: Sequence[int]) -> pa.Array:
+        """Return the values in some pages of a row group."""
+        with self._reading([group], [schema.VALUE]):
+            return self._file.read_pages(group, pages)
 
     def headers(self, groups: Sequence[int]) -> HeaderSets:
         """Return the headers of some row groups."""
@@ -238,6 +244,16 @@ class SearchedSegment:
         required = requirements_of(wanted)
         values = self._summary(VALUE_SUMMARIES, ValueSummaries) if required else None
         return frozenset(self._suspects.groups.unaffected(required, values) if values else ())
+
+    def places(self, lookup: TextLookup, groups: Sequence[int]) -> list[list[int]]:
+        """Like ``TextLookup.places``. The lists are empty if the index cannot be used."""
+        try:
+            if self._index is not None:
+                return lookup.places(self._index, groups)
+        except UnusableIndexError as error:
+            self.needs_refresh = True
+            self.index_error = str(error)
+        return [[] for _ in groups]
 
     def may_have_escapes(self, group: int) -> bool:
         """False if the index shows that a row group spells all its texts literally."""
