@@ -93,12 +93,11 @@ def string_array(strings: Strings) -> pa.Array:
 
 def binary_array(items: Sequence[bytes | None]) -> pa.Array:
     """Return a binary array of Python's byte strings."""
-    is_null = np.fromiter(map(is_, items, repeat(None)), bool, len(items))
-    present = list(filter(None, items))
-    sizes = np.zeros(len(items) + 1, np.int64)
-    sizes[1:][np.fromiter(map(bool, items), bool, len(items))] = list(map(len, present))
-    data = memoryview(b"".join(present))
-    return string_array(Strings(sizes.cumsum(), data, is_null if is_null.any() else None))
+    is_null = None if all(items) else np.frombuffer(bytes(map(is_, items, repeat(None))), bool)
+    present: Sequence[Any] = items if is_null is None else [item or b"" for item in items]
+    bounds = np.zeros(len(items) + 1, np.int64)
+    np.fromiter(map(len, present), np.int64, len(items)).cumsum(out=bounds[1:])
+    return string_array(Strings(bounds, memoryview(b"".join(present)), is_null))
 
 
 def listed(array: pa.Array, null: _Null) -> list[bytes | _Null]:
@@ -123,14 +122,25 @@ def taken(array: pa.Array, indexes: Numbers) -> pa.Array:
     return array.take(number_array(indexes, pa.int64()))
 
 
+def joined_items(array: pa.Array, separator: bytes) -> memoryview:
+    """Join the items of a binary array, of which the nulls count as empty."""
+    items = string_array(strings_of(array)._replace(is_null=None))
+    whole = pa.ListArray.from_arrays(number_array(np.array([0, len(items)]), pa.int32()), items)
+    bounds, data, _ = strings_of(kernels().binary_join(whole, binary_array([separator])))
+    return data[: bounds[1]]
+
+
 def slice_codes(data: memoryview, starts: Numbers, ends: Numbers) -> tuple[Numbers, pa.Array]:
     """Return a code for each of some ascending slices, and the distinct slices."""
     if not len(starts):
         return starts, binary_array([])
     # The gaps between the slices become null items, so that nothing is copied.
-    bounds = np.column_stack([starts, ends]).ravel()
-    is_gap = np.arange(len(bounds) - 1) % 2 == 1
-    encoded = string_array(Strings(bounds, data, is_gap)).dictionary_encode()
+    bounds = np.empty(2 * len(starts), np.int32)
+    bounds[::2] = starts
+    bounds[1::2] = ends
+    validity = bytes([0b01010101]) * (len(bounds) // 8 + 1)
+    buffers = [pa.py_buffer(each) for each in (validity, bounds, data)]
+    encoded = pa.Array.from_buffers(pa.binary(), len(bounds) - 1, buffers).dictionary_encode()
     return numbers_of(encoded.indices)[::2], encoded.dictionary
 
 

@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 from itertools import compress, repeat
 from operator import contains, is_, truth
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import numpy as np
 from numpy.typing import NDArray
@@ -46,7 +46,14 @@ def lengths_of(items: Sequence[Any]) -> Integers:
 
 def identical_to(items: Sequence[Any] | Objects, wanted: object) -> Mask:
     """Return which items are this object."""
+    if isinstance(items, np.ndarray) and items.dtype == object:
+        # The bytes of an array are references. Comparing them does not load the objects.
+        return cast(Mask, _references(items) == _references(objects_of([wanted], 1)))
     return _flags(map(is_, items, repeat(wanted)))
+
+
+def _references(items: Objects) -> Integers:
+    return np.frombuffer(items.tobytes(), np.intp)
 
 
 def are_texts(items: Sequence[Any] | Objects) -> Mask:

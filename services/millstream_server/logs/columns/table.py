@@ -142,25 +142,31 @@ def group_rows(row_count: int, columns: Sequence[Integers]) -> tuple[Integers, I
     key_count = 1
     dense_max = 2 * row_count + 4096
     for column in columns:
-        low = int(column.min())
-        size = int(column.max()) - low + 1
+        # On short arrays, these calls take a fifth of the time of `min` and `max`.
+        low = int(column.item(column.argmin()))
+        size = int(column.item(column.argmax())) - low + 1
         if size == 1:
             continue
         if size > dense_max:
             codes, size = _ranks(column)
         else:
-            codes = column - low
-        keys *= size
+            codes = column - low if low else column
+        if key_count > 1:
+            keys *= size
         keys += codes
         key_count *= size
         if key_count > dense_max:
             keys, key_count = _ranks(keys)
     if key_count == 1:
         return keys, np.array([row_count - 1])
-    examples = np.full(key_count, -1)
-    examples[keys] = np.arange(row_count)
-    is_used = examples >= 0
-    return (np.cumsum(is_used) - 1).take(keys), examples[is_used]
+    by_key = np.zeros(key_count, np.intp)
+    by_key[keys] = np.arange(1, row_count + 1)
+    used = by_key.nonzero()[0]
+    examples = by_key.take(used) - 1
+    if len(used) == key_count:
+        return keys, examples
+    by_key[used] = np.arange(len(used))
+    return by_key.take(keys), examples
 
 
 def _ranks(numbers: Integers) -> tuple[Integers, int]:

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Sequence
 from functools import cached_property
 from itertools import compress, groupby, pairwise, repeat
-from operator import contains, getitem, ne
+from operator import contains, ne
 from typing import NamedTuple
 
 import numpy as np
@@ -25,8 +25,10 @@ from millstream_server.logs.columns.buffers import (
     listed,
     slice_codes,
     string_array,
+    strings_of,
 )
 from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.coded_values import CodedValues
 from millstream_server.logs.columns.lists import Objects, lengths_of, mask_of, objects_of
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.formats.text import COLOUR
@@ -43,6 +45,8 @@ _COLOUR_STARTS = ("\x1b", "#033")
 #: characters must never change.
 ZEROED = "0123456789abcdef"
 START_LENGTH = 40
+# Fewer slices are created in less time than Arrow needs to start comparing them.
+_CODED_SLICES_MIN = 128
 _ZEROS = bytes.maketrans(ZEROED.encode(), b"0" * len(ZEROED))
 
 
@@ -92,7 +96,9 @@ class Texts:
     @cached_property
     def bounds(self) -> Integers:
         """The position of each text in ``joined``, followed by the length of ``joined``."""
-        return np.append(0, np.cumsum(lengths_of(self.items) + 1))
+        bounds = np.zeros(len(self) + 1, np.intp)
+        (lengths_of(self.items) + 1).cumsum(out=bounds[1:])
+        return bounds
 
     @cached_property
     def codes(self) -> Codes:
@@ -144,8 +150,25 @@ class Texts:
         """Return parts of the texts, given their positions in ``joined``."""
         indexes = self.indexes_at(starts)
         own_starts = starts - self.bounds[indexes]
-        parts = map(slice, own_starts.tolist(), (own_starts + ends - starts).tolist())
-        return list(map(getitem, self.take(indexes).items, parts))
+        own_ends = own_starts + ends - starts
+        items = self.items
+        parts = zip(indexes.tolist(), own_starts.tolist(), own_ends.tolist(), strict=True)
+        return [items[index][start:end] for index, start, end in parts]
+
+    def coded_slices(self, starts: Integers, ends: Integers) -> CodedValues:
+        """Like ``slices``, but equal parts usually share their text."""
+        if len(starts) < _CODED_SLICES_MIN or (starts[1:] < ends[:-1]).any():
+            return CodedValues.of_texts(np.arange(len(starts)), self.slices(starts, ends))
+        numbers, distinct = slice_codes(self.codes.data, starts, ends)
+        numbers = numbers.astype(np.intp)
+        bounds, data, _ = strings_of(distinct)
+        joined = str(data, "latin-1")
+        texts = [joined[start:end] for start, end in pairwise(bounds.tolist())]
+        if not joined.isascii():  # Different characters outside ASCII may have the same code.
+            others = np.flatnonzero(~mask_of(map(str.isascii, texts)).take(numbers))
+            numbers[others] = len(texts) + np.arange(len(others))
+            texts += self.slices(starts[others], ends[others])
+        return CodedValues.of_texts(numbers, texts)
 
     def indexes_at(self, positions: Integers) -> Integers:
         """Return the index of the text at each position."""

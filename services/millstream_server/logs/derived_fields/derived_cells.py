@@ -18,10 +18,11 @@ from millstream_server.logs.columns.lists import (
     Objects,
     are_texts,
     identical_to,
+    lengths_of,
     mask_of,
     objects_of,
 )
-from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.columns.texts import visible_texts
 from millstream_server.logs.derived_fields.extractions import Extraction
@@ -175,17 +176,22 @@ class _Derivation:
         for tier, (name, source) in product(field.tiers, sources.items()):
             if not len(rows):
                 break
-            codes, distinct = self._source_cells(source, tier)
-            used, indexes = np.unique(codes[rows], return_inverse=True)
-            found = _converted(field, name, [distinct[code] for code in used.tolist()])
+            cells = self._source_cells(source, tier)
+            if cells is None:
+                continue
+            indexes, examples = group_rows(len(rows), [cells.codes[rows]])
+            found = _converted(field, name, cells.at(rows[examples]))
             values[rows] = found[indexes]
             rows = rows[identical_to(found, None)[indexes]]
         return values
 
-    def _source_cells(self, source: LineField, tier: Set[Source]) -> Cells:
+    def _source_cells(self, source: LineField, tier: Set[Source]) -> Cells | None:
+        """Return None if all lines lack the source, as they do for most sources."""
         if isinstance(source, ExtractedField):
             return self._extracted(source)
         column = self._lines.column(source.name)
+        if not column.places and not column.is_unread.any():
+            return None
         codes, distinct = column.counted_cells
         is_ignored = column.rows_with(
             column.where(lambda place, role: role is Role.OWN and place.source not in tier)
@@ -212,10 +218,11 @@ class _Derivation:
 
 def _converted(field: RequestField, source: str, cells: Sequence[Cell]) -> Objects:
     """Return the value that each cell of a source gives. An irregular cell stays irregular."""
-    values = objects_of(map(getattr, cells, repeat("value"), cells), len(cells))
-    values[identical_to(cells, IRREGULAR)] = IRREGULAR
-    is_text = are_texts(values)
-    values[is_text] = objects_of(field.values_in(source, values[is_text]), int(is_text.sum()))
+    own = [cell.value if type(cell) is CellReadings else cell for cell in cells]
+    values = objects_of(own, len(own))
+    is_text = are_texts(own)
+    texts = values[is_text].tolist()
+    values[is_text] = objects_of(field.values_in(source, texts), len(texts))
     return values
 
 
@@ -224,5 +231,10 @@ def _level_cell(cell: Cell) -> Cell:
 
 
 def _array_of(texts: Objects) -> pa.Array:
+    joined = "".join(texts.tolist())
+    if joined.isascii():
+        bounds = np.append(0, lengths_of(texts.tolist()).cumsum())
+        strings = buffers.Strings(bounds, memoryview(joined.encode()), None)
+        return buffers.string_array(strings).view(pa.string())
     encoded = list(map(str.encode, texts, repeat("utf-8"), repeat("replace")))
     return buffers.binary_array(encoded).view(pa.string())

@@ -39,6 +39,10 @@ _NAME = re.compile(
 )
 _WORD_BOUNDARY = re.compile(r"[._-]|(?<=[a-z])(?=[A-Z])")
 _QUANTITY = re.compile(r"([0-9]{1,20}(?:\.[0-9]+)?(?:[eE][-+]?[0-9]{1,2})?) ?([a-zµμ]*)")
+# Most durations are already written as their result is.
+_PLAIN = r"((?:0|[1-9][0-9]{0,11})(?:\.[0-9]{0,11}[1-9])?)"
+_PLAIN_WITH_MS = re.compile(f"{_PLAIN} ?ms")
+_PLAIN_WITH_OPTIONAL_MS = re.compile(f"{_PLAIN}(?: ?ms)?")
 # Go writes a minute or more as 1m30.5s.
 _GO_DURATION = re.compile(r"(?:([0-9]{1,9})h)?([0-9]{1,2})m([0-9]{1,2}(?:\.[0-9]{1,9})?)s")
 # The power of ten that converts each unit to milliseconds.
@@ -68,7 +72,8 @@ def duration_names(names: Iterable[str]) -> list[str]:
 def durations_in(name: str, texts: Iterable[str]) -> list[str | None]:
     """Return the milliseconds in each value of a field."""
     unit = _IMPLIED_UNITS.get(name) or _WORD_BOUNDARY.split(name)[-1].lower()
-    return [_milliseconds(text, unit) for text in texts]
+    match = (_PLAIN_WITH_OPTIONAL_MS if _EXPONENTS.get(unit) == 0 else _PLAIN_WITH_MS).fullmatch
+    return [found[1] if (found := match(text)) else _milliseconds(text, unit) for text in texts]
 
 
 def _milliseconds(text: str, default_unit: str) -> str | None:

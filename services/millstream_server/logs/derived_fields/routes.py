@@ -3,13 +3,12 @@
 The URL ``https://shop/v2/customers/17/orders?page=2`` and the message
 ``GET /v2/customers/4711/orders took 5 ms`` both have the route ``/v2/customers/<*>/orders``.
 
-Nearly every line may have another path, so the functions take many texts, and loop only in C.
+Nearly every line may have another path, so the functions mask many paths in one step.
 """
 
 import re
 from collections.abc import Iterable
 from functools import cache
-from operator import itemgetter
 
 from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.formats.text import without_surrogates
@@ -68,13 +67,13 @@ _ID_SEGMENT = (
 def routes_in(source: str, texts: Iterable[str]) -> list[str | None]:
     """Return the route in each value of one of ``ROUTE_SOURCES``."""
     find = _compiled(_IN_MESSAGE).search if source == MESSAGE else _compiled(_IN_VALUE).match
-    matches = list(map(find, texts))
-    found = list(filter(None, matches))
-    if not found:
-        return [None] * len(matches)
-    paths = without_surrogates("/" + "\n/".join(map(itemgetter(1), found)))
-    routes = dict(zip(found, _masked(paths).split("\n"), strict=True))
-    return list(map(routes.get, matches))  # type: ignore[arg-type]  # None gives None.
+    paths = [found[1] if "/" in text and (found := find(text)) else None for text in texts]
+    distinct = [path for path in dict.fromkeys(paths) if path is not None]
+    if not distinct:
+        return paths
+    joined = without_surrogates("/" + "\n/".join(distinct))
+    routes = dict(zip(distinct, _masked(joined).split("\n"), strict=True))
+    return list(map(routes.get, paths))  # type: ignore[arg-type]  # None gives None.
 
 
 def _masked(paths: str) -> str:

@@ -14,7 +14,7 @@ import numpy as np
 import pyarrow as pa
 import stringzilla
 
-from millstream_server.logs.columns.buffers import headers_of, listed, taken
+from millstream_server.logs.columns.buffers import headers_of, joined_items, taken
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
 from millstream_server.logs.columns.table import Cells, Integers
 from millstream_server.logs.fields.bulk.hidden_texts import (
@@ -66,11 +66,10 @@ def _by_service(services: Cells) -> Iterator[tuple[Cell, Integers]]:
 
 def _text_of(lines: RawLines, keys: pa.Array, rows: Integers) -> bytes:
     """Join the values, the keys and the headers of some rows."""
-    texts = listed(taken(lines.values, rows), b"")
-    if keys.null_count < len(keys):
-        texts += listed(taken(keys, rows), b"")
-    header_sets = taken(lines.headers.distinct.array, np.unique(lines.headers.codes[rows]))
-    _, names, values = headers_of(header_sets)
+    columns = [lines.values, keys] if keys.null_count < len(keys) else [lines.values]
+    texts = [joined_items(taken(column, rows), BOUNDARY) for column in columns]
+    used_sets = np.bincount(lines.headers.codes[rows]).nonzero()[0]
+    _, names, values = headers_of(taken(lines.headers.distinct.array, used_sets))
     return BOUNDARY.join([*texts, names.data, values.data])
 
 

@@ -81,7 +81,7 @@ class ParsedLines:
 
     def table_to_store(self, names: Sequence[str]) -> FieldTable:
         """Like ``table``, but cheaper if no further fields will be needed."""
-        fields = list(map(LineField, filter(has_cells, names)))
+        fields = list(map(cached_field, filter(has_cells, names)))
         if "pairs" not in vars(self):
             rows, texts = self._pair_texts()
             is_needed = may_name(texts.tolist(), [name for field in fields for name in field.names])
@@ -204,8 +204,8 @@ class ParsedLines:
         self, field: LineField, pairs: TextPairs, keys: Iterable[PlacedValues] = ()
     ) -> FieldOccurrences:
         placed = list(self._occurrences(field, pairs))
-        is_sure = ~self.layers.is_unsure
-        if not is_sure.all():
+        if np.count_nonzero(self.layers.is_unsure):
+            is_sure = ~self.layers.is_unsure
             placed = [part.only(is_sure[part.rows]) for part in placed]
             placed += of_single_lines(
                 (row, occurrences_of(field, self.line(row))) for row in self._single_rows
@@ -225,12 +225,12 @@ class ParsedLines:
             )
         elif field.name == MESSAGE:
             for depth, (rows, texts) in enumerate(self.messages.depths):
-                yield PlacedValues(Place(Source.TEXT, depth), rows, texts)
-            yield PlacedValues(Place(Source.HEADING), *self.messages.before_traces)
+                yield PlacedValues.of_texts(Place(Source.TEXT, depth), rows, texts)
+            yield PlacedValues.of_texts(Place(Source.HEADING), *self.messages.before_traces)
             has_several = np.array([len(each.layers) > 1 for each in self.shapes.distinct], bool)
             yield from self._layer_levels(has_several[self.shapes.codes] & ~self.layers.is_unsure)
         elif field.name == EXCEPTION:
-            yield PlacedValues(Place(Source.STACK_TRACE), *self.messages.traces)
+            yield PlacedValues.of_texts(Place(Source.STACK_TRACE), *self.messages.traces)
 
     def _layer_levels(self, is_wanted: Mask) -> Iterator[PlacedValues]:
         for depth, groups in enumerate(self.layers.depths):
@@ -240,4 +240,4 @@ class ParsedLines:
 
 def has_cells(name: str) -> bool:
     """True if the cells of a field can be extracted in bulk."""
-    return name.count(".") <= _DOTS_MAX and LineField(name).is_only_found_by_name
+    return name.count(".") <= _DOTS_MAX and cached_field(name).is_only_found_by_name

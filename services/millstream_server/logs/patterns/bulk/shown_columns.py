@@ -33,6 +33,7 @@ from millstream_server.logs.fields.bulk.extraction.occurrences import level_keys
 from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup, is_json, rows_in
 from millstream_server.logs.fields.bulk.members.flat import MISSING
+from millstream_server.logs.fields.bulk.members.lookup import may_have_keys
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.core_fields import EXCEPTION
 from millstream_server.logs.fields.places import Position
@@ -42,6 +43,7 @@ from millstream_server.logs.patterns.bulk.unusual_messages import are_unusual
 from millstream_server.logs.patterns.signatures import REASON_SEPARATOR, REASONS, shown_parts
 
 _DETAIL_NAMES = [name for field in (EXCEPTION, *REASONS) for name in field.names]
+_DETAIL_KEYS = {key for field in (EXCEPTION, *REASONS) for key in field.keys}
 
 
 class ShownColumns:
@@ -163,11 +165,13 @@ def _detail_inputs(lines: RawLines, chains: LayerChains) -> Iterator[Objects]:
     columns: dict[object, Objects] = defaultdict(partial(_missing, len(lines)))
     for depth, groups in enumerate(chains.depths):
         for group in groups:
+            if not may_have_keys(group.members, _DETAIL_KEYS):
+                continue
             # Groups share these columns, because the group is a part of the structure.
             found = chain.from_iterable(map(group.columns_named, _DETAIL_NAMES))
             for number, (_, position, owners, values) in enumerate(found):
-                inputs = values.copy()
-                inputs[~are_texts(values)] = None
+                inputs = values.objects()
+                inputs[~are_texts(inputs)] = None
                 if position is not Position.FIRST:  # Such a line equals no other.
                     inputs = objects_of(iter(object, None), len(values))
                 columns[depth, number][group.rows[owners]] = inputs

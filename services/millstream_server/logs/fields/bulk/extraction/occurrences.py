@@ -9,9 +9,9 @@ import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import flags_of
 from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.coded_values import CodedValues
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.lists import (
-    Objects,
     identical_to,
     mask_of,
     numbered,
@@ -20,6 +20,7 @@ from millstream_server.logs.columns.lists import (
 from millstream_server.logs.columns.table import Integers, group_rows
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup
+from millstream_server.logs.fields.bulk.members.lookup import may_have_keys
 from millstream_server.logs.fields.bulk.members.pairs import TextPairs
 from millstream_server.logs.fields.bulk.model.table import LineShapes, PlacedValues
 from millstream_server.logs.fields.layer_levels import (
@@ -28,6 +29,7 @@ from millstream_server.logs.fields.layer_levels import (
     LEVEL_NAME,
     layer_level,
 )
+from millstream_server.logs.fields.members import first_keys
 from millstream_server.logs.fields.names import FieldName
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.places import (
@@ -40,6 +42,8 @@ from millstream_server.logs.fields.places import (
     Source,
     traits_of,
 )
+
+_LEVEL_NAMES = {name: set(first_keys(name)) for name in (*LEVEL_NAME.names, *CODED_LEVELS)}
 
 
 def shapes_of(depths: Sequence[Sequence[LayerGroup]], starts_with_pair: Mask) -> LineShapes:
@@ -62,6 +66,8 @@ def in_layers(field: FieldName, depths: Sequence[Sequence[LayerGroup]]) -> Itera
     """Yield the occurrences in the layers at each depth."""
     for depth, groups in enumerate(depths):
         for group in groups:
+            if not may_have_keys(group.members, field.keys):
+                continue
             for alias, name in enumerate(field.names):
                 for path, position, owners, values in group.columns_named(name):
                     place = Place(Source.LAYER, depth, alias, path, position)
@@ -70,6 +76,8 @@ def in_layers(field: FieldName, depths: Sequence[Sequence[LayerGroup]]) -> Itera
 
 def in_pairs(field: FieldName, pairs: TextPairs) -> Iterator[PlacedValues]:
     """Yield the occurrences among the pairs of the lines."""
+    if not pairs.may_have_keys(field.keys):
+        return
     for alias, name in enumerate(field.names):
         for source, (path, position, owners, values) in pairs.columns_named(name):
             place = Place(source, 0, alias, path, position)
@@ -78,17 +86,25 @@ def in_pairs(field: FieldName, pairs: TextPairs) -> Iterator[PlacedValues]:
 
 def in_headers(field: FieldName, headers: HeaderSets) -> Iterator[PlacedValues]:
     """Yield the occurrences in the headers. Each distinct set of headers is decoded once."""
+    if field.header_names.keys().isdisjoint(headers.distinct.names[1]):
+        return
     set_count = len(headers.distinct)
     seen = np.zeros((len(field.names), set_count), bool)
     for name, sets, values in headers.distinct.named(field.header_names):
         alias = field.header_names[name]
-        texts = np.full(set_count, None, object)
-        texts[sets] = [None if each is None else each.decode("utf-8", "replace") for each in values]
-        has_text = ~identical_to(texts, None)
+        numbers, distinct = numbered(values, len(values))
+        texts = [(each or b"").decode("utf-8", "replace") for each in distinct]
+        codes = np.zeros(set_count, np.intp)
+        codes[sets] = numbers
+        has_text = np.zeros(set_count, bool)
+        has_text[sets] = ~identical_to(values, None)
         for position, is_own in ((Position.FIRST, ~seen[alias]), (Position.REPEATED, seen[alias])):
-            rows = np.flatnonzero((has_text & is_own)[headers.codes])
-            place = Place(Source.HEADER, 0, alias, (), position)
-            yield from classified(field, place, rows, texts[headers.codes[rows]])
+            if np.count_nonzero(is_own):
+                rows = (has_text & is_own).take(headers.codes).nonzero()[0]
+                own = CodedValues.of_texts(codes.take(headers.codes.take(rows)), texts)
+                yield from classified(
+                    field, Place(Source.HEADER, 0, alias, (), position), rows, own
+                )
         seen[alias] |= has_text
 
 
@@ -96,7 +112,8 @@ def in_keys(keys: pa.Array) -> PlacedValues:
     """Return the occurrences of ``key`` in the records' keys, a binary array with nulls."""
     has_key = flags_of(keys.is_valid())
     texts = TextColumn.decoded(keys).only(has_key).texts()
-    return PlacedValues(Place(Source.KEY), np.flatnonzero(has_key), objects_of(texts, len(texts)))
+    rows = np.flatnonzero(has_key)
+    return PlacedValues.of_texts(Place(Source.KEY), rows, objects_of(texts, len(texts)))
 
 
 def layer_levels(
@@ -115,18 +132,21 @@ def layer_levels(
         if rank is not None:
             rows = group.rows[codes == code]
             place = Place(Source.LAYER_LEVEL, depth, rank=rank, is_implied=is_implied)
-            yield PlacedValues(place, rows, objects_of(repeat(text), len(rows)))
+            value = CodedValues.of(objects_of([text], 1))
+            yield PlacedValues(place, rows, value[np.zeros(len(rows), np.intp)])
 
 
 def level_keys(group: LayerGroup) -> Iterator[Integers]:
     """Yield columns in which layers are equal only if they state the same level."""
-    for name in dict.fromkeys((*LEVEL_NAME.names, *CODED_LEVELS)):
+    for name, first in _LEVEL_NAMES.items():
+        if not may_have_keys(group.members, first):
+            continue
         for _, position, owners, values in group.columns_named(name):
             keys = np.full(len(group.rows), -1)
             keys[owners] = _codes_of(values) if position is Position.FIRST else owners
             yield keys
     if group.ranks is not None:
-        yield _codes_of(group.ranks)
+        yield numbered(group.ranks.tolist(), len(group.rows))[0]
     for key in filter(group.members.keys.__contains__, DEFAULT_LEVEL_KEYS):
         yield (group.having(key) & mask_of(group.values(key))).astype(np.intp)
 
@@ -139,33 +159,33 @@ def of_single_lines(found: Iterable[tuple[int, Iterable[Occurrence]]]) -> Iterat
             by_place[place].append((row, value))
     for place, items in by_place.items():
         rows, values = zip(*items, strict=True)
-        yield PlacedValues(place, np.array(rows), objects_of(values, len(values)))
+        yield PlacedValues(place, np.array(rows), CodedValues.of(objects_of(values, len(values))))
 
 
 def classified(
-    field: FieldName, place: Place, rows: Integers, values: Objects
+    field: FieldName, place: Place, rows: Integers, values: CodedValues
 ) -> Iterator[PlacedValues]:
     """Divide some values by their kinds and ranks, which complete their place."""
-    lacks_zero_id = field.name in ZERO_IDS and ZERO_IDS[field.name] not in values.tolist()
+    lacks_zero_id = field.name in ZERO_IDS and ZERO_IDS[field.name] not in values.items.tolist()
     if field.classifies_texts and not lacks_zero_id:
         codes = _codes_of(values)
-    elif set(map(type, values.tolist())).isdisjoint((dict, type(None))):
+    elif values.types.isdisjoint((dict, type(None))):
         yield PlacedValues(place, rows, values)
         return
     else:
-        codes, _ = numbered(map(type, values), len(values))
+        codes, _ = values.numbered(lambda items: map(type, items))
     codes, examples = group_rows(len(rows), [codes])
-    classes = map(field.classify, repeat(place.alias), values[examples].tolist())
+    classes = map(field.classify, repeat(place.alias), values[examples].objects().tolist())
     class_codes, distinct = numbered(classes, len(examples))
     codes = class_codes[codes]
     for code, (kind, rank) in enumerate(distinct):
-        is_own = codes == code
-        yield PlacedValues(place._replace(kind=kind, rank=rank), rows[is_own], values[is_own])
+        own = (codes == code).nonzero()[0]
+        yield PlacedValues(place._replace(kind=kind, rank=rank), rows[own], values[own].compacted())
 
 
-def _codes_of(values: Objects) -> Integers:
+def _codes_of(values: CodedValues) -> Integers:
     """Return equal numbers for equal values, and for all objects."""
-    keys = values.tolist()
-    if not set(map(type, keys)).isdisjoint((dict, bool)):  # True would equal 1.
+    keys = values.items.tolist()
+    if not values.types.isdisjoint((dict, bool)):  # True would equal 1.
         keys = [None if type(value) is dict else (type(value), value) for value in keys]
-    return numbered(keys, len(keys))[0]
+    return numbered(keys, len(keys))[0].take(values.codes)

@@ -1,19 +1,18 @@
 """Recognizes logfmt in many texts, as ``logfmt_layer`` does for one."""
 
-from collections.abc import Iterator, Sequence, Set
-from itertools import repeat
+from collections.abc import Iterator, Set
+from functools import partial
 
 import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.lists import Objects, mask_of, objects_of
+from millstream_server.logs.columns.lists import mask_of
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.texts import CharacterClass, Texts, matching
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup, groups_of
 from millstream_server.logs.fields.bulk.layers.json_formats import with_messages
-from millstream_server.logs.fields.bulk.members.flat import MISSING
+from millstream_server.logs.fields.bulk.members.flat import MemberTexts, TextMembers
 from millstream_server.logs.fields.bulk.members.pair_tokens import PairNames, PairTokens
-from millstream_server.logs.fields.json_object import RepeatedValues
 from millstream_server.logs.fields.layers import LOGFMT, logfmt_layer
 from millstream_server.logs.fields.pairs import WHOLE_LOGFMT, unescaped
 
@@ -51,10 +50,11 @@ def consist_of_pairs(texts: Texts) -> Mask:
     return matching(texts.array, _WHOLE)
 
 
-class ExactPairs:
+class ExactPairs(TextMembers):
     """The values of logfmt."""
 
     def __init__(self, names: PairNames, tokens: PairTokens) -> None:
+        super().__init__(len(names.texts))
         self.names = names
         self.tokens = tokens
         self.is_escaped = tokens.is_double_quoted & tokens.containing("\\")
@@ -64,25 +64,10 @@ class ExactPairs:
         """The names before the equals signs."""
         return self.names.names
 
-    def values(self, key: str) -> Sequence[object]:
-        """Return the value of a name in each text, or ``MISSING``."""
-        names = self.names
+    def _extract(self, key: str) -> MemberTexts:
         tokens = self.tokens
-        signs = names.signs_of(key)
+        signs = self.names.signs_of(key)
         signs = signs[tokens.is_token[signs]]
-        rows = names.rows[signs]
-        values = objects_of(repeat(MISSING), len(names.texts))
-        found = self.token_values(signs)
-        values[rows] = found
-        for row in set(rows[1:][rows[1:] == rows[:-1]].tolist()):
-            start, end = rows.searchsorted([row, row + 1])
-            values[row] = RepeatedValues(found[start:end])
-        return values.tolist()  # type: ignore[no-any-return]
-
-    def token_values(self, signs: Integers) -> Objects:
-        """Return the value after each of some signs that begin a token."""
-        texts = self.names.texts.slices(self.tokens.starts[signs], self.tokens.ends[signs])
-        values = objects_of(texts, len(signs))
-        escaped = np.flatnonzero(self.is_escaped[signs])
-        values[escaped] = objects_of(map(unescaped, values[escaped]), len(escaped))
-        return values
+        values = self.names.texts.coded_slices(tokens.starts[signs], tokens.ends[signs])
+        values = values.converted(self.is_escaped[signs], partial(map, unescaped))
+        return MemberTexts(self.names.rows[signs], values)

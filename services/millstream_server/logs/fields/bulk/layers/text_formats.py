@@ -8,15 +8,23 @@ become columns when they are needed.
 import re
 from collections.abc import Iterator, Sequence, Set
 from functools import cache, partial
-from itertools import compress, repeat
+from itertools import chain, compress
 from operator import attrgetter, itemgetter
+from typing import Any
 
 import numpy as np
 import stringzilla
 
 from millstream_server.logs.columns.buffers import taken
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.lists import Objects, identical_to, mask_of, objects_of
+from millstream_server.logs.columns.coded_values import CodedValues
+from millstream_server.logs.columns.lists import (
+    Objects,
+    identical_to,
+    mask_of,
+    numbered,
+    objects_of,
+)
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.texts import Texts, matching
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup, groups_of
@@ -26,7 +34,7 @@ from millstream_server.logs.fields.bulk.layers.relaxed_patterns import (
     required_literal,
 )
 from millstream_server.logs.fields.bulk.layers.text_starts import TextStarts
-from millstream_server.logs.fields.bulk.members.flat import MISSING
+from millstream_server.logs.fields.bulk.members.flat import MISSING, MemberTexts, TextMembers
 from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.layers import (
     ABSENT_VALUES,
@@ -49,7 +57,6 @@ _SAMPLE_TEXTS = 16
 _TUNED_QUOTED = rf'(?>[^"]*+(?<!\\)|{QUOTED})'
 _NO_BREAK_SPACE = b"\xa0"
 _TEXT = attrgetter("string")
-_AS_MISSING = dict.fromkeys(ABSENT_VALUES, MISSING)
 _parse = partial(text_layer, only_wrappers=False)
 
 
@@ -110,12 +117,11 @@ def _groups(
     compiled: CompiledFormat, rows: Integers, matches: list[re.Match[str]]
 ) -> Iterator[LayerGroup]:
     members = _MatchedGroups(compiled, matches)
-    inner = members.named(MESSAGE)
-    if inner is None:
-        inner = _rests(matches)
-    else:
-        has_no_message = identical_to(inner, MISSING)
-        inner[has_no_message] = _rests(list(compress(matches, has_no_message.tolist())))
+    owners, messages = members.texts(MESSAGE)
+    inner = np.empty(len(rows), object)
+    inner[owners] = messages.objects()
+    has_no_message = identical_to(inner, None)
+    inner[has_no_message] = _rests(list(compress(matches, has_no_message.tobytes())))
     group = LayerGroup(
         compiled.format,
         rows,
@@ -144,16 +150,17 @@ def _rests(matches: Sequence[re.Match[str]]) -> Objects:
 def _ranks(row: TextFormat, matches: Sequence[re.Match[str]]) -> Objects | None:
     if row.codes is None:
         return None
-    codes = list(map(itemgetter(matches[0].re.groupindex[row.codes.group]), matches))
-    ranks = {code: rank_of_code(row.name, code) for code in set(codes)}
-    known = {code: rank for code, rank in ranks.items() if rank is not None}
-    return objects_of(map(known.get, codes, repeat(MISSING)), len(codes))
+    group = matches[0].re.groupindex[row.codes.group]
+    numbers, codes = numbered(map(itemgetter(group), matches), len(matches))
+    ranks = (rank_of_code(row.name, code) for code in codes)
+    return objects_of((MISSING if rank is None else rank for rank in ranks), len(codes))[numbers]
 
 
-class _MatchedGroups:
+class _MatchedGroups(TextMembers):
     """The fields in the matches of one format."""
 
     def __init__(self, compiled: CompiledFormat, matches: Sequence[re.Match[str]]) -> None:
+        super().__init__(len(matches))
         self._compiled = compiled
         self._matches = matches
         self._keys = {name for _, name in compiled.groups} - {MESSAGE}
@@ -164,23 +171,25 @@ class _MatchedGroups:
     def keys(self) -> Set[str]:
         return self._keys
 
-    def values(self, key: str) -> Sequence[object]:
+    def _extract(self, key: str) -> MemberTexts:
+        """Of several groups with one name, the last that has a value applies."""
+        codes = np.full(len(self._matches), -1)
+        texts: list[str] = []
+        for column in self._columns(key):
+            # The absent values get the first numbers.
+            values: Iterator[Any] = chain(ABSENT_VALUES, column)
+            numbers, own = numbered(values, len(ABSENT_VALUES) + len(codes))
+            numbers = numbers[len(ABSENT_VALUES) :] - len(ABSENT_VALUES)
+            codes = np.where(numbers < 0, codes, numbers + len(texts))
+            texts += own[len(ABSENT_VALUES) :]
+        owners = (codes >= 0).nonzero()[0]
+        return MemberTexts(owners, CodedValues.of_texts(codes.take(owners), texts))
+
+    def _columns(self, key: str) -> Iterator[Iterator[Any]]:
         decoded = self._compiled.format.decoded
         if decoded and key == decoded.name:
-            codes = map(itemgetter(decoded.group), self._matches)
-            return list(map(decoded.values.get, codes, repeat(MISSING)))
-        values = self.named(key)
-        assert values is not None
-        return values.tolist()  # type: ignore[no-any-return]
-
-    def named(self, name: str) -> Objects | None:
-        """Return the last group with a name that has a value, if the pattern has such groups."""
-        values = None
-        for group in (group for group, own_name in self._compiled.groups if own_name == name):
-            number = self._compiled.pattern.groupindex[group]
-            texts = list(map(itemgetter(number), self._matches))
-            if values is not None and not any(texts):
-                continue
-            own = objects_of(map(_AS_MISSING.get, texts, texts), len(texts))
-            values = own if values is None else np.where(identical_to(own, MISSING), values, own)
-        return values
+            yield map(decoded.values.get, map(itemgetter(decoded.group), self._matches))
+            return
+        for group, name in self._compiled.groups:
+            if name == key:
+                yield map(itemgetter(self._compiled.pattern.groupindex[group]), self._matches)

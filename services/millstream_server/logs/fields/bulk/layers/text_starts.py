@@ -5,7 +5,7 @@ of access lines begin with ``00.0.0.0 - - [00/J0n/0000:00:00:00 +0000``. RE2 tes
 start against all formats at once.
 """
 
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any
 
 import numpy as np
@@ -44,14 +44,15 @@ class TextStarts:
         return self._is_possible[:, format_number].take(self._codes)
 
 
-def _possible_formats(start: bytes) -> bytearray:
+@lru_cache(maxsize=4096)  # The size is arbitrary. The blocks of a log have the same starts.
+def _possible_formats(start: bytes) -> bytes:
     """Return a byte for each format, which is 1 if a text with this start may have it."""
     count = len(compiled_formats(only_wrappers=False))
     flags = bytearray(count + 1)
     # The last pattern matches every text, so only a failure of RE2 gives no result.
     for number in _pattern_set().Match(start) or range(count):
         flags[number] = 1
-    return flags[:count]
+    return bytes(flags[:count])
 
 
 @cache

@@ -11,7 +11,6 @@ from functools import cached_property
 
 import numpy as np
 
-from millstream_server.logs.columns.buffers import listed, slice_codes
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.texts import CharacterClass, Texts
@@ -55,17 +54,8 @@ class PairNames:
     @cached_property
     def numbered(self) -> tuple[Integers, dict[str, int]]:
         """A code for the name before each sign, and the code of each name."""
-        codes, distinct = slice_codes(self.texts.codes.data, self.name_starts, self.signs)
-        names = [name.decode("latin-1") for name in listed(distinct, b"")]
-        numbers = {name: code for code, name in enumerate(names) if name and name.isascii()}
-        # Different characters outside ASCII may have the same code.
-        others = np.flatnonzero(~np.array(list(map(str.isascii, names)), bool).take(codes))
-        if len(others):
-            exact = self.texts.slices(self.name_starts[others], self.signs[others])
-            numbers |= {name: code for code, name in enumerate(set(exact), len(names))}
-            codes = codes.copy()
-            codes[others] = list(map(numbers.__getitem__, exact))
-        return codes, numbers
+        codes, names = self.texts.coded_slices(self.name_starts, self.signs).numbered(list[str])
+        return codes, {name: code for code, name in enumerate(names) if name}
 
 
 class PairTokens:

@@ -5,6 +5,7 @@ A token gives one pair, or several *pieces*. For example, ``(a=1,b=2)`` has the 
 The parser reads the texts in which the name is escaped, within a quoted value, or perhaps in JSON.
 """
 
+import re
 from collections.abc import Iterator, Sequence, Set
 from functools import cached_property
 from itertools import repeat
@@ -12,16 +13,23 @@ from itertools import repeat
 import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.coded_values import CodedValues
 from millstream_server.logs.columns.lists import (
     Objects,
     containing,
     lengths_of,
     objects_of,
 )
-from millstream_server.logs.columns.table import Integers, occurrence_numbers
+from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.texts import CharacterClass, Texts, matching
+from millstream_server.logs.fields.bulk.members.flat import MemberTexts
 from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
-from millstream_server.logs.fields.bulk.members.lookup import MemberColumn, columns_named
+from millstream_server.logs.fields.bulk.members.lookup import (
+    MemberColumn,
+    columns_named,
+    may_have_keys,
+    text_columns,
+)
 from millstream_server.logs.fields.bulk.members.pair_tokens import PairNames, PairTokens
 from millstream_server.logs.fields.pairs import (
     OPENING_BRACKETS,
@@ -31,11 +39,12 @@ from millstream_server.logs.fields.pairs import (
     parse_pairs,
     trimmed,
 )
-from millstream_server.logs.fields.places import PAIR_SOURCES, Position, Source
+from millstream_server.logs.fields.places import PAIR_SOURCES, Source
 from millstream_server.logs.formats.text import PUNCTUATION
 
 _SEPARATOR = CharacterClass(PAIR_SEPARATOR)
 _URL_SIGN = CharacterClass("[?&]")
+_PUNCTUATION = CharacterClass(f"[{re.escape(PUNCTUATION)}]")
 _JSON_START = '{"'
 _PAIR_SIGNS = ("=", _JSON_START)
 # An escape may spell a name, or an equals sign.
@@ -59,53 +68,54 @@ class TextPairs:
         """The names that the texts spell before an equals sign."""
         return self.pair_names.names
 
+    def may_have_keys(self, keys: Set[str]) -> bool:
+        """False if no text has a name with one of these ``first_keys``."""
+        if not len(self.rows):
+            return False
+        _, parsed = self.unsure
+        return not self.names.isdisjoint(keys) or any(map(may_have_keys, parsed, repeat(keys)))
+
     def columns_named(self, name: str) -> Iterator[tuple[Source, MemberColumn]]:
         """Yield all values with a name. Their owners are indexes in ``rows``."""
-        if not len(self.rows):
-            return
         unsure, parsed = self.unsure
         yield from _parsed_columns(name, unsure, parsed)
         if name not in self.names:
             return
         signs = self.pair_names.signs_of(name)
-        is_decided = np.ones(len(self.rows), bool)
-        is_decided[unsure] = False
-        others = np.unique(self.pair_names.rows[signs[self.pieces.is_unsure[signs]]])
-        others = others[is_decided[others]]
-        yield from _parsed_columns(name, others, self.parsed(others))
-        is_decided[others] = False
-        for source, own, values in self._values_at(signs[is_decided[self.pair_names.rows[signs]]]):
-            owners = self.pair_names.rows[own]
-            is_first = occurrence_numbers(owners) == 0
-            for position, chosen in ((Position.FIRST, is_first), (Position.REPEATED, ~is_first)):
-                if chosen.any():
-                    yield source, MemberColumn((name,), position, owners[chosen], values[chosen])
+        rows = self.pair_names.rows
+        is_doubtful = self.pieces.is_unsure[signs]
+        if len(unsure) or np.count_nonzero(is_doubtful):
+            is_decided = np.ones(len(self.rows), bool)
+            is_decided[unsure] = False
+            others = np.unique(rows[signs[is_doubtful]])
+            others = others[is_decided[others]]
+            yield from _parsed_columns(name, others, self.parsed(others))
+            is_decided[others] = False
+            signs = signs[is_decided[rows[signs]]]
+        for source, own, values in self._values_at(signs[self.pieces.is_piece[signs]]):
+            for column in text_columns(name, MemberTexts(rows[own], values)):
+                yield source, column
 
-    def _values_at(self, signs: Integers) -> Iterator[tuple[Source, Integers, Objects]]:
-        """Yield the values after some signs, with their signs."""
+    def _values_at(self, signs: Integers) -> Iterator[tuple[Source, Integers, CodedValues]]:
+        """Yield the values after some signs that begin a piece, with their signs."""
         tokens = self.tokens
-        pieces = self.pieces
-        signs = signs[pieces.is_piece[signs]]
-        values = self.piece_values(signs)
-        in_url = pieces.in_url[signs]
+        is_quoted = tokens.is_quoted[tokens.owners[signs]]
+        starts = self.pair_names.signs[signs] + 1 + is_quoted
+        ends = self.pieces.ends[signs]
+        is_trimmed = _PUNCTUATION.of(self._texts.codes[ends - 1]) & ~is_quoted
+        values = self._texts.coded_slices(starts, ends).converted(is_trimmed, _trimmed_values)
+        in_url = self.pieces.in_url[signs]
         yield Source.PAIR, signs[~in_url], values[~in_url]
         yield Source.PARAMETER, signs[in_url], values[in_url]
         # A token is also read as it was written, if that differs from its first value.
-        starts = tokens.starts[signs]
-        is_shortened = starts + lengths_of(values.tolist()) < tokens.ends[signs]
+        ends[is_trimmed] = starts[is_trimmed] + lengths_of(values[is_trimmed].objects().tolist())
+        is_shortened = ends < tokens.ends[signs]
         has_quotes = tokens.is_single_quoted[signs] & (starts < tokens.ends[signs])
         whole = signs[tokens.is_token[signs] & (is_shortened | has_quotes)]
-        quotes = tokens.is_single_quoted[whole]
-        written = self._texts.slices(tokens.starts[whole] - quotes, tokens.ends[whole] + quotes)
-        yield Source.UNTRIMMED, whole, objects_of(written, len(whole))
-
-    def piece_values(self, signs: Integers) -> Objects:
-        """Return the value after each of some signs that begin a piece."""
-        is_quoted = self.tokens.is_quoted[self.tokens.owners[signs]]
-        starts = self.pair_names.signs[signs] + 1 + is_quoted
-        values = objects_of(self._texts.slices(starts, self.pieces.ends[signs]), len(signs))
-        values[~is_quoted] = _trimmed_values(values[~is_quoted].tolist())
-        return values
+        if len(whole):
+            quotes = tokens.is_single_quoted[whole]
+            bounds = (tokens.starts[whole] - quotes, tokens.ends[whole] + quotes)
+            yield Source.UNTRIMMED, whole, self._texts.coded_slices(*bounds)
 
     @cached_property
     def tokens(self) -> PairTokens:

@@ -56,7 +56,7 @@ class MemberValues(NamedTuple):
         value is an object."""
         types = set(map(type, self.values.tolist()))
         if type(MISSING) in types:
-            return self.only(~identical_to(self.values.tolist(), MISSING)).flattened()
+            return self.only(~identical_to(self.values, MISSING)).flattened()
         if types.isdisjoint(_LISTS):
             return self, dict in types
         indexes: list[int] = []

@@ -15,11 +15,12 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property
 from itertools import compress, count, repeat
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, TEXT_LENGTH_MAX, Cell, Mask, fits_cell
+from millstream_server.logs.columns.coded_values import ONLY_TEXTS, CodedValues
 from millstream_server.logs.columns.lists import (
     Objects,
     containing,
@@ -43,6 +44,7 @@ from millstream_server.logs.fields.values import LineValues, is_present, is_seen
 _BITS = 60
 # Lines with more occurrences are rarely equal, so they are not compared. The value is arbitrary.
 _COMPARED_VALUES_MAX = 8
+_NO_ROWS = np.zeros(0, np.intp)
 
 
 class PlacedValues(NamedTuple):
@@ -51,7 +53,12 @@ class PlacedValues(NamedTuple):
     place: Place
     #: A row may repeat.
     rows: Integers
-    values: Objects
+    values: CodedValues
+
+    @classmethod
+    def of_texts(cls, place: Place, rows: Integers, texts: Objects) -> "PlacedValues":
+        """Return one text for each of some rows."""
+        return cls(place, rows, CodedValues.of(texts, ONLY_TEXTS))
 
     def only(self, is_kept: Mask) -> "PlacedValues":
         """Return some of the values."""
@@ -75,40 +82,67 @@ class FieldOccurrences:
         #: The lines about which the table says nothing, because they are huge or too deep.
         self.is_unread = is_unread
         parts = [part for part in placed if len(part.rows)]
-        part_places, self.places = numbered((part.place for part in parts), len(parts))
-        self._place_codes = part_places.repeat([len(part.rows) for part in parts])
-        self.rows: Integers = np.concatenate([np.zeros(0, np.intp), *(part.rows for part in parts)])
+        self.rows: Integers = np.concatenate([_NO_ROWS, *(part.rows for part in parts)])
         #: The values as JSON has them.
-        self.values: Objects = np.concatenate([np.zeros(0, object), *(p.values for p in parts)])
-        # The pattern of each occurrence's line. With only one place, the shape determines it.
-        self._patterns = shapes.codes[self.rows]
+        self.coded = CodedValues.concatenated([part.values for part in parts])
+        self.places = list(dict.fromkeys([part.place for part in parts]))
+        # Occurrences at the same place in lines of the same pattern form a *case*. With only one
+        # place, the shape determines it.
+        self._case_codes = shapes.codes.take(self.rows)
         if len(self.places) > 1:
-            bits = np.zeros((1 + len(self.places) // _BITS, len(is_unread)), np.int64)
-            for part, code in zip(parts, part_places.tolist(), strict=True):
-                bits[code // _BITS, part.rows] |= 1 << code % _BITS
-            self._patterns, _ = group_rows(len(self.rows), [self._patterns, *bits[:, self.rows]])
-        # Occurrences at the same place in lines of the same pattern form a *case*.
-        self._case_codes, firsts = group_rows(len(self.rows), [self._patterns, self._place_codes])
-        case_patterns = self._patterns[firsts].tolist()
-        case_places = [self.places[code] for code in self._place_codes[firsts].tolist()]
-        places_by_pattern = defaultdict(list)
-        for pattern, place in zip(case_patterns, case_places, strict=True):
-            places_by_pattern[pattern].append(place)
-        shape_codes = dict(
-            zip(case_patterns, shapes.codes[self.rows[firsts]].tolist(), strict=True)
-        )
-        self._roles: dict[int, Roles] = {
-            pattern: roles_of(name, shapes.distinct[shape_codes[pattern]], frozenset(own))
-            for pattern, own in places_by_pattern.items()
+            self._case_codes, cases = self._cases_in(name, shapes, parts)
+        else:
+            places = frozenset(self.places)
+            cases = {
+                code: (self.places[0], roles_of(name, shapes.distinct[code], places))
+                for code in np.bincount(self._case_codes).nonzero()[0].tolist()
+            }
+        self._cases = cases
+        self._codes_by_role: dict[tuple[Place, Role | None], list[int]] = defaultdict(list)
+        for code, (place, roles) in cases.items():
+            self._codes_by_role[place, roles.get(place)].append(code)
+
+    def _cases_in(
+        self, name: str, shapes: LineShapes, parts: Sequence[PlacedValues]
+    ) -> tuple[Integers, dict[int, tuple[Place, Roles]]]:
+        """Return the case of each occurrence, and the place and the line's roles in each case."""
+        part_places, _ = numbered([part.place for part in parts], len(parts))
+        place_codes = part_places.repeat([len(part.rows) for part in parts])
+        bits = np.zeros((1 + len(self.places) // _BITS, len(self.is_unread)), np.int64)
+        for part, code in zip(parts, part_places.tolist(), strict=True):
+            bits[code // _BITS][part.rows] |= 1 << code % _BITS
+        shape_codes = shapes.codes.take(self.rows)
+        patterns, _ = group_rows(len(self.rows), [shape_codes, *bits.take(self.rows, axis=1)])
+        codes, firsts = group_rows(len(self.rows), [patterns, place_codes])
+        keys = list(zip(patterns[firsts].tolist(), shape_codes[firsts].tolist(), strict=True))
+        places = [self.places[code] for code in place_codes[firsts].tolist()]
+        by_pattern = defaultdict(list)
+        for key, place in zip(keys, places, strict=True):
+            by_pattern[key].append(place)
+        roles = {
+            (pattern, shape): roles_of(name, shapes.distinct[shape], frozenset(own))
+            for (pattern, shape), own in by_pattern.items()
         }
-        self._cases = [
-            (place, self._roles[pattern].get(place))
-            for pattern, place in zip(case_patterns, case_places, strict=True)
-        ]
+        return codes, {code: (place, roles[keys[code]]) for code, place in enumerate(places)}
+
+    @property
+    def values(self) -> Objects:
+        """``coded`` with an object for each occurrence."""
+        return self.coded.objects()
 
     def where(self, accepts: Callable[[Place, Role | None], bool]) -> Mask:
         """Return the occurrences with an accepted place and role. An ignored one has no role."""
-        return np.array([accepts(*case) for case in self._cases], bool)[self._case_codes]
+        accepted = []
+        for (place, role), codes in self._codes_by_role.items():
+            if accepts(place, role):
+                accepted += codes
+        if len(accepted) in (0, len(self._cases)):
+            is_accepted = np.empty(len(self.rows), bool)
+            is_accepted.fill(bool(accepted))
+            return is_accepted
+        by_case = np.zeros(max(self._cases) + 1, bool)
+        by_case[accepted] = True
+        return by_case.take(self._case_codes)
 
     def rows_with(self, chosen: "Mask | Integers") -> Mask:
         """Return the lines that have any of some occurrences."""
@@ -136,11 +170,12 @@ class FieldOccurrences:
 
     def texts_at(self, chosen: Integers) -> tuple[Integers, list[str]]:
         """Return the distinct texts of some occurrences, and the index of each one's text."""
-        values = self.values[chosen].tolist()
-        types = set(map(type, values))
-        if types & {bool, dict, type(None)}:
+        return self.coded[chosen].numbered(self._texts_of)
+
+    def _texts_of(self, values: list[Any]) -> Iterable[str]:
+        if not self.coded.types.isdisjoint((bool, dict, type(None))):
             values = ["" if type(value) is dict else as_text(value) for value in values]
-        return numbered(values if types == {str} else map(str, values), len(values))
+        return values if self.coded.types == ONLY_TEXTS else map(str, values)
 
     @cached_property
     def cells(self) -> Cells:
@@ -151,12 +186,10 @@ class FieldOccurrences:
     def counted_cells(self) -> Cells:
         """``counted_cell`` for each line."""
         chosen = np.flatnonzero(self.where(lambda _, role: role is Role.OWN))
-        values = self.values[chosen].tolist()
         spellings, texts = self.texts_at(chosen)
         codes = spellings
-        if JsonNumber in set(map(type, values)):
-            counted = ("" if type(value) is dict else counted_text(value) for value in values)
-            codes, texts = numbered(counted, len(values))
+        if JsonNumber in self.coded.types:
+            codes, texts = self.coded[chosen].numbered(_counted_texts)
             # Whether a value is a copy of another depends on how both are written.
             spellings = spellings * len(texts) + codes
         fits = np.ones(len(texts), bool)
@@ -175,16 +208,12 @@ class FieldOccurrences:
         is_wanted = np.zeros(len(self.is_unread), bool)
         is_wanted[rows] = True
         chosen = np.flatnonzero(is_wanted[self.rows])
-        columns = (self.rows, self._place_codes, self.values)
-        for row, code, value in zip(*(each[chosen].tolist() for each in columns), strict=True):
-            found[row].append((self.places[code], value))
-        patterns = dict(
-            zip(self.rows[chosen].tolist(), self._patterns[chosen].tolist(), strict=True)
-        )
-        return [
-            LineValues(occurrences, self._roles[patterns[row]] if occurrences else {})
-            for row, occurrences in found.items()
-        ]
+        roles: dict[int, Roles] = {}
+        columns = (self.rows[chosen], self._case_codes[chosen], self.coded[chosen].objects())
+        for row, code, value in zip(*(each.tolist() for each in columns), strict=True):
+            place, roles[row] = self._cases[code]
+            found[row].append((place, value))
+        return [LineValues(occurrences, roles.get(row, {})) for row, occurrences in found.items()]
 
     def _seen(self, *, with_mentions: bool) -> Mask:
         return self.where(lambda place, role: is_seen(place, role, with_mentions=with_mentions))
@@ -206,7 +235,8 @@ class FieldOccurrences:
         row_codes[rows] = spellings
         is_plain = self.where(_is_plain)[chosen] & fits[codes] & (row_codes[rows] == spellings)
         row_codes[rows] = codes
-        is_plain &= self.rows_with(self.where(lambda _, role: role is Role.OWN))[rows]
+        if any(role is not Role.OWN for _, role in self._codes_by_role):
+            is_plain &= self.rows_with(self.where(lambda _, role: role is Role.OWN))[rows]
         distinct: list[Cell] = [*texts, None, IRREGULAR]
         if not is_plain.all():
             is_other = self.rows_with(chosen[~is_plain])[rows]
@@ -218,7 +248,7 @@ class FieldOccurrences:
             distinct = list(numbers)
         row_codes[self.is_unread] = len(texts) + 1
         is_used = np.bincount(row_codes, minlength=len(distinct)) > 0
-        return Cells((is_used.cumsum() - 1)[row_codes], list(compress(distinct, is_used.tolist())))
+        return Cells((is_used.cumsum() - 1)[row_codes], list(compress(distinct, is_used.tobytes())))
 
     def _alike(self, chosen: Integers, codes: Integers) -> tuple[Integers, Integers, Integers]:
         """Return the lines of some occurrences, and ``group_rows`` by their cases and texts."""
@@ -235,6 +265,10 @@ class FieldOccurrences:
         return rows[slots == 0], *group_rows(matrix.shape[1], list(matrix))
 
 
+def _counted_texts(values: list[Any]) -> list[str]:
+    return ["" if type(value) is dict else counted_text(value) for value in values]
+
+
 def _is_plain(place: Place, role: Role | None) -> bool:
     is_single = place.position is not Position.ELEMENT
     return is_single and place.kind is Kind.SCALAR and place.rank is None
@@ -243,6 +277,8 @@ def _is_plain(place: Place, role: Role | None) -> bool:
 def _fitting(texts: Sequence[str]) -> Mask:
     """Return ``fits_cell`` for each text."""
     fits: Mask = lengths_of(texts) <= TEXT_LENGTH_MAX
-    doubtful = np.flatnonzero(containing(texts, "\n") | ~mask_of(map(str.isascii, texts)))
-    fits[doubtful] = [fits_cell(texts[index]) for index in doubtful.tolist()]
+    joined = "".join(texts)
+    if "\n" in joined or not joined.isascii():
+        doubtful = np.flatnonzero(containing(texts, "\n") | ~mask_of(map(str.isascii, texts)))
+        fits[doubtful] = [fits_cell(texts[index]) for index in doubtful.tolist()]
     return fits

@@ -38,7 +38,7 @@ def with_inherited_levels(
         for case, row in enumerate(rows[examples].tolist()):
             inner_rank = inner_ranks.item(row) if inner_ranks[row] >= 0 else None
             if inherited := inherited_place(built_in, parser_depths.item(row), inner_rank):
-                yield PlacedValues(inherited, rows, column.values[chosen]).only(cases == case)
+                yield PlacedValues(inherited, rows, column.coded[chosen]).only(cases == case)
 
 
 def _first_own_at(column: FieldOccurrences, wanted: Place) -> Integers:

@@ -34,7 +34,7 @@ def check_pairs(texts, name):
     field = LineField(name)
     found = [[] for _ in texts]
     for place, rows, values in in_pairs(field, TextPairs(np.arange(len(texts)), texts)):
-        for row, value in zip(rows, values, strict=True):
+        for row, value in zip(rows, values.objects(), strict=True):
             found[row].append((place, value))
     for text, occurrences in zip(texts, found, strict=True):
         parts = zip(PAIR_SOURCES, parse_pairs(text), strict=True)
