@@ -13,6 +13,9 @@ class PolicyFeature(Protocol):
     #: The topics that have policies. This is an attribute, so that other topics pay for no call.
     topic_ids: Container[bytes]
 
+    def may_change(self, append: Append) -> bool:
+        """False if the topic's policies certainly leave the validated batches as they are."""
+
     def rewrite(self, append: Append, done: Callable[[ServiceError | None], None]) -> None:
         """Replace the validated batches of an append, and then call ``done``. The appends are
         completed in the order of these calls."""

@@ -3,7 +3,7 @@
 `Produce`, `Publish` and all other writes go through ``Appender.submit``. Small appends that arrive
 together are validated as a group. Payloads that are slow to validate are validated on a thread.
 Later appends to the same partition then queue behind them, which preserves their order (invariant
-20, offsets). In the same way, the appends of a topic with policies then queue for the worker that
+20, offsets). In the same way, the appends that a policy may change then queue for the worker that
 rewrites them.
 """
 
@@ -109,7 +109,9 @@ class Appender:
             self._check_internal(replica, append)
         if replica.checking or not append.has_valid_payloads:
             self._check_on_thread(replica, append)
-        elif replica.rewriting or append.topic_id in self._policies.topic_ids:
+        elif replica.rewriting or (
+            append.topic_id in self._policies.topic_ids and self._policies.may_change(append)
+        ):
             self._rewrite(replica, append)
         elif append.transactional_id:
             self._admission.admit(replica, append)

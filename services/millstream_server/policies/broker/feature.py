@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Container
 from functools import partial
+from typing import TYPE_CHECKING
 
 from millstream_metadata.delta import Delta
 from millstream_protocol.errors import Reason, ServiceError
@@ -29,6 +30,9 @@ from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.worker_pool import WorkerPool
 from millstream_server.search.service import Searches
 
+if TYPE_CHECKING:
+    from millstream_server.policies.screen import PolicyScreen
+
 _PREVIEW_NICENESS = 10
 _PREVIEW_IDLE_S = 60
 # A long line travels to the worker as one batch.
@@ -52,6 +56,7 @@ class BrokerPolicies:
         self.topic_ids: Container[bytes] = self._topic_ids
         # The rules of the topics that have had an append since their last change.
         self._rules: dict[bytes, TopicRules] = {}
+        self._screens: dict[bytes, PolicyScreen | None] = {}
 
     def attach(
         self, context: BrokerContext, peers: Peers, catalog: CatalogStore, searches: Searches
@@ -77,12 +82,23 @@ class BrokerPolicies:
         for topic_id in changed_ids.union(topic.topic_id for topic in delta.removed_topics):
             topic = image.topics.get(topic_id)
             self._rules.pop(topic_id, None)
+            self._screens.pop(topic_id, None)
             if topic is not None and policies_of(image, topic, self._log_topics):
                 self._topic_ids.add(topic_id)
             else:
                 self._topic_ids.discard(topic_id)
         if delta.catalog_changed or delta.removed_topics:
             self.counters.keep_only(image.catalog.policies, image.topic_ids)
+
+    def may_change(self, append: Append) -> bool:
+        """False if the topic's screen shows that the append needs no worker."""
+        if append.topic_id not in self._screens:
+            # A node without policies starts without these modules.
+            from millstream_server.policies.screen import screen_for
+
+            self._screens[append.topic_id] = screen_for(self._rules_of(append.topic_id))
+        screen = self._screens[append.topic_id]
+        return screen is None or not screen.passes(append.batches)
 
     def rewrite(self, append: Append, done: Callable[[ServiceError | None], None]) -> None:
         """Queue an append for the worker, with the policies that the topic has now."""

@@ -110,18 +110,19 @@ async def test_appends_keep_their_order_when_the_policies_are_deleted(node, work
 
 
 async def test_concurrent_senders_share_a_task(node, worker, monkeypatch):
+    """An escape may hide a secret, so each line needs the worker."""
     monkeypatch.setattr(append_queue, "_LINGER_S", 3600)
     topic_id = await node.lead("logs")
     worker.is_running.clear()
-    sent = [asyncio.create_task(produce(node, topic_id, b"first"))]
+    sent = [asyncio.create_task(produce(node, topic_id, b"first%20"))]
     await until(lambda: worker.task_count == 1)
-    sent.append(asyncio.create_task(produce(node, topic_id, b"second")))
+    sent.append(asyncio.create_task(produce(node, topic_id, b"second%20")))
     await until(lambda: node.replica("logs").rewriting == 2)
     worker.is_running.set()
     await sent[0]
-    await asyncio.gather(sent[1], produce(node, topic_id, b"third"))
+    await asyncio.gather(sent[1], produce(node, topic_id, b"third%20"))
     assert worker.task_count == 2
-    assert await stored(node, topic_id) == list(enumerate([b"first", b"second", b"third"]))
+    assert await stored(node, topic_id) == list(enumerate([b"first%20", b"second%20", b"third%20"]))
 
 
 async def test_other_topics_and_compacted_topics_never_reach_the_worker(node, worker):
@@ -152,3 +153,24 @@ async def test_a_broker_that_loses_the_partition_during_the_wait_stores_nothing(
     worker.is_running.set()
     assert (await waiting).error
     assert counted(node, "pii") is None
+
+
+async def test_a_harmless_append_skips_the_worker_but_overtakes_no_other_append(node, worker):
+    topic_id = await node.lead("logs")
+    worker.is_running.clear()
+    assert not (await produce(node, topic_id, b"first")).error
+    sent = []
+    for value in (b"ann@example.org", b"last"):
+        sent.append(asyncio.create_task(produce(node, topic_id, value)))
+        await until(lambda: node.replica("logs").rewriting == len(sent))
+    worker.is_running.set()
+    await asyncio.gather(*sent)
+    assert await stored(node, topic_id) == list(enumerate([b"first", b"MASKED-pii", b"last"]))
+
+
+async def test_a_changed_policy_applies_to_lines_that_were_harmless_before(node):
+    topic_id = await node.lead("logs")
+    await produce(node, topic_id, b"pin=12")
+    change_catalog(node, policies=[{"policy": SECRETS | {"mask": {"fields": ["pin"]}}}])
+    await produce(node, topic_id, b"pin=12")
+    assert await stored(node, topic_id) == [(0, b"pin=12"), (1, b"pin=MASKED-pii")]

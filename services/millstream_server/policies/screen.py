@@ -1,0 +1,91 @@
+"""Recognizes the small appends that no policy can change, so that they need no worker. No I/O.
+
+Most lines have neither a secret nor the literals of a drop, and the round trip to the worker costs
+several times as much as finding that out. The *screen* runs on the event loop. It therefore only
+searches a few KiB for literals and built-in hints, and neither parses a line nor runs a user's
+expression. In case of doubt, the append goes to the worker.
+"""
+
+from collections.abc import Sequence
+from functools import lru_cache
+from itertools import pairwise
+
+from millstream.record import parse_records
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.logs.masking.records import RecordMask, record_mask
+from millstream_server.policies.rewriting.messages import TopicRules
+from millstream_server.search.scan.compiled import compiled
+from millstream_server.search.scan.messages import ScanFilter
+from millstream_server.storage.model.appends import IncomingBatch
+
+# These bound the time for which screening and compiling occupy the event loop.
+_SCREENED_BYTES_MAX = 8 * 1024
+_RULES_MAX = 8
+_CONDITION_LENGTH_MAX = 256
+_NAME_LENGTH_MAX = 128
+
+
+class PolicyScreen:
+    """The screen for the policies of one topic."""
+
+    def __init__(self, rules: TopicRules) -> None:
+        parsers = ParserSet.decode(rules.parsers)
+        # A mask's condition can only spare lines, so it is ignored.
+        self._masks = [record_mask(rule.mask, parsers) for rule in rules.rules if rule.mask]
+        self._prefilters = [
+            compiled(ScanFilter(rule.where, parsers=parsers, mentions=rule.mentions)).prefilter
+            for rule in rules.rules
+            if rule.mask is None
+        ]
+
+    def passes(self, batches: Sequence[IncomingBatch]) -> bool:
+        """True if the policies certainly leave the validated batches of an append as they are."""
+        batch = batches[0]
+        header = batch.header
+        if len(batches) > 1 or header.size > _SCREENED_BYTES_MAX or header.codec or header.is_kafka:
+            return False
+        records = parse_records(batch.data[header.payload_start :], header.record_count)
+        headers = records.headers
+        keys = records.keys
+        names = headers.names
+        # Without a line feed between them, a hint would see no boundary between two items.
+        text = b"\n".join(
+            _items(keys, records.key_ends)
+            + _items(records.values, records.value_ends)
+            + _items(headers.values, headers.value_ends)
+        )
+        for mask in self._masks:
+            if (keys and mask.masks_whole_key) or _may_mask_by_name(mask, names, headers.name_ends):
+                return False
+            if any(hint.search(text) for hint in mask.value_hints):
+                return False
+        text += names
+        return all(
+            any(literals.positions_in(text, None, 0) == [] for literals in prefilter.sets)
+            for prefilter in self._prefilters
+        )
+
+
+def screen_for(rules: TopicRules) -> PolicyScreen | None:
+    """Return None if all appends must go to the worker."""
+    if len(rules.rules) > _RULES_MAX or any(
+        rule.mask.regexes if rule.mask else len(rule.where) > _CONDITION_LENGTH_MAX
+        for rule in rules.rules
+    ):
+        return None
+    try:
+        return PolicyScreen(rules)
+    except (KeyError, ValueError):  # The worker reports a policy that this version cannot apply.
+        return None
+
+
+@lru_cache(maxsize=256)  # The size is arbitrary. A sender repeats the names of its headers.
+def _may_mask_by_name(mask: RecordMask, names: bytes, ends: bytes) -> bool:
+    return any(
+        len(name) > _NAME_LENGTH_MAX or mask.header_name_match(name) or mask.finder.may_find(name)
+        for name in set(_items(names, ends))
+    )
+
+
+def _items(data: bytes, ends: bytes) -> list[bytes]:
+    return [data[start:end] for start, end in pairwise([0, *memoryview(ends).cast("I")])]
