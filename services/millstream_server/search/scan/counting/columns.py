@@ -1,6 +1,7 @@
 """Counts lines by their columns or summaries, with the same results as ``GroupCounter``. No I/O."""
 
 from collections.abc import Callable, Collection, Iterable, Sequence
+from decimal import Decimal
 from functools import cached_property
 from itertools import compress, repeat
 from typing import NamedTuple
@@ -10,7 +11,7 @@ import numpy as np
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_server.logs.columns.cells import Cell, CellReadings, Mask
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
-from millstream_server.logs.derived_fields.fields import derived_field
+from millstream_server.logs.derived_fields.fields import SIZE_FIELD, derived_field
 from millstream_server.logs.fields.bulk.origins import label_fields
 from millstream_server.logs.fields.streams import LABEL_OR_METADATA_PREFIX, PUSHED_FIELD
 from millstream_server.sealing.columns.summaries import CountSummaries
@@ -22,6 +23,7 @@ from millstream_server.search.scan.counting.counter import (
     bucket_start_ms,
 )
 from millstream_server.search.statistics.columns import partials_of
+from millstream_server.search.statistics.field_values import FieldValues
 from millstream_server.search.statistics.partial import PartialStatistics, plan_for
 from millstream_server.search.terms.term import Term
 
@@ -55,6 +57,14 @@ def has_occurrences(name: str) -> bool:
     return not label_fields([name]) and derived_field(name) is None
 
 
+def has_summarized_statistics(count: SearchCounting) -> bool:
+    """True if a count has no statistics except those that follow from the total of ``@bytes``."""
+    return all(
+        statistic.function in ("sum", "avg") and statistic.field == SIZE_FIELD.name
+        for statistic in plan_for(*count.statistics).statistics
+    )
+
+
 def count_summaries(
     summaries: CountSummaries,
     wanted: Mask,
@@ -64,12 +74,15 @@ def count_summaries(
     borders: FineBorders | None = None,
 ) -> tuple[GroupCounts, Mask]:
     """Count the matching lines of those wanted row groups whose summaries suffice. Also returns
-    these row groups."""
+    these row groups. The count must pass ``has_summarized_statistics``."""
     first_ms = summaries.first_ms
     last_ms = summaries.last_ms
     row_groups = summaries.row_groups
     overlaps = (last_ms >= times_ms.start) & (first_ms < times_ms.stop)
-    countable, possible = countable_rows(summaries.table, overlaps, query, count)
+    grouping = SearchCounting(fields=count.fields)
+    countable, possible = countable_rows(summaries.table, overlaps, query, grouping)
+    if count.statistics:
+        countable &= summaries.value_bytes >= 0
     countable &= (first_ms >= times_ms.start) & (last_ms < times_ms.stop)
     if count.interval_ms:
         countable &= _buckets(first_ms, count) == _buckets(last_ms, count)
@@ -81,7 +94,15 @@ def count_summaries(
     done = wanted.copy()
     done[row_groups[possible & ~countable]] = False
     countable &= done[row_groups]
-    return groups_of(summaries.table, countable, first_ms, summaries.counts, count), done
+    counts = groups_of(summaries.table, countable, first_ms, summaries.counts, count)
+    if count.statistics:
+        sizes = groups_of(summaries.table, countable, first_ms, summaries.value_bytes, count)
+        partials = [
+            (group, PartialStatistics([FieldValues(Decimal(sizes[group]), None, None, used=lines)]))
+            for group, lines in counts.items()
+        ]
+        counts.partials = lambda is_wanted: (pair for pair in partials if is_wanted(pair[0]))
+    return counts, done
 
 
 def countable_rows(

@@ -10,7 +10,10 @@ from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.fields.streams import PUSHED_FIELD
 from millstream_server.sealing.columns.summaries import CountSummaries
 from millstream_server.search.scan.compiled import compiled
-from millstream_server.search.scan.counting.columns import count_summaries
+from millstream_server.search.scan.counting.columns import (
+    count_summaries,
+    has_summarized_statistics,
+)
 from millstream_server.search.scan.counting.counter import GroupCounts
 from millstream_server.search.scan.record_block import fields_named_by
 from millstream_server.search.scan.sealed.block import is_in_offsets
@@ -48,7 +51,9 @@ class SummaryCounter:
             names.add(PUSHED_FIELD)
         unaffected = self._segment.unaffected(self._selection.filter)
         summaries = (
-            None if self._count.statistics else self._segment.count_summaries(names, unaffected)
+            self._segment.count_summaries(names, unaffected)
+            if has_summarized_statistics(self._count)
+            else None
         )
         if summaries is None:
             yield CountedRun(numbers, None)

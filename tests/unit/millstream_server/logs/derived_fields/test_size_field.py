@@ -10,7 +10,9 @@ from millstream.v1.search_fields_pb2 import FieldList, ListFieldsRequest
 from millstream_metadata.metadata_version import POLICIES_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_server.alerts.serving.validation import check_supported
+from millstream_server.sealing.columns.summaries import summarize_counts
 from millstream_server.sealing.parquet.reader import SealedFile
+from millstream_server.sealing.worker import row_output
 from millstream_server.search.older_versions.derived_fields import check_derived_fields
 from millstream_server.search.results.fields.merge import FieldTotals
 from tests.fakes.kafka_batches import NOW_MS
@@ -68,8 +70,25 @@ async def test_a_record_without_a_value_has_no_bytes():
     assert (response.counts[0].count, response.counts[0].statistics[0].value) == (80, 0)
 
 
-@pytest.mark.parametrize("query", ["", "@bytes>60"])
-async def test_the_sizes_of_sealed_lines_need_no_values(tmp_path, monkeypatch, query):
+@pytest.mark.parametrize(
+    ("query", "function", "has_totals", "reads_lengths"),
+    [
+        ("", "sum", True, False),
+        ("service=a", "avg", True, False),
+        ("", "sum", False, True),
+        ("", "max", True, True),
+        ("@bytes>60", "sum", True, True),
+    ],
+)
+async def test_the_sizes_of_sealed_lines_need_no_values(
+    tmp_path, monkeypatch, query, function, has_totals, reads_lengths
+):
+    if not has_totals:  # As in a file of format 3.
+        monkeypatch.setattr(
+            row_output, "summarize_counts", lambda table, times, _: summarize_counts(table, times)
+        )
+    count = {"fields": ["service"], "statistics": [f"{function}(@bytes)"]}
+    expected = await UnsealedLog(batches_of(VALUES)).search(query, count=count)
     log = SealedLog(tmp_path, batches_of(VALUES), files=1, group_bytes=10_000)
     columns = set()
     read_groups = SealedFile.read_groups
@@ -79,8 +98,8 @@ async def test_the_sizes_of_sealed_lines_need_no_values(tmp_path, monkeypatch, q
         return read_groups(file, groups, names)
 
     monkeypatch.setattr(SealedFile, "read_groups", noting)
-    assert len((await log.search(query, count=SUM)).counts) == 2
-    assert "length" in columns
+    assert (await log.search(query, count=count)).counts == expected.counts
+    assert ("length" in columns) == reads_lengths
     assert "value" not in columns
 
 
