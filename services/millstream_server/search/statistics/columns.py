@@ -5,8 +5,9 @@ integer, are left to ``FieldValues.add``, once for each distinct value in a grou
 """
 
 import math
+import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from decimal import Decimal
 from itertools import pairwise
 
@@ -36,6 +37,7 @@ _DECIMALS = (0, 3, 6, 9)
 # Each half of such a decimal's bits can be added up in a double without rounding.
 _HALF_BITS = 25
 _BORDER_DISTANCE = 1e-6
+_PLAIN_NUMBERS = re.compile(r"(?:[0-9]{1,15}+(?:\.[0-9]++)?+,)++")
 
 
 def partials_of(
@@ -60,7 +62,9 @@ def _fill(
     texts: dict[int, str] = {}
     for code in np.flatnonzero(np.bincount(codes)).tolist():
         cell = cells.distinct[code]
-        if cell is not IRREGULAR and (text := text_in_cell(as_readings(cell))) is not None:
+        if isinstance(cell, str) and cell != "null":
+            texts[code] = cell
+        elif cell is not IRREGULAR and (text := text_in_cell(as_readings(cell))) is not None:
             texts[code] = text
     is_left = np.zeros(len(cells.distinct), bool)
     if source.is_distinct:
@@ -78,7 +82,7 @@ def _fill(
             numbers = stored.take(rows)
         else:
             parsed = np.full(len(is_left), np.nan)
-            parsed[list(texts)] = list(map(_double, texts.values()))
+            parsed[list(texts)] = _doubles(texts.values())
             is_left &= np.isnan(parsed)
             numbers = parsed.take(codes)
         used = ~np.isnan(numbers)
@@ -92,6 +96,13 @@ def _fill(
         pairs, examples = group_rows(len(codes), [groups, codes])
         for row, frequency in zip(examples.tolist(), np.bincount(pairs).tolist(), strict=True):
             results[groups[row]].add(texts[codes[row]], frequency)
+
+
+def _doubles(texts: Collection[str]) -> list[float]:
+    """Return ``_double`` for each text."""
+    joined = ",".join(texts) + ","
+    are_plain = joined.count(",") == len(texts) and _PLAIN_NUMBERS.fullmatch(joined)
+    return list(map(float if are_plain else _double, texts))
 
 
 def _double(text: str) -> float:

@@ -16,6 +16,7 @@ from millstream_server.search.scan.counting.bulk import digests_of, series_names
 from millstream_server.search.scan.counting.counter import Group
 
 _GROUPS_PER_STEP = 1000
+_CACHED_NUMBERS = 4096
 # Protobuf's wire types.
 _VARINT = 0
 _WITH_LENGTH = 2
@@ -58,7 +59,7 @@ def portions_of(result: ScannedCounts) -> Iterator[ScannedGroups]:
         counts = columns.counts[start:end]
         values = columns.values[start * width : end * width]
         spellings: list[Sequence[str]] = [values[index::width] for index in range(width)]
-        digests: list[Sequence[str]] = list(map(digests_of, spellings))
+        digests: list[Sequence[str]] = list(map(_digests, spellings))
         yield ScannedGroups(
             columns.bucket_starts_ms[start:end] or [0] * len(counts),
             counts,
@@ -67,6 +68,16 @@ def portions_of(result: ScannedCounts) -> Iterator[ScannedGroups]:
             digests,
             result.partials[start:end],
         )
+
+
+def _digests(spellings: Sequence[str]) -> list[str]:
+    """Like ``digests_of``, for values that may recur in every time bucket."""
+    distinct = list(dict.fromkeys(spellings))
+    digests = digests_of(distinct)
+    if len(distinct) == len(spellings):
+        return digests
+    by_spelling = dict(zip(distinct, digests, strict=True))
+    return [by_spelling[spelling] for spelling in spellings]
 
 
 def write_groups(counts: Mapping[Group, int], result: ScannedCounts) -> None:
@@ -79,10 +90,8 @@ def write_groups(counts: Mapping[Group, int], result: ScannedCounts) -> None:
         if not all(map(str.isascii, values)):
             values = list(map(bytes.decode, map(str.encode, values), repeat("latin-1")))
         members += _with_lengths(SearchCount.VALUES_FIELD_NUMBER, values)
-    starts_ms = _EncodedNumbers(SearchCount.BUCKET_START_MS_FIELD_NUMBER, _VARINT)
-    members.append(map(starts_ms.__getitem__, map(itemgetter(0), counts)))
-    totals = _EncodedNumbers(SearchCount.COUNT_FIELD_NUMBER, _VARINT)
-    members.append(map(totals.__getitem__, counts.values()))
+    members.append(map(_BUCKET_STARTS.__getitem__, map(itemgetter(0), counts)))
+    members.append(map(_COUNTS.__getitem__, counts.values()))
     groups = list(map("".join, zip(*members, strict=True)))
     framed = zip(*_with_lengths(ScannedCounts.GROUPS_FIELD_NUMBER, groups), strict=True)
     result.MergeFromString("".join(chain.from_iterable(framed)).encode("latin-1"))
@@ -98,9 +107,17 @@ class _EncodedNumbers(dict[int | None, str]):
     """Encodes each distinct number once, with the tag of a field. None is an unset field."""
 
     def __init__(self, field_number: int, wire_type: int) -> None:
-        super().__init__({None: ""})
+        super().__init__()
         self._tag = encode_varint(field_number << 3 | wire_type)
 
-    def __missing__(self, number: int) -> str:
-        self[number] = (self._tag + encode_varint(number % (1 << 64))).decode("latin-1")
-        return self[number]
+    def __missing__(self, number: int | None) -> str:
+        if len(self) >= _CACHED_NUMBERS:
+            self.clear()
+        data = b"" if number is None else self._tag + encode_varint(number % (1 << 64))
+        text = self[number] = data.decode("latin-1")
+        return text
+
+
+# All scans of a search have the same buckets.
+_BUCKET_STARTS = _EncodedNumbers(SearchCount.BUCKET_START_MS_FIELD_NUMBER, _VARINT)
+_COUNTS = _EncodedNumbers(SearchCount.COUNT_FIELD_NUMBER, _VARINT)

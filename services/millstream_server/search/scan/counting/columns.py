@@ -48,7 +48,9 @@ def needs_occurrences(name: str, cells: Cells, as_numbers: Collection[str]) -> M
     whether that is a JSON number, which a cell does not show."""
     is_open = cells.irregular()
     if name not in as_numbers and has_occurrences(name):
-        is_open |= np.isin(cells.codes, padded_numbers(_values_in(cells.distinct)))
+        padded = padded_numbers(_values_in(cells.distinct))
+        if padded:
+            is_open |= np.isin(cells.codes, padded)
     return is_open
 
 
@@ -94,6 +96,8 @@ def count_summaries(
     done = wanted.copy()
     done[row_groups[possible & ~countable]] = False
     countable &= done[row_groups]
+    if not countable.any():
+        return GroupCounts(), done
     counts = groups_of(summaries.table, countable, first_ms, summaries.counts, count)
     if count.statistics:
         sizes = groups_of(summaries.table, countable, first_ms, summaries.value_bytes, count)
@@ -135,15 +139,16 @@ class GroupedRows:
     def __init__(
         self, table: FieldTable, rows: Integers, sort_ms: Integers | None, count: SearchCounting
     ) -> None:
-        """Only a count with an interval needs ``sort_ms``."""
+        """The rows must be ascending. Only a count with an interval needs ``sort_ms``."""
         self._table = table
         self._sort_ms = sort_ms
         self._count = count
         self._columns = [table.cells(field) for field in count.fields]
-        keys = [cells.codes.take(rows) for cells in self._columns]
+        own = slice(None) if len(rows) == table.row_count else rows
+        keys = [cells.codes[own] for cells in self._columns]
         if count.interval_ms:
             assert sort_ms is not None
-            keys.append(_buckets(sort_ms.take(rows), count))
+            keys.append(_buckets(sort_ms[own], count))
         self.rows = rows
         #: For each of ``rows``, the index of its group in ``groups``.
         self.group_indexes, examples = group_rows(len(rows), keys)
@@ -176,12 +181,14 @@ class GroupedRows:
         if not count.interval_ms or self._sort_ms is None:
             return [None] * self.group_count
         times_ms = self._sort_ms[self._examples]
-        buckets, examples = group_rows(len(times_ms), [_buckets(times_ms, count)])
-        starts_ms = [
-            bucket_start_ms(time_ms, count.interval_ms, count.origin_ms)
-            for time_ms in times_ms[examples].tolist()
-        ]
-        return list(map(starts_ms.__getitem__, buckets.tolist()))
+        buckets = _buckets(times_ms, count).tolist()
+        interval_ms = count.interval_ms
+        origin_ms = count.origin_ms
+        starts_ms = {
+            bucket: bucket_start_ms(time_ms, interval_ms, origin_ms)
+            for bucket, time_ms in dict(zip(buckets, times_ms.tolist(), strict=True)).items()
+        }
+        return [starts_ms[bucket] for bucket in buckets]
 
     def counted(self, weights: Integers | None = None) -> GroupCounts:
         """Return the counts. With ``weights``, each row stands for that many lines."""
@@ -214,8 +221,10 @@ class GroupedRows:
 
 def _labels_at(cells: Cells, rows: Integers, *, exact: bool) -> list[str]:
     """Return the labels of some regular rows. Long ones are abbreviated, unless ``exact``."""
-    found = _values_in(cells.at(rows))
-    return found if exact else labels_for(found)
+    has_repeats = len(cells.distinct) < len(rows)
+    values = _values_in(cells.distinct if has_repeats else cells.at(rows))
+    labels = values if exact else labels_for(values)
+    return [labels[code] for code in cells.codes[rows].tolist()] if has_repeats else labels
 
 
 def _values_in(cells: Sequence[Cell]) -> list[str]:
