@@ -2,15 +2,22 @@
 
 import asyncio
 from collections.abc import AsyncGenerator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream.v1.search_patterns_pb2 import ListPatternsRequest
+from millstream_protocol.errors import ServiceError
+from millstream_protocol.v1.partition_search_service_pb2 import SearchSpanRequest
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.transport.client_tasks import results_of
+from millstream_server.search.gather.leaders import Leaders
+from millstream_server.search.gather.position import PartitionRange
+from millstream_server.search.results.patterns.examples import DeferredExamples
 from millstream_server.search.results.patterns.merge import PatternListing
 from millstream_server.search.service import Searches
 
 _PROGRESS_MS = 1000
+_CONCURRENT_SCANS = 16
 
 
 async def list_patterns(
@@ -18,7 +25,8 @@ async def list_patterns(
 ) -> AsyncGenerator[pb.ListPatternsResponse, None]:
     """Yield the progress, and then the patterns. Raises ServiceError."""
     with searches.admitted() as context:
-        listing = PatternListing(request, context.clock.wall_ms(), context.memory_bytes)
+        examples = DeferredExamples()
+        listing = PatternListing(request, context.clock.wall_ms(), context.memory_bytes, examples)
         progress = pb.SearchProgress()
         async with aclosing(searches.run(listing.search, caller, listing)) as responses:
             async for response in responses:
@@ -46,6 +54,23 @@ async def list_patterns(
             if now_ms - responded_ms >= _PROGRESS_MS:
                 responded_ms = now_ms
                 yield pb.ListPatternsResponse(progress=progress)
+        leaders = Leaders(context, caller)
+        while examples.requests:
+            await read_examples(examples, leaders)
+            yield pb.ListPatternsResponse(progress=progress)
         for result in listing.responses(progress):
             yield result
             await asyncio.sleep(0)
+
+
+async def read_examples(examples: DeferredExamples, leaders: Leaders) -> None:
+    """Run some of the scans that the examples need."""
+
+    async def read(request: SearchSpanRequest) -> None:
+        partition = PartitionRange(request.topic, request.topic_id, request.partition)
+        with suppress(ServiceError):  # The listing warns about the missing examples.
+            examples.add(request, await leaders.search_chunk(partition, request))
+
+    requests = examples.requests[-_CONCURRENT_SCANS:]
+    del examples.requests[-_CONCURRENT_SCANS:]
+    await results_of(list(map(read, requests)))

@@ -1,84 +1,111 @@
-"""Bundles the small scans for alerts, so that one task of a worker covers many partitions.
+"""Bundles concurrent scans, so that one task of a worker covers many partitions and files.
 
-The scans of a round reach a leader at about the same time, each in its own call. The first one
-waits briefly for the others. Each call still receives its own result or error.
+The scans of a search, or of a round of alerts, reach a leader at about the same time, each in its
+own call. The first one waits briefly for the others. Each call receives its own result or error.
+
+A worker stops a bundle when its time is used up. If it has scanned 10 of 30 chunks by then, the
+others become two bundles of 10, which can run on two workers. Long scans thus end up alone.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.search.scan.small_chunks import SMALL_BYTES, suits_joint_filter
 
-_LINGER_S = 0.02
+_LINGER_S = 0.002
+# No person waits for the new records of alerts, and their bundles save the most.
+_NEW_RECORDS_LINGER_S = 0.02
 _TASKS_PER_BUNDLE = 32
-# The lines of a larger chunk cost more than the fixed cost that a bundle saves.
-_SMALL_RECORDS = 256
-#: The limit for a chunk in a bundle, both as it is stored and after decompression.
-SMALL_BYTES = 256 * 1024
-
-_Run = Callable[[pb.ScanTask], Awaitable[pb.ScanResult]]
 
 
 def suits_bundle(task: pb.ScanTask) -> bool:
-    """True for a count of a few new records. A slow query is scanned alone, and must not
-    delay other queries, so a scan for a single query is never bundled."""
+    """True if a task may wait for others. A slow alert query is scanned alone, and must not delay
+    other queries, so a scan for a single such query is never bundled."""
     request = task.request
-    return (
-        request.is_urgent
-        and not request.standing.is_backlog
-        and len(request.standing.queries) > 1
-        and request.end_offset - request.start_offset <= _SMALL_RECORDS
-        and 0 < task.segment.size_bytes <= SMALL_BYTES
-    )
+    if task.ByteSize() > SMALL_BYTES:  # An archived chunk can bring its records with it.
+        return False
+    if not request.HasField("standing"):
+        return request.search_id != 0
+    is_shared = len(request.standing.queries) > 1
+    return is_shared and (request.standing.is_backlog or suits_joint_filter(task))
 
 
-class _Bundle:
-    def __init__(self, run: _Run) -> None:
-        self.tasks: list[pb.ScanTask] = []
-        self.closed = asyncio.Event()
-        #: The number of calls that wait for the result.
-        self.callers = 0
-        self.result = asyncio.create_task(self._run(run), name="scan-bundle")
+class _BundleKey(NamedTuple):
+    search_id: int
+    is_urgent: bool
+    has_new_records: bool
 
-    async def _run(self, run: _Run) -> pb.ScanResult | None:
-        """Returns None if each task must run alone."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(_LINGER_S):
-                await self.closed.wait()
-        self.closed.set()
-        if len(self.tasks) > 1:
-            with suppress(ServiceError):  # A chunk that crashes its worker must fail no other.
-                return await run(pb.ScanTask(bundled=self.tasks))
-        return None
+
+class _Call(NamedTuple):
+    task: pb.ScanTask
+    result: asyncio.Future[pb.ScanResult]
 
 
 class TaskBundles:
-    """Passes concurrent tasks to ``run`` as one task."""
+    """Passes concurrent tasks of the same search to ``run`` as one task."""
 
-    def __init__(self, run: _Run) -> None:
+    def __init__(self, run: Callable[[pb.ScanTask], Awaitable[pb.ScanResult]]) -> None:
         self._run = run
-        self._latest: _Bundle | None = None
+        self._lingering: dict[_BundleKey, list[_Call]] = {}
 
     async def run(self, task: pb.ScanTask) -> pb.ScanResult:
         """Scan a chunk. Raises ServiceError."""
-        bundle = self._latest
-        if bundle is None or bundle.closed.is_set():
-            bundle = self._latest = _Bundle(self._run)
-        index = len(bundle.tasks)
-        bundle.tasks.append(task)
-        if len(bundle.tasks) >= _TASKS_PER_BUNDLE:
-            bundle.closed.set()
-        bundle.callers += 1
+        loop = asyncio.get_running_loop()
+        request = task.request
+        has_new_records = request.HasField("standing") and not request.standing.is_backlog
+        key = _BundleKey(request.search_id, request.is_urgent, has_new_records)
+        if key not in self._lingering:
+            self._lingering[key] = []
+            linger_s = _NEW_RECORDS_LINGER_S if has_new_records else _LINGER_S
+            loop.call_later(linger_s, self._end_linger, key)
+        call = _Call(task, loop.create_future())
+        self._lingering[key].append(call)
+        return await call.result
+
+    def _end_linger(self, key: _BundleKey) -> None:
+        self._divide(self._lingering.pop(key), _TASKS_PER_BUNDLE)
+
+    def _divide(self, calls: Sequence[_Call], size: int) -> None:
+        for start in range(0, len(calls), size):
+            self._start(calls[start : start + size])
+
+    def _start(self, calls: Sequence[_Call]) -> None:
+        if _is_abandoned(calls):
+            return
+        bundle = asyncio.create_task(self._serve(calls), name="scan-bundle")
+
+        def cancel_if_abandoned(_: object) -> None:
+            if _is_abandoned(calls):
+                bundle.cancel()
+
+        for call in calls:
+            call.result.add_done_callback(cancel_if_abandoned)
+
+    async def _serve(self, calls: Sequence[_Call]) -> None:
         try:
-            result = await asyncio.shield(bundle.result)
-        finally:
-            bundle.callers -= 1
-            if not bundle.callers:
-                bundle.result.cancel()
-                if self._latest is bundle:
-                    self._latest = None
-        if result is None or index >= len(result.bundled):
-            return await self._run(task)
-        return result.bundled[index]
+            results = await self._results([call.task for call in calls])
+        except Exception as error:  # noqa: BLE001 (the calls raise it)
+            for call in calls:
+                if not call.result.cancelled():
+                    call.result.set_exception(error)
+            return
+        for call, result in zip(calls, results, strict=False):
+            if not call.result.cancelled():
+                call.result.set_result(result)
+        self._divide(calls[len(results) :], max(1, len(results)))
+
+    async def _results(self, tasks: Sequence[pb.ScanTask]) -> Sequence[pb.ScanResult]:
+        """Return the results of the first tasks."""
+        if len(tasks) == 1:
+            return [await self._run(tasks[0])]
+        with suppress(ServiceError):  # A chunk that crashes its worker must fail no other.
+            return (await self._run(pb.ScanTask(bundled=tasks))).bundled
+        return []
+
+
+def _is_abandoned(calls: Sequence[_Call]) -> bool:
+    return all(call.result.cancelled() for call in calls)

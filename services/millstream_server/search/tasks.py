@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import cache, partial
+from functools import cache
 
 from millstream.record import CorruptBatchError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -12,76 +12,134 @@ from millstream_server.search.results.split_pieces import examine_split_lines
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.collectors import kind_of
-from millstream_server.search.scan.scan import scan
+from millstream_server.search.scan.hit_cutoff import HitCutoff, Pausing
+from millstream_server.search.scan.scan import pausing_scan
+from millstream_server.search.scan.shared_probes import SharedProbes
+from millstream_server.search.scan.small_chunks import SMALL_BYTES, suits_joint_filter
 from millstream_server.search.scan.source import UnreadableError
-from millstream_server.search.task_bundles import SMALL_BYTES
 
 # A scan stops after this much CPU time, so that searches take turns.
 _SCAN_S = 0.1
-# A bundle leaves its remaining chunks to tasks of their own after its scans have taken this long.
-_BUNDLE_S = 0.4
+# A bundle begins no further scan after this time.
+_BUNDLE_S = 0.1
+# The rest of a jointly filtered bundle would have to be filtered again.
+_FILTERED_BUNDLE_FACTOR = 4
+# Hits with the time of the cutoff can exceed the search's limit. A bundle stops at this many.
+_BUNDLE_HITS_MAX = 1500
 _BLOCKS = BlockCache()
 
-_Scanner = Callable[[pb.ScanTask, Callable[[], bool]], pb.ScanResult]
+_Scanner = Callable[[pb.ScanTask, Callable[[], bool], HitCutoff], Pausing[pb.ScanResult]]
 
 
 def run_task(task: pb.ScanTask) -> pb.ScanResult:
-    """Read and scan a chunk."""
+    """Read and scan a chunk, or the first chunks of a bundle."""
     if task.HasField("split_lines"):
         return pb.ScanResult(findings=examine_split_lines(task))
-    if task.bundled:
-        return pb.ScanResult(bundled=_run_bundle(task.bundled))
-    return _run_scan(task, _scan_batches if task.HasField("segment") else _sealed_scanner())
+    try:
+        if task.bundled:
+            return pb.ScanResult(bundled=_run_bundle(task.bundled))
+        return _TimedScan(task, HitCutoff()).finish()
+    finally:
+        _BLOCKS.trim()
 
 
 def _run_bundle(tasks: Sequence[pb.ScanTask]) -> list[pb.ScanResult]:
-    """Filter the chunks together, and then scan each. They share the cost of the first step."""
+    begin_s = time.process_time()
+    sources = _jointly_filtered(tasks) if any(map(suits_joint_filter, tasks)) else {}
+    filtering_s = time.process_time() - begin_s
+    left_s = _BUNDLE_S * (_FILTERED_BUNDLE_FACTOR if sources else 1)
+    cutoff = HitCutoff(tasks[0].request.needed_hits, backwards=tasks[0].request.newest_first)
+    probes = SharedProbes()
+    scans = []
+    for index, task in enumerate(tasks):
+        scan = _TimedScan(task, cutoff, sources.get(index), probes)
+        scan.advance()
+        scans.append(scan)
+        left_s -= scan.used_s
+        if left_s <= 0 or cutoff.hit_count >= _BUNDLE_HITS_MAX:
+            break
+    return [scan.finish(shared_s=filtering_s / len(scans)) for scan in scans]
+
+
+def _jointly_filtered(tasks: Sequence[pb.ScanTask]) -> dict[int, BatchSource]:
+    """Filter the small chunks together. Returns their sources by the indexes of their tasks."""
     from millstream_server.search.results.standing.joint_filter import SmallChunk, filter_jointly
 
-    begin_s = time.process_time()
-    sources: dict[int, BatchSource] = {}
+    sources = {}
     chunks = []
     for index, task in enumerate(tasks):
+        if not suits_joint_filter(task):
+            continue
         with suppress(OSError, CorruptBatchError):  # The scan reads again, and reports the error.
             source = _batch_source(task)
             if (block := source.load_whole(SMALL_BYTES)) is not None:
                 sources[index] = source
                 chunks.append(SmallChunk(task.request, block))
     filter_jointly(chunks)
-    filtered_s = time.process_time()
-    results = []
-    for index, task in enumerate(tasks):
-        results.append(_run_scan(task, partial(_scan_batches, source=sources.get(index))))
-        if time.process_time() > filtered_s + _BUNDLE_S:
-            break
-    responses = [result.response for result in results if result.HasField("response")]
-    for response in responses:
-        response.worker_us += round(1e6 * (filtered_s - begin_s) / len(responses))
-    return results
+    return sources
 
 
-def _run_scan(task: pb.ScanTask, scan_source: _Scanner) -> pb.ScanResult:
-    begin_s = time.process_time()
-    wall_s = time.monotonic() + _SCAN_S
-    cpu_s = begin_s + _SCAN_S
-    try:
+class _TimedScan:
+    """A scan and its CPU time, which does not grow while the scan pauses."""
+
+    def __init__(
+        self,
+        task: pb.ScanTask,
+        cutoff: HitCutoff,
+        source: BatchSource | None = None,
+        probes: SharedProbes | None = None,
+    ) -> None:
+        self.used_s = 0.0
+        self._request = task.request
+        self._probes = probes or SharedProbes()
+        self._known_probes = self._probes.remove_matched(task.request)
+        self._wall_deadline_s = 0.0
+        self._cpu_deadline_s = 0.0
+        self._result: pb.ScanResult | None = None
+        if task.HasField("segment"):
+            self._work = _scan_batches(task, self._is_late, cutoff, source)
+        else:
+            self._work = _sealed_scanner()(task, self._is_late, cutoff)
+
+    def advance(self) -> None:
+        """Run until the scan pauses or has a result."""
+        begin_s = time.process_time()
+        self._wall_deadline_s = time.monotonic() + _SCAN_S - self.used_s
+        self._cpu_deadline_s = begin_s + _SCAN_S - self.used_s
+        try:
+            next(self._work)
+        except StopIteration as stop:
+            self._result = stop.value
+            self._probes.note(self._request, stop.value.response.probes)
+        except (OSError, CorruptBatchError, UnreadableError) as error:
+            self._result = pb.ScanResult(unreadable=str(error).encode("utf-8", "replace").decode())
+        self.used_s += time.process_time() - begin_s
+
+    def finish(self, shared_s: float = 0) -> pb.ScanResult:
+        """Return the result. ``shared_s`` is the scan's part of the bundle's other work."""
+        while self._result is None:
+            self.advance()
+        result = self._result
+        worker_us = round(1e6 * (self.used_s + shared_s))
+        if result.HasField("missing"):
+            result.missing.worker_us = worker_us
+        elif result.HasField("response"):
+            result.response.worker_us = worker_us
+            result.response.probes.matched.extend(self._known_probes)
+        return result
+
+    def _is_late(self) -> bool:
         # The wall clock is cheaper to read, and passes the limit first.
-        result = scan_source(
-            task, lambda: time.monotonic() > wall_s and time.process_time() > cpu_s
+        return (
+            time.monotonic() > self._wall_deadline_s and time.process_time() > self._cpu_deadline_s
         )
-    except (OSError, CorruptBatchError, UnreadableError) as error:
-        return pb.ScanResult(unreadable=str(error).encode("utf-8", "replace").decode())
-    finally:
-        _BLOCKS.trim()
-    outcome = result.missing if result.HasField("missing") else result.response
-    outcome.worker_us = round(1e6 * (time.process_time() - begin_s))
-    return result
 
 
 def _scan_batches(
-    task: pb.ScanTask, is_late: Callable[[], bool], source: BatchSource | None = None
-) -> pb.ScanResult:
-    return pb.ScanResult(response=scan(source or _batch_source(task), task.request, is_late))
+    task: pb.ScanTask, is_late: Callable[[], bool], cutoff: HitCutoff, source: BatchSource | None
+) -> Pausing[pb.ScanResult]:
+    source = source or _batch_source(task)
+    return pb.ScanResult(response=(yield from pausing_scan(source, task.request, is_late, cutoff)))
 
 
 def _batch_source(task: pb.ScanTask) -> BatchSource:
@@ -110,4 +168,4 @@ def _sealed_scanner() -> _Scanner:
     from millstream_server.runtime.system.production import SystemFiles
     from millstream_server.search.scan.sealed.scanner import SealedScanner
 
-    return SealedScanner(SystemFiles(), _BLOCKS).scan
+    return SealedScanner(SystemFiles(), _BLOCKS).pausing_scan

@@ -267,6 +267,8 @@ class SearchSpanRequest(_message.Message):
     IS_URGENT_FIELD_NUMBER: _builtins.int
     PARSERS_FIELD_NUMBER: _builtins.int
     ACCEPTS_MARKED_NUMBERS_FIELD_NUMBER: _builtins.int
+    SEARCH_ID_FIELD_NUMBER: _builtins.int
+    NEEDED_HITS_FIELD_NUMBER: _builtins.int
     QUERY_FIELD_NUMBER: _builtins.int
     LOGQL_FIELD_NUMBER: _builtins.int
     ERASURE_FIELD_NUMBER: _builtins.int
@@ -316,6 +318,12 @@ class SearchSpanRequest(_message.Message):
     accepts_marked_numbers: _builtins.bool
     """The labels of groups may have the JSON number 2.10 as 2.10e-00, which distinguishes it from the text "2.10". Version 0.5.0
     neither sets nor reads this.
+    """
+    search_id: _builtins.int
+    """Distinguishes the running searches of a cluster. A leader bundles the scans of one search. Zero: the scan runs alone."""
+    needed_hits: _builtins.int
+    """The number of hits that the whole search still needs, with `needs_few_hits`. If its other scans have this many hits that sort
+    earlier, a scan may leave its own in `SearchSpanResponse.omitted` or `remaining`.
     """
     query: _builtins.str
     """As in `SearchRequest`."""
@@ -398,6 +406,8 @@ class SearchSpanRequest(_message.Message):
         is_urgent: _builtins.bool = ...,
         parsers: _builtins.bytes = ...,
         accepts_marked_numbers: _builtins.bool = ...,
+        search_id: _builtins.int = ...,
+        needed_hits: _builtins.int = ...,
         query: _builtins.str = ...,
         logql: _builtins.str = ...,
         erasure: Global___ErasureFilter | None = ...,
@@ -415,7 +425,7 @@ class SearchSpanRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "counts", b"counts", "erasure", b"erasure", "erasure_matches", b"erasure_matches", "fields", b"fields", "filter", b"filter", "hits", b"hits", "kind", b"kind", "log_entries", b"log_entries", "logql", b"logql", "probes", b"probes", "query", b"query", "samples", b"samples", "signatures", b"signatures", "since_ms", b"since_ms", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "accepts_marked_numbers", b"accepts_marked_numbers", "after", b"after", "bytes_max", b"bytes_max", "counts", b"counts", "end_offset", b"end_offset", "erasure", b"erasure", "erasure_matches", b"erasure_matches", "fields", b"fields", "filter", b"filter", "hits", b"hits", "hits_max", b"hits_max", "is_archived", b"is_archived", "is_urgent", b"is_urgent", "kind", b"kind", "log_entries", b"log_entries", "logql", b"logql", "may_omit_hits", b"may_omit_hits", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "parsers", b"parsers", "partition", b"partition", "probes", b"probes", "query", b"query", "samples", b"samples", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "split_pieces", b"split_pieces", "standing", b"standing", "start_offset", b"start_offset", "streams", b"streams", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "accepts_marked_numbers", b"accepts_marked_numbers", "after", b"after", "bytes_max", b"bytes_max", "counts", b"counts", "end_offset", b"end_offset", "erasure", b"erasure", "erasure_matches", b"erasure_matches", "fields", b"fields", "filter", b"filter", "hits", b"hits", "hits_max", b"hits_max", "is_archived", b"is_archived", "is_urgent", b"is_urgent", "kind", b"kind", "log_entries", b"log_entries", "logql", b"logql", "may_omit_hits", b"may_omit_hits", "needed_hits", b"needed_hits", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "parsers", b"parsers", "partition", b"partition", "probes", b"probes", "query", b"query", "samples", b"samples", "search_id", b"search_id", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "split_pieces", b"split_pieces", "standing", b"standing", "start_offset", b"start_offset", "streams", b"streams", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
@@ -647,6 +657,7 @@ class ProbeRequest(_message.Message):
     QUERIES_FIELD_NUMBER: _builtins.int
     HITS_ONLY_FIELD_NUMBER: _builtins.int
     WITHOUT_SAMPLE_FIELD_NUMBER: _builtins.int
+    LEVEL_QUERIES_FIELD_NUMBER: _builtins.int
     hits_only: _builtins.bool
     """Try the probes only on the lines that match the filter."""
     without_sample: _builtins.bool
@@ -655,16 +666,21 @@ class ProbeRequest(_message.Message):
     def queries(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The probes."""
 
+    @_builtins.property
+    def level_queries(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Those of `queries` that ask for a level. A line of each topic must match them, and their warnings suggest no other fields."""
+
     def __init__(
         self,
         *,
         queries: _abc.Iterable[_builtins.str] | None = ...,
         hits_only: _builtins.bool = ...,
         without_sample: _builtins.bool = ...,
+        level_queries: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["hits_only", b"hits_only", "queries", b"queries", "without_sample", b"without_sample"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hits_only", b"hits_only", "level_queries", b"level_queries", "queries", b"queries", "without_sample", b"without_sample"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1117,22 +1133,32 @@ class SignatureCounting(_message.Message):
     INTERVAL_MS_FIELD_NUMBER: _builtins.int
     NEW_SINCE_MS_FIELD_NUMBER: _builtins.int
     WITH_LINE_PATTERNS_FIELD_NUMBER: _builtins.int
+    MAY_DEFER_EXAMPLES_FIELD_NUMBER: _builtins.int
+    OFFSETS_FIELD_NUMBER: _builtins.int
     interval_ms: _builtins.int
     """The shortest time bucket that the search can use, milliseconds."""
     new_since_ms: _builtins.int
     """As in `PatternSummary`."""
     with_line_patterns: _builtins.bool
     """Whether to fill `line_pattern` and `detected_level` in each `SignatureCount`. This needs metadata version 13."""
+    may_defer_examples: _builtins.bool
+    """The scan need not read a line only to fill the text of an example. The caller asks for the examples that it shows."""
+    @_builtins.property
+    def offsets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """If there are any, only the lines at these offsets count."""
+
     def __init__(
         self,
         *,
         interval_ms: _builtins.int = ...,
         new_since_ms: _builtins.int | None = ...,
         with_line_patterns: _builtins.bool = ...,
+        may_defer_examples: _builtins.bool = ...,
+        offsets: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_new_since_ms", b"_new_since_ms", "new_since_ms", b"new_since_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_new_since_ms", b"_new_since_ms", "interval_ms", b"interval_ms", "new_since_ms", b"new_since_ms", "with_line_patterns", b"with_line_patterns"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_new_since_ms", b"_new_since_ms", "interval_ms", b"interval_ms", "may_defer_examples", b"may_defer_examples", "new_since_ms", b"new_since_ms", "offsets", b"offsets", "with_line_patterns", b"with_line_patterns"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__new_since_ms: _TypeAlias = _typing.Literal["new_since_ms"]  # noqa: Y015
     _WhichOneofArgType__new_since_ms: _TypeAlias = _typing.Literal["_new_since_ms", b"_new_since_ms"]  # noqa: Y015
@@ -1180,6 +1206,7 @@ class SignatureCount(_message.Message):
     EXAMPLE_FIELD_NUMBER: _builtins.int
     LINE_PATTERN_FIELD_NUMBER: _builtins.int
     DETECTED_LEVEL_FIELD_NUMBER: _builtins.int
+    IS_EXAMPLE_DEFERRED_FIELD_NUMBER: _builtins.int
     level: _builtins.str
     """The level."""
     text: _builtins.str
@@ -1196,6 +1223,8 @@ class SignatureCount(_message.Message):
     """The whole line of the latest hit as a pattern of LogQL, which keeps only words of `text`."""
     detected_level: _builtins.str
     """The label `detected_level` of that line."""
+    is_example_deferred: _builtins.bool
+    """The example lacks its text, and perhaps its service."""
     @_builtins.property
     def counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The number of hits in each bucket, from that of `first_ms` to that of `last_ms`."""
@@ -1217,10 +1246,11 @@ class SignatureCount(_message.Message):
         example: _search_patterns_pb2.PatternExample | None = ...,
         line_pattern: _builtins.str = ...,
         detected_level: _builtins.str = ...,
+        is_example_deferred: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["example", b"example"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "detected_level", b"detected_level", "example", b"example", "first_ms", b"first_ms", "interval_ms", b"interval_ms", "last_ms", b"last_ms", "level", b"level", "line_pattern", b"line_pattern", "recent_count", b"recent_count", "text", b"text"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "detected_level", b"detected_level", "example", b"example", "first_ms", b"first_ms", "interval_ms", b"interval_ms", "is_example_deferred", b"is_example_deferred", "last_ms", b"last_ms", "level", b"level", "line_pattern", b"line_pattern", "recent_count", b"recent_count", "text", b"text"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1826,7 +1856,7 @@ class ScanTask(_message.Message):
 
     @_builtins.property
     def bundled(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScanTask]:
-        """Instead of the other fields: counts for alerts of small chunks in segments, whose lines are filtered together."""
+        """Instead of the other fields: chunks of one search, or of one round of alerts."""
 
     def __init__(
         self,

@@ -33,7 +33,7 @@ class ArchiveSearch:
         self._access = tier.access
         self._segments = tier.segments
         self._workers = workers
-        # A search has many archived chunks in flight. Local scans must not queue behind them all.
+        # A search has many archived chunks in flight. Only a few may hold their batches in memory.
         self._turns = asyncio.Semaphore(worker_count + 1)
 
     async def search(self, log: Log, request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
@@ -149,11 +149,10 @@ class ArchiveSearch:
         with access.lease(listing) as lease:
             while missing:
                 await listing.store.wait(lease.load(missing))
-                async with nullcontext() if request.is_urgent else self._turns:
-                    task.archived.parquet = msgpack.encode(lease.view(parquet))
-                    if index is not None:
-                        task.archived.index = msgpack.encode(lease.view(index))
-                    result = await self._workers.run(task)
+                task.archived.parquet = msgpack.encode(lease.view(parquet))
+                if index is not None:
+                    task.archived.index = msgpack.encode(lease.view(index))
+                result = await self._workers.run(task)
                 worker_us += result.missing.worker_us
                 missing = []
                 if result.HasField("missing"):

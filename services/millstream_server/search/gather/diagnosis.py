@@ -97,6 +97,9 @@ class FieldDiagnosis:
             for need, probe in self._probes.items()
             if probe not in (topic.matched if need.kind == "level" else self._matched)
         )
+        probes.level_queries.extend(
+            probe for need, probe in self._probes.items() if need.kind == "level"
+        )
 
     def take(
         self, topic_name: str, probes: pb.ProbeRequest, response: pb.SearchSpanResponse

@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import itertools
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeVar
 
@@ -28,6 +29,7 @@ _OUTAGE_MS = 30_000
 # After a search has waited in vain for a partition, the broker's other searches wait only a tenth
 # as long during this time. Otherwise, each panel of a dashboard would wait in turn.
 _UNAVAILABLE_MS = 30_000
+_search_numbers = itertools.count(1)
 
 
 class Leaders:
@@ -37,6 +39,7 @@ class Leaders:
         self._context = context
         self._routing = context.routing
         self._caller = caller
+        self._search_id = (self._routing.node_id << 32) + next(_search_numbers)
         self._failover_ms = context.failover_ms
         # For each leader, until when its archive counts as unavailable, and why.
         self._outages: dict[int, tuple[int, str]] = {}
@@ -137,6 +140,7 @@ class Leaders:
 
     async def _search_at(self, leader: int, request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
         request.accepts_marked_numbers = True
+        request.search_id = self._search_id
         if leader == self._routing.node_id:
             return await self._context.local.search_span(request, self._caller)
         image = self._routing.image

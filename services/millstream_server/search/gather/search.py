@@ -6,7 +6,7 @@ records then starts another round several times a second.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
 from functools import cache, partial
 
@@ -25,6 +25,7 @@ from millstream_server.search.gather.memory import MergeMemory, size_factor
 from millstream_server.search.gather.merge import HitMerge, HitPage, QueuedChunk
 from millstream_server.search.gather.no_hits import NoHitsDiagnosis
 from millstream_server.search.gather.position import PartitionRange, SearchPosition
+from millstream_server.search.gather.scan_window import ScanWindow
 from millstream_server.search.gather.scope import Scope
 from millstream_server.search.language.foreign_syntax import Hint
 from millstream_server.search.language.parser import has_exact_terms
@@ -46,10 +47,6 @@ _HITS_MAX = 1000
 # A search that needs more hits would scan the omitted offsets too often.
 _CHOSEN_BY_TIME_MAX = 10_000
 _PAGE_BYTES_MAX = 256 * 1024
-_SCANS_PER_LEADER = 4
-_SCANS_MAX = 32
-# The scan of an archived chunk mostly waits for downloads, so it counts as this part of a scan.
-_ARCHIVED_LOAD = 1 / 4
 _PROGRESS_MS = 200
 # Every response has a cursor with all partitions. Hits are therefore gathered for one millisecond
 # per this many partitions, and for at most _PROGRESS_MS, instead of being sent one by one.
@@ -107,6 +104,8 @@ class Search:
         # The part of a search before its cursor may have had hits.
         self._no_hits = NoHitsDiagnosis("" if request.cursor else request.query)
         self._hints = hints
+        only_sorts = not (request.query or aggregation) and self._hits_left <= _HITS_MAX
+        self._window = ScanWindow(expects_short_scans=only_sorts)
         self._check_permissions = check_permissions
         self._permission_warnings = check_permissions(context.routing.image)
         # The current round covers stored records, to which the start time and the order apply.
@@ -225,7 +224,6 @@ class Search:
             partition for partition in ranges if partition.failure is None and not partition.is_done
         ]
         self._earlier_bytes += self._merge.searched_bytes
-        scans_max = min(_SCANS_MAX, _SCANS_PER_LEADER * max(1, self._leaders.count(ranges)))
         with self._memory.granted(len(ranges)) as memory_bytes:
             self._merge = HitMerge(
                 ranges,
@@ -233,11 +231,11 @@ class Search:
                 memory_bytes=memory_bytes,
                 sort_by_nanos=self._position.sort_by_nanos,
             )
-            async with aclosing(self._run_merge(scans_max)) as responses:
+            async with aclosing(self._run_merge(self._leaders.count(ranges))) as responses:
                 async for response in responses:
                     yield response
 
-    async def _run_merge(self, scans_max: int) -> _Responses:
+    async def _run_merge(self, leader_count: int) -> _Responses:
         merge = self._merge
         scans: dict[asyncio.Task[pb.SearchSpanResponse], QueuedChunk] = {}
         if not self._position.following:
@@ -254,7 +252,7 @@ class Search:
                 few_hits = needed_hits if needed_hits <= _HITS_MAX else None
                 while (
                     needed_hits > 0
-                    and _load(scans.values()) < scans_max
+                    and self._window.has_space(scans.values(), leader_count, needed_hits)
                     and (chunk := merge.next_chunk(few_hits=few_hits))
                 ):
                     scans[start_subtask(self._scan(chunk))] = chunk
@@ -305,6 +303,7 @@ class Search:
             newest_first=self._is_backwards,
             hits_max=min(max(hits_max, chunk.hits_min), _HITS_MAX),
             needs_few_hits=needs_few_hits,
+            needed_hits=self._hits_left if needs_few_hits else 0,
             may_omit_hits=self._hits_left <= _CHOSEN_BY_TIME_MAX,
             bytes_max=self._merge.share_bytes(chunk),
             sort_by_nanos=position.sort_by_nanos,
@@ -353,6 +352,7 @@ class Search:
             partition.loss = _error_in(response)
         for _ in self._aggregation.add(response):
             await asyncio.sleep(0)
+        self._window.note(response.worker_us)
         self._merge.scanned(chunk, response)
 
     def _failures(self) -> list[search_pb.SearchFailure]:
@@ -407,10 +407,6 @@ class Search:
         cursor = b"" if is_counting else position.to_cursor(self._request)
         self._responded_ms = self._now_ms()
         return search_pb.SearchResponse(hits=hits, counts=counts, progress=progress, cursor=cursor)
-
-
-def _load(chunks: Iterable[QueuedChunk]) -> float:
-    return sum(_ARCHIVED_LOAD if chunk.is_archived else 1 for chunk in chunks)
 
 
 def _transaction_hints(ranges: Sequence[PartitionRange]) -> list[str]:

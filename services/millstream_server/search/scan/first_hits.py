@@ -18,6 +18,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.table import Integers
 from millstream_server.search.scan.collectors import SortedCollector
+from millstream_server.search.scan.hit_cutoff import HitCutoff
 from millstream_server.search.scan.row_filter import RowFilter
 from millstream_server.search.scan.selected_rows import SelectedRows
 
@@ -95,11 +96,14 @@ class FirstHits:
         """Return the selected rows."""
         return [each.rows for each in self._selected]
 
-    def finish(self) -> pb.RemainingSpan | None:
-        """Pass the hits to the collector until it is full. Returns the omitted rows, if any."""
+    def finish(self, cutoff: HitCutoff) -> pb.RemainingSpan | None:
+        """Pass the hits to the collector until it is full, or up to the cutoff. Returns the
+        omitted rows, if any."""
         is_left = [np.ones(len(each.rows), bool) for each in self._selected]
         for number, index in self._in_order():
             rows, nanos = self._selected[number]
+            if cutoff.excludes(rows.sort_ms.item(index)):
+                break
             self._collector.add_hit(rows, index, nanos.item(index))
             is_left[number][index] = False
             if self._collector.is_full:

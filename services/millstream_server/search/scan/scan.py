@@ -25,6 +25,7 @@ from millstream_server.search.scan.collectors import (
 )
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.first_hits import FirstHits
+from millstream_server.search.scan.hit_cutoff import HitCutoff, Pausing, completed
 from millstream_server.search.scan.messages import (
     SCAN_VERSION,
     ScanFilter,
@@ -55,9 +56,19 @@ def scan(
     source: RecordSource, request: pb.SearchSpanRequest, is_late: Callable[[], bool]
 ) -> pb.SearchSpanResponse:
     """Scan a chunk. Raises CorruptBatchError if the source is corrupt or does not cover it."""
+    return completed(pausing_scan(source, request, is_late, HitCutoff()))
+
+
+def pausing_scan(
+    source: RecordSource,
+    request: pb.SearchSpanRequest,
+    is_late: Callable[[], bool],
+    cutoff: HitCutoff,
+) -> Pausing[pb.SearchSpanResponse]:
+    """Like ``scan``, as a part of a bundle."""
     _check_covers(source, request)
     try:
-        return _ChunkScan(source, request, is_late).run()
+        return (yield from _ChunkScan(source, request, is_late).run(cutoff))
     except QueryError as error:  # The broker that accepted the query may have another version.
         return pb.SearchSpanResponse(
             error=errors_pb2.ERROR_REASON_INVALID_REQUEST,
@@ -117,11 +128,11 @@ class _ChunkScan:
         # True if the search should see the hits before another large block is read.
         self._has_first_hits = False
 
-    def run(self) -> pb.SearchSpanResponse:
+    def run(self, cutoff: HitCutoff) -> Pausing[pb.SearchSpanResponse]:
         response = self._response
         collector = self._collector
         if self._request.may_omit_hits and isinstance(collector, SortedCollector):
-            border = self._scan_by_time(collector)
+            border = yield from self._scan_by_time(collector, cutoff)
         else:
             border = self._scan_by_offset()
         if border is not None:
@@ -135,6 +146,10 @@ class _ChunkScan:
             omitted.size_bytes = min(round(share * size_bytes), response.searched_bytes)
         self._report_deep_line()
         collector.write(response)
+        if response.HasField("omitted") and not response.hits:
+            response.searched_bytes -= response.omitted.size_bytes
+            response.remaining.append(response.omitted)
+            response.ClearField("omitted")
         if isinstance(collector, SortedCollector) and collector.sorts_by_record_nanos:
             self._tighten_bounds()
         self._probes.finish(self._source, response.probes)
@@ -202,8 +217,11 @@ class _ChunkScan:
         self._probes.try_on(matching)
         return last_offset
 
-    def _scan_by_time(self, collector: SortedCollector) -> int | None:
+    def _scan_by_time(self, collector: SortedCollector, cutoff: HitCutoff) -> Pausing[int | None]:
         """Like ``_scan_by_offset``, but collect only the hits that sort first."""
+        start = self._offsets.stop if self._backwards else self._offsets.start
+        if cutoff.is_known and cutoff.excludes(self._rest(start).bound_ms(self._is_late)):
+            return start
         count = max(1, self._request.hits_max)
         first = FirstHits(collector, self._filter, count, backwards=self._backwards)
         border = None
@@ -224,10 +242,16 @@ class _ChunkScan:
         for rows in first.selected_rows():
             self._response.has_matches = True
             self._probes.try_on(rows)
-        omitted = first.finish()
+        times_ms = [time_ms for rows in first.selected_rows() for time_ms in rows.sort_ms.tolist()]
+        if times_ms and cutoff.needed_hits:
+            cutoff.add(times_ms)
+            yield
+        omitted = first.finish(cutoff)
         if omitted is None:
             return border
-        if not collector.has_hits:  # They were too large, so the next scan would select them again.
+        is_postponed = bool(times_ms) and all(map(cutoff.excludes, times_ms))
+        if not (collector.has_hits or is_postponed):
+            # The hits were too large, so the next scan would select them again.
             return self._scan_by_offset()
         self._response.omitted.CopyFrom(omitted)
         return border

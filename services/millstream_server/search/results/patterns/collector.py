@@ -1,6 +1,7 @@
 """Counts the hits of one scan by their signature. No I/O.
 
-If sealing has stored the patterns of some rows, their lines are needed only as examples. These rows
+If sealing has stored the patterns of some rows, their lines are needed only as examples. A
+listing *defers* these, and finally asks for the few that it shows. For other callers, the rows
 *wait* for a few more blocks, because a later line with the same signature makes them unnecessary.
 """
 
@@ -71,6 +72,7 @@ class _Example(NamedTuple):
     service: str
     line_pattern: str = ""
     detected_level: str = ""
+    is_deferred: bool = False
 
 
 class _CountedRows(NamedTuple):
@@ -86,6 +88,7 @@ class SignatureCollector(PortionCollector):
     def __init__(self, request: pb.SearchSpanRequest, term: Term | None) -> None:
         super().__init__(term, lines_max=_PORTION_LINES, bytes_max=_PORTION_BYTES)
         self._request = request
+        self._wanted_offsets = np.array(request.signatures.offsets, np.int64)
         self._numbers: dict[Signature, int] = {}
         self._examples: dict[int, _Example] = {}
         # For each portion, the number of each line's signature, and the time of the line.
@@ -96,10 +99,23 @@ class SignatureCollector(PortionCollector):
 
     def add_rows(self, rows: SelectedRows) -> int:
         """Take the nearest of the rows that match, and return their number."""
+        if not len(self._wanted_offsets):
+            return self._add_all(rows)
+        indexes = np.flatnonzero(np.isin(rows.offsets, self._wanted_offsets))
+        if not len(indexes):
+            return len(rows)
+        taken_count = super().add_rows(rows.take(indexes))
+        last = indexes.item(-taken_count if rows.context.backwards else taken_count - 1)
+        return len(rows) if taken_count == len(indexes) else rows.count_through(last)
+
+    def _add_all(self, rows: SelectedRows) -> int:
         found = None if self.has_copied_lines else _stored_signatures(rows)
         if found is None:
             return super().add_rows(rows)
         counted = self._count(found, rows)
+        if self._request.signatures.may_defer_examples:
+            self._keep_latest(counted.numbers, _deferred_examples(rows.take(counted.latest)))
+            return counted.row_count
         self._waiting.append((rows.take(counted.latest), counted.numbers))
         # A joined block holds the blocks of all its parts.
         if len(self._waiting) >= _WAITING_BLOCKS_MAX or isinstance(rows.block, JoinedBlock):
@@ -138,6 +154,7 @@ class SignatureCollector(PortionCollector):
                 recent_count=recent_counts[number],
                 line_pattern=latest.line_pattern,
                 detected_level=latest.detected_level,
+                is_example_deferred=latest.is_deferred,
             ).example
             example.topic = request.topic
             example.partition = request.partition
@@ -162,6 +179,9 @@ class SignatureCollector(PortionCollector):
             examples = _examples_for_loki(portion, indexes, found)
         else:
             examples = _examples(portion, indexes, found.messages)
+        self._keep_latest(numbers, examples)
+
+    def _keep_latest(self, numbers: Integers, examples: Iterator[_Example]) -> None:
         for number, example in zip(numbers.tolist(), examples, strict=True):
             self._examples[number] = max(example, self._examples.get(number, example))
 
@@ -254,6 +274,18 @@ def _examples(portion: Portion, indexes: Integers, messages: Objects) -> Iterato
         )
 
 
+def _deferred_examples(rows: SelectedRows) -> Iterator[_Example]:
+    """Yield some rows as examples without a text. A full ``SignatureTable`` needs the services."""
+    services = rows.stored_table([_SERVICE.name]).cells(_SERVICE.name).at(np.arange(len(rows)))
+    names = {
+        cell: "" if cell is IRREGULAR else as_readings(cell).value or "" for cell in set(services)
+    }
+    columns = rows.sort_ms.tolist(), rows.times_ms.tolist(), rows.offsets.tolist()
+    for sort_ms, time_ms, offset, cell in zip(*columns, services, strict=True):
+        service = one_line(names[cell][:_SERVICE_LENGTH_MAX])
+        yield _Example(sort_ms, time_ms, offset, "", service, is_deferred=True)
+
+
 def _examples_for_loki(
     portion: Portion, indexes: Integers, found: LineSignatures
 ) -> Iterator[_Example]:
@@ -292,7 +324,7 @@ class _Trend(NamedTuple):
 
 def _trends(numbers: Integers, times_ms: Integers, shortest_ms: int) -> Iterator[_Trend]:
     """Return the trend of each signature, given the signature and the time of each line."""
-    order = numbers.argsort()
+    order = numbers.astype(np.min_scalar_type(_SIGNATURES_MAX)).argsort(kind="stable")  # linear
     starts = np.flatnonzero(np.diff(numbers[order], prepend=-1))
     first_ms = np.minimum.reduceat(times_ms[order], starts)
     last_ms = np.maximum.reduceat(times_ms[order], starts)

@@ -22,6 +22,7 @@ from millstream_server.search.results.patterns.conditions import (
     groups_of,
     query_prefix,
 )
+from millstream_server.search.results.patterns.examples import DeferredExamples
 from millstream_server.search.results.patterns.table import SignatureTable
 from millstream_server.search.results.patterns.tally import SignatureTally
 
@@ -43,8 +44,16 @@ class _Pattern(NamedTuple):
 class PatternListing:
     """The ``Aggregation`` for one call of `ListPatterns`."""
 
-    def __init__(self, request: pb.ListPatternsRequest, now_ms: int, memory_bytes: int) -> None:
-        """Raises ServiceError INVALID_REQUEST."""
+    def __init__(
+        self,
+        request: pb.ListPatternsRequest,
+        now_ms: int,
+        memory_bytes: int,
+        examples: DeferredExamples | None = None,
+    ) -> None:
+        """The caller must fetch the ``examples`` after ``finish``. Without them, the scans return
+        complete examples. Raises ServiceError INVALID_REQUEST."""
+        self._examples = examples
         self._request = request
         self._now_ms = now_ms
         #: The search that scans for this listing.
@@ -79,6 +88,8 @@ class PatternListing:
         request.signatures.interval_ms = interval_for(min(times_ms), max(times_ms))
         if self._new_since_ms is not None:
             request.signatures.new_since_ms = self._new_since_ms
+        if self._examples is not None:
+            self._examples.defer(request)
 
     def add(self, response: SearchSpanResponse) -> Iterator[None]:
         """Merge the signatures of a scan, and yield where the caller may pause."""
@@ -155,6 +166,8 @@ class PatternListing:
                 is_error = group.members[0].is_error
                 self._patterns.append(_Pattern(group, tally, tally.count, is_error, change, rise))
             yield
+        if self._examples is not None:
+            self._examples.want(pattern.tally for pattern in self._chosen())
 
     def _chosen(self) -> list[_Pattern]:
         """Sort the patterns and apply the limit, of which half is kept for the latest errors."""
@@ -166,6 +179,8 @@ class PatternListing:
         return [patterns[index] for index in sorted(islice(preferred, limit))]
 
     def _warnings(self, summary: pb.PatternSummary) -> Iterator[str]:
+        if self._examples is not None:
+            yield from self._examples.warnings()
         if summary.omitted_patterns:
             yield (
                 f"The result was cut: it omits {summary.omitted_patterns:,} of "
@@ -187,7 +202,8 @@ class PatternListing:
     def _message(self, pattern: _Pattern, trend: list[int]) -> pb.LogPattern:
         group = pattern.group
         tally = pattern.tally
-        topic, partition, offset, text, service = tally.example
+        example = tally.example if self._examples is None else self._examples.of(tally)
+        topic, partition, offset, text, service = example
         return pb.LogPattern(
             template=group.template,
             level=group.members[0].level,

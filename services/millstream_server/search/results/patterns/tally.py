@@ -20,6 +20,7 @@ class SignatureTally(Struct, frozen=True, gc=False):
     #: These describe the example too, and are empty unless the search has asked for them.
     line_pattern: str
     detected_level: str
+    is_example_deferred: bool = False
 
     @classmethod
     def from_proto(cls, count: pb.SignatureCount) -> "SignatureTally":
@@ -28,7 +29,14 @@ class SignatureTally(Struct, frozen=True, gc=False):
         example = line.topic, line.partition, line.offset, line.text, line.service
         times_ms = count.first_ms, count.last_ms, count.interval_ms
         for_loki = count.line_pattern, count.detected_level
-        return cls(*times_ms, count.counts[:], count.recent_count, example, *for_loki)
+        return cls(
+            *times_ms,
+            count.counts[:],
+            count.recent_count,
+            example,
+            *for_loki,
+            count.is_example_deferred,
+        )
 
     @property
     def count(self) -> int:

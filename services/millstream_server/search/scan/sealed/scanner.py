@@ -18,13 +18,14 @@ from millstream_server.sealing.format.manifest import (
 )
 from millstream_server.sealing.parquet.reader import ReadCache, SealedFile
 from millstream_server.search.scan.block_cache import BlockCache
+from millstream_server.search.scan.hit_cutoff import HitCutoff, Pausing, completed
 from millstream_server.search.scan.messages import (
     SCAN_VERSION,
     filter_of,
     report_undecodable,
     unreturned_times,
 )
-from millstream_server.search.scan.scan import scan
+from millstream_server.search.scan.scan import pausing_scan
 from millstream_server.search.scan.sealed.read_ahead import GROUPS_PER_DOWNLOAD
 from millstream_server.search.scan.sealed.segment import SearchedSegment, SegmentCache
 from millstream_server.search.scan.sealed.source import SealedRecordSource
@@ -46,9 +47,16 @@ class SealedScanner:
 
     def scan(self, task: pb.ScanTask, is_late: Callable[[], bool]) -> pb.ScanResult:
         """Scan a chunk. Raises UnreadableError and OSError."""
+        return completed(self.pausing_scan(task, is_late, HitCutoff()))
+
+    def pausing_scan(
+        self, task: pb.ScanTask, is_late: Callable[[], bool], cutoff: HitCutoff
+    ) -> Pausing[pb.ScanResult]:
+        """Like ``scan``, as a part of a bundle."""
         with ExitStack() as opened:
             try:
-                return self._scan_files(*self._files_of(task, opened), task.request, is_late)
+                parquet, index = self._files_of(task, opened)
+                return (yield from self._scan_files(parquet, index, task.request, is_late, cutoff))
             except NotCachedError as error:
                 return pb.ScanResult(missing=pb.CacheMiss(ranges=msgpack.encode(error.missing)))
 
@@ -58,13 +66,14 @@ class SealedScanner:
         index: RangeReader | None,
         request: pb.SearchSpanRequest,
         is_late: Callable[[], bool],
-    ) -> pb.ScanResult:
+        cutoff: HitCutoff,
+    ) -> Pausing[pb.ScanResult]:
         try:
             file = SealedFile(parquet, self._cache)
         except (CorruptFileError, NewerFormatError) as error:
             raise UnreadableError(str(error)) from error
         segment = SearchedSegment(file, index, self._segments, ParserSet.decode(request.parsers))
-        response = _scan_segment(segment, self._blocks, request, is_late)
+        response = yield from _scan_segment(segment, self._blocks, request, is_late, cutoff)
         _report(file.manifest.undecodable, request, response)
         return pb.ScanResult(
             response=response, needs_refresh=segment.needs_refresh, index_error=segment.index_error
@@ -96,13 +105,14 @@ def _scan_segment(
     blocks: BlockCache,
     request: pb.SearchSpanRequest,
     is_late: Callable[[], bool],
-) -> pb.SearchSpanResponse:
+    cutoff: HitCutoff,
+) -> Pausing[pb.SearchSpanResponse]:
     offsets = range(request.start_offset, request.end_offset)
     source = SealedRecordSource(segment, request.topic, offsets, unreturned_times(request), blocks)
     if not source.part_count:
         return _no_rows(request)
     try:
-        return scan(source, request, is_late)
+        return (yield from pausing_scan(source, request, is_late, cutoff))
     except NotCachedError as error:
         if error.missing.is_index:
             raise
