@@ -39,7 +39,15 @@ def encode_cells(cells: Cells) -> bytes:
 def decode_cells(blocks: Sequence[bytes], row_counts: Sequence[int]) -> Cells:
     """Return the cells of several row groups as one column. An empty block stands for irregular
     cells."""
-    parts = list(map(_decoded, blocks, row_counts))
+    return joined_columns(list(map(_decoded, blocks, row_counts)), row_counts)
+
+
+def joined_columns(columns: Sequence[Cells | None], row_counts: Sequence[int]) -> Cells:
+    """Return the columns of several row groups as one. None stands for irregular cells."""
+    parts = [
+        cells or Cells(np.zeros(row_count, np.uint8), [IRREGULAR])
+        for cells, row_count in zip(columns, row_counts, strict=True)
+    ]
     numbers, distinct = Cells.of(list(chain.from_iterable(part.distinct for part in parts)))
     numbers = numbers.astype(np.min_scalar_type(len(distinct)))
     starts = accumulate((len(part.distinct) for part in parts[:-1]), initial=0)
@@ -47,9 +55,9 @@ def decode_cells(blocks: Sequence[bytes], row_counts: Sequence[int]) -> Cells:
     return Cells(np.concatenate(codes), distinct)
 
 
-def _decoded(block: bytes, row_count: int) -> Cells:
+def _decoded(block: bytes, row_count: int) -> Cells | None:
     if not block:
-        return Cells(np.zeros(row_count, np.uint8), [IRREGULAR])
+        return None
     (size,) = _HEADER.unpack_from(block)
     distinct, data = _decode(_CODEC.decompress(block[_HEADER.size :], size, asbytes=True))
     planes = np.frombuffer(data, np.uint8).reshape(-1, row_count)

@@ -1,9 +1,11 @@
 """Where a sealed segment stores what is derived from its lines, and whether that is current.
 
 The Parquet footer lists the field columns. The search index has a section for each kind of summary,
-which is a MessagePack list with an entry for each row group. It also has the cell blocks.
+which is a MessagePack list with an entry for each row group. From format 4 on, a section may
+instead be a binary value with the compressed list, and the index also has the cell blocks.
 """
 
+import zlib
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from typing import NamedTuple
@@ -17,6 +19,7 @@ from millstream_server.sealing.columns.cell_blocks import BLOCK_LAYOUT_VERSION
 from millstream_server.sealing.columns.derived_blocks import RULES_VERSION
 from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.summaries import LAYOUT_VERSION
+from millstream_server.sealing.format.manifest import MERGED_GAPS_FORMAT_VERSION
 from millstream_server.sealing.index.layout import Bitmap, FieldBlocks, Section
 from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
 from millstream_server.sealing.index.writer import encode_index
@@ -90,6 +93,9 @@ def index_file(
     }
     version = _summary_version(PARSER_VERSION)
     sections = {name: Section(version, msgpack.encode(parts[name])) for name in parts}
+    if sealed.format_version > MERGED_GAPS_FORMAT_VERSION:
+        for name in (VALUE_SUMMARIES, COUNT_SUMMARIES):  # The others are compressed already.
+            sections[name] = Section(version, msgpack.encode(zlib.compress(sections[name].data)))
     cells = {
         name: FieldBlocks(_cells_version(), [each.cells.get(name, b"") for each in summaries])
         for name in sorted({name for each in summaries for name in each.cells})
@@ -108,7 +114,14 @@ def read_summaries(
     """Return one kind of summary for each row group, or None if they have another version. Raises
     UnusableIndexError."""
     section = index.section(kind, _summary_version(parser_version))
-    return None if section is None else msgpack.decode(section, type=list[bytes])
+    if section is None:
+        return None
+    found: list[bytes] | bytes = msgpack.decode(section)
+    return (
+        found
+        if isinstance(found, list)
+        else msgpack.decode(zlib.decompress(found), type=list[bytes])
+    )
 
 
 def read_index(

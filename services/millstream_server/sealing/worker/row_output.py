@@ -28,6 +28,8 @@ from millstream_server.sealing.columns.json_labels import labels_of_fields, summ
 from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.streams.summaries import summarize_streams
 from millstream_server.sealing.columns.summaries import summarize_counts, summarize_values
+from millstream_server.sealing.columns.tallies.layout import TALLY_BLOCK
+from millstream_server.sealing.columns.tallies.writer import tally_block
 from millstream_server.sealing.format.manifest import (
     FIRST_FORMAT_VERSION,
     MERGED_GAPS_FORMAT_VERSION,
@@ -122,8 +124,8 @@ class RowOutput:
         lines = cache(lambda: ParsedLines(lines_of(records).with_parsers(self.parsers)))
         if reusable.summaries is not None:
             cells = reusable.summaries.cells
-        else:  # This comes first, because the columns can use the pairs that it finds.
-            cells = derived_blocks(lines()) if self._stores_cells else {}
+        else:  # This comes first, because the columns can use the fields that it finds.
+            cells = _cell_blocks(lines(), rows) if self._stores_cells else {}
         derived, summaries = _derive(
             rows, lines, self._columns, reusable, with_sizes=self._stores_cells
         )
@@ -136,6 +138,11 @@ class RowOutput:
             thinning_bytes = compressed_bytes if self._thins_bitmaps else None
             bitmap = build_bitmap(texts, thinning_bytes, self._writer.page_bounds)
         self._bitmaps.append(bitmap)
+
+
+def _cell_blocks(lines: ParsedLines, rows: Rows) -> dict[str, bytes]:
+    tallies = tally_block(lines, rows[schema.KEY], numbers_of(rows[schema.SORT_TIME]))
+    return derived_blocks(lines) | ({TALLY_BLOCK: tallies} if tallies else {})
 
 
 def _derive(

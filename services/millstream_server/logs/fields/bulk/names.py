@@ -13,7 +13,7 @@ import numpy as np
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.header_sets import HeaderSets, item_indexes
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.fields.bulk.layers.groups import LayerGroup
+from millstream_server.logs.fields.bulk.layers.groups import LayerGroup, is_json
 from millstream_server.logs.fields.bulk.layers.logfmt import ExactPairs
 from millstream_server.logs.fields.bulk.members.flat import Members
 from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
@@ -27,6 +27,8 @@ from millstream_server.logs.formats.headers import STREAM_HEADER
 
 # A subtree has a fixed cost, which lines with many IDs as their keys would pay for each ID.
 _WALKED_VALUES_MAX = 8
+# This bounds the memory, and is more than any list of fields has.
+_SOLE_NAMES_MAX = 10_000
 
 
 class LineNames:
@@ -44,6 +46,11 @@ class LineNames:
         self.prefixed: Counter[str] = Counter()
         #: The lines with a value that has no usable name.
         self.is_unnamed: Mask = np.zeros(len(lines), bool)
+        self._is_unsure = lines.layers.is_unsure
+        # For a name, a tree and a key at which JSON has only scalars, and the row of each layer.
+        self._members: dict[str, tuple[MemberTree, str, Integers]] = {}
+        self._containers: set[str] = set()
+        self._header_counts: Counter[str] = Counter()
         sharing: dict[Members, list[LayerGroup]] = {}
         for group in chain.from_iterable(lines.layers.depths):
             sharing.setdefault(group.members, []).append(group)
@@ -57,11 +64,29 @@ class LineNames:
             self._add_objects(JsonObjects(objects), np.full(len(objects), row))
             self.is_unnamed[row] |= line.is_too_deep
 
+    def sole_member(self, name: str) -> tuple[Integers, list[object]] | None:
+        """Return the rows and the values of a name that occurs only at one path of JSON, and
+        neither as an object nor within an array."""
+        if name not in self._members or name in self._containers:
+            return None
+        tree, key, rows = self._members[name]
+        owners, positions, values = tree.written(key)
+        if positions is not None or len(owners) < self.counts[name]:
+            return None
+        rows = rows.take(owners)
+        is_used = (rows >= 0) & ~self._is_unsure.take(rows)
+        return rows[is_used], values[is_used].tolist()
+
+    def is_only_header(self, name: str) -> bool:
+        """True if a name occurs in headers, and nowhere else."""
+        return 0 < self._header_counts[name] == self.counts[name] and name not in self._containers
+
     def _add_layers(self, members: Members, groups: list[LayerGroup]) -> None:
         if isinstance(members, JsonObjects):
             rows = _rows_of(groups, len(members.objects))
-            for objects in filter(None, (members, members.implied)):
-                self._add_objects(objects, rows)
+            self._add_objects(members, rows, in_json=all(map(is_json, groups)))
+            if members.implied:
+                self._add_objects(members.implied, rows)
         elif isinstance(members, ExactPairs):
             self._add_signs(members.names, _rows_of(groups, len(members.names.texts)))
         else:
@@ -70,7 +95,7 @@ class LineNames:
                     if not self._add(key, len(group.rows)):
                         self._mark(group.rows[group.having(key)])
 
-    def _add_objects(self, objects: MemberTree, rows: Integers) -> None:
+    def _add_objects(self, objects: MemberTree, rows: Integers, *, in_json: bool = False) -> None:
         pending = [(objects, "", self.counts)]
         while pending:
             tree, prefix, counts = pending.pop()
@@ -78,6 +103,7 @@ class LineNames:
                 name = prefix + key
                 count = end - start
                 if has_containers and len(name) <= NAME_LENGTH_MAX:
+                    self._containers.add(name)
                     if count <= _WALKED_VALUES_MAX and key not in ROOT_KEYS:
                         self._walk(name, tree.written(key), rows, counts)
                         continue
@@ -88,6 +114,8 @@ class LineNames:
                             pending += self._roots(objects, key, subtree)
                         else:
                             pending.append((subtree, f"{name}.", counts))
+                elif in_json and len(self._members) < _SOLE_NAMES_MAX:
+                    self._members[name] = tree, key, rows
                 if count and self._is_usable(name):
                     counts[name] = counts.get(name, 0) + count
                 elif count and counts is self.counts:
@@ -98,6 +126,7 @@ class LineNames:
         while pending:
             name, owner, value = pending.pop()
             if isinstance(value, dict | list) and len(name) <= NAME_LENGTH_MAX:
+                self._containers.add(name)
                 if isinstance(value, dict):
                     pending += [(f"{name}.{key}", owner, inner) for key, inner in value.items()]
                 else:
@@ -145,6 +174,7 @@ class LineNames:
             if not count or name == STREAM_HEADER:
                 continue
             if not name.startswith(HEADERS_PREFIX) and self._add(name, count):
+                self._header_counts[name] += count
                 if self._with_prefixes:
                     self.prefixed[prefixed] += count
             elif not self._add(prefixed, count):

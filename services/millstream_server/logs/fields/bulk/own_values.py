@@ -1,17 +1,22 @@
 """The own values of a field in many lines, with their types, for a list of fields."""
 
 import math
-from collections import Counter
 from collections.abc import Callable, Sequence
-from functools import cached_property, partial
-from itertools import compress
-from operator import le
+from functools import cached_property, lru_cache, partial
+from itertools import compress, repeat
+from operator import eq, le
 from types import NoneType
 
 import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.lists import Objects, are_texts, mask_of, numbered, objects_of
+from millstream_server.logs.columns.lists import (
+    Objects,
+    integers_of,
+    mask_of,
+    numbered,
+    objects_of,
+)
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.text_column import accepted_texts
 from millstream_server.logs.columns.text_tests import NumberBound, TextTest
@@ -23,14 +28,16 @@ from millstream_server.logs.fields.json_object import JsonNumber
 from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.layers import KEYED_ROWS, MESSAGE_KEYS
 from millstream_server.logs.fields.levels import LEVEL, usual_name
-from millstream_server.logs.fields.members import Path
+from millstream_server.logs.fields.members import Path, as_text
 from millstream_server.logs.fields.names import EXCEPTION
 from millstream_server.logs.fields.numbers import number_in
 from millstream_server.logs.fields.places import Kind, Place, Position, Role, Source
+from millstream_server.logs.fields.value_groups import NUMBER_SIGNS
 from millstream_server.logs.formats.level_names import standard_name
 
-_TYPES = {str: "string", int: "number", JsonNumber: "number", bool: "boolean", NoneType: "null"}
-_NUMBER_SIGNS = "0123456789.eE+-"
+# Sealed files store the codes. The elements of an array have the four codes after these.
+_TYPE_NAMES = ("string", "number", "boolean", "null")
+TYPE_CODES = {str: 0, int: 1, JsonNumber: 1, bool: 2, NoneType: 3}
 _ANY_NUMBER = TextTest(lambda text: number_in(text) is not None, NumberBound(le, math.inf))
 _INNER_KEYS = {*MESSAGE_KEYS, *(key for key, _, row in KEYED_ROWS if row.is_wrapper)} - {MESSAGE}
 # The paths whose values a format shows under other names, each with the keys of that format.
@@ -41,6 +48,12 @@ _LIFTED_PATHS = [
 ]
 
 
+#: With a final dot, the name of any value that a format may show under another name begins so.
+MOVED_PREFIXES = {f"{key}." for key in (*_INNER_KEYS, *(path[0] for path, _ in _LIFTED_PATHS))}
+
+Identities = Callable[[Sequence[str]], list[str]]
+
+
 class OwnValues:
     """Each array has an element for each distinct own value of each line."""
 
@@ -49,88 +62,137 @@ class OwnValues:
         lines: ParsedLines,
         name: str,
         column: FieldOccurrences,
-        identities: Callable[[Sequence[str]], list[str]],
+        identities: Identities,
+        standard: "OwnValues | None" = None,
     ) -> None:
-        """``identities`` returns equal texts for the spellings of one value."""
+        """``identities`` returns equal texts for the spellings of one value. ``standard`` is the
+        core field of an alias."""
+        self.name = name
         self._lines = lines
-        self._name = name
         self._column = column
-        self._chosen: Integers = np.flatnonzero(column.where(_is_own_value))
-        self.rows = column.rows[self._chosen]
+        self._standard = standard
+        self._chosen: Integers = column.where(_is_own_value).nonzero()[0]
+        self.rows = column.rows
         self._values = column.values
-        if len(self.rows) < len(column.rows):
+        if len(self._chosen) < len(column.rows):
+            self.rows = column.rows[self._chosen]
             self._values = column.values[self._chosen]
-        for rank in {place.rank for place in column.places}:
-            if rank is not None:
-                name_of_rank = objects_of([standard_name(rank)], 1)
-                has_rank = self._where(partial(_has_rank, rank))
-                self._values = np.where(has_rank, name_of_rank, self._values)
+        if ranks := {place.rank for place in column.places if place.rank is not None}:
+            self._values = self._values.copy()
+            for rank in ranks:
+                self._values[self._where(partial(_has_rank, rank))] = standard_name(rank)
         listed = self._values.tolist()
         self._classes = set(map(type, listed))
         #: ``counted_text`` for each value.
         self.texts: list[str] = listed
-        if len(self._classes) > 1:
+        if self._classes == {str, int}:
+            self.texts = list(map(str, listed))
+        elif len(self._classes) > 1:
             self.texts = list(map(counted_text, listed))
         elif str not in self._classes:
             convert = str if int in self._classes else counted_text
             texts = {value: convert(value) for value in set(listed)}
             self.texts = list(map(texts.__getitem__, listed))
-        #: The number of lines with a value other than null.
-        self.line_count = int(np.count_nonzero(column.rows_with(self._chosen)))
-        if self.line_count < len(self.rows):
+        self._has_several = np.count_nonzero(column.rows_with(self._chosen)) < len(self.rows)
+        if self._has_several:
             self._keep_distinct(identities)
+
+    @cached_property
+    def numbered(self) -> tuple[Integers, list[str]]:
+        """The index of each text among the distinct texts, and those texts."""
+        return numbered(self.texts, len(self.texts))
+
+    @property
+    def counts_line(self) -> Mask:
+        """Marks one value in each line that has a value other than null."""
+        is_marked = np.full(len(self.rows), not self._has_several)
+        if self._has_several:
+            is_marked[np.unique(self.rows, return_index=True)[1]] = True
         if NoneType in self._classes:
+            column = self._column
             is_present = column.where(lambda place, role: role is Role.OWN and _is_scalar(place))
-            self.line_count = int(np.count_nonzero(column.rows_with(is_present)))
+            is_marked &= column.rows_with(is_present)[self.rows]
+        return is_marked
 
-    def types(self) -> dict[str, int]:
-        """Count the values of each JSON type. Outside JSON, a text has the type that it spells."""
-        types: dict[str, int] = {}
-        classes = dict.fromkeys(self._classes, len(self.rows))
-        if len(classes) > 1:
-            classes = Counter(map(type, self._values.tolist()))
-        if str in classes and self._name not in (MESSAGE, LEVEL.name):
-            is_untyped = ~self._in_json()
-            if len(classes) > 1:
-                is_untyped &= are_texts(self._values)
-            if count := int(np.count_nonzero(is_untyped)):
-                is_all = count == len(self.texts)
-                types = spelled_types(self.texts if is_all else self._values[is_untyped].tolist())
-                classes[str] -= count
-        for kind, count in classes.items():
-            types[_TYPES[kind]] = types.get(_TYPES[kind], 0) + count
+    @property
+    def is_in_headers(self) -> bool:
+        """True if any line has a header for the field."""
+        return any(place.source is Source.HEADER for place in self._column.places)
+
+    @property
+    def type_codes(self) -> Integers:
+        """Each value's JSON type, for ``named_types``. Outside JSON, a text has the type
+        that it spells."""
+        if len(self._classes) == 1:
+            types: Integers = np.full(len(self.rows), TYPE_CODES[next(iter(self._classes))])
+        else:
+            classes = map(type, self._values.tolist())
+            types = integers_of(map(TYPE_CODES.__getitem__, classes), len(self.rows))
+        if str in self._classes and self.name not in (MESSAGE, LEVEL.name):
+            is_untyped = ~self._in_json() & (types == TYPE_CODES[str])
+            if is_untyped.any():
+                codes, distinct = self.numbered
+                types = np.where(is_untyped, spelled_type_codes(distinct).take(codes), types)
         if any(map(_is_element, self._column.places)):
-            types["array"] = int(self._where(_is_element).sum())
-        return {name: count for name, count in types.items() if count}
+            types[self._where(_is_element)] += len(_TYPE_NAMES)
+        return types
 
-    def is_duplicate(self, standard: "OwnValues | None") -> bool:
-        """True if other fields show all these values. ``standard`` is the field of an alias."""
+    @property
+    def is_alone(self) -> Mask:
+        """Marks values whose text is all that a query can learn about the field in their line."""
+        column = self._column
+        is_alone = self._where(_is_plain)
+        if self._has_several or len(self.rows) < len(column.rows):
+            is_alone &= np.bincount(column.rows)[self.rows] == 1
+        if JsonNumber in self._classes:
+            is_alone &= mask_of(map(eq, self.texts, map(as_text, self._values.tolist())))
+        return is_alone
+
+    @property
+    def rows_without_value(self) -> Integers:
+        """The lines in which the field occurs, but has no own value."""
+        rows = self._column.rows
+        return rows[:0] if len(rows) == len(self.rows) else np.setdiff1d(rows, self.rows)
+
+    def in_original_sets(self, sets: Integers) -> Mask:
+        """Given a number for each line's set, return the values in those sets of lines in which
+        the field has a value that no other field shows."""
         is_left = np.ones(len(self.rows), bool)
+        standard = self._standard
+        candidates = [place for place in self._column.places if _may_be_moved(place)]
+        if standard is None and not candidates:
+            return is_left
         if standard is not None:
             is_left = self._where(_is_scalar)
             texts = objects_of(self.texts, len(self.rows))
             shown = standard._row_texts[self.rows]
             is_left[is_left] = texts[is_left] != shown[is_left]
             is_left[is_left] = ~mask_of(map(standard._includes, shown[is_left], texts[is_left]))
-        candidates = [place for place in self._column.places if _may_be_moved(place)]
-        if not candidates or (is_left & ~self._where(candidates.__contains__)).any():
-            return not is_left.any()
-        return all(
-            self._is_moved(place, self.rows[is_left & self._where(place.__eq__)])
-            for place in candidates
-        )
+        is_original = np.zeros(sets.max() + 1, bool)
+        is_original[sets[self.rows[is_left & ~self._where(candidates.__contains__)]]] = True
+        for place in candidates:
+            rows = self.rows[is_left & self._where(place.__eq__)]
+            rows = rows[~self._moved_in_bulk(place)[rows]] if len(rows) else rows
+            for number in np.unique(sets[rows]).tolist():
+                if not is_original[number]:
+                    is_original[number] = not self._are_moved(place, rows[sets[rows] == number])
+        return is_original[sets[self.rows]]
 
-    def _is_moved(self, place: Place, rows: Integers) -> bool:
-        """True if the values at a place are the inner texts of their layers, or were lifted."""
+    def _moved_in_bulk(self, place: Place) -> Mask:
+        """Return the lines for which ``_are_moved`` holds without the line parser."""
         is_moved = np.zeros(len(self._lines), bool)
         depths = self._lines.layers.depths
         key = place.path[0]
         lifting = _lifting_keys(place.path)
         for group in depths[place.depth] if place.depth < len(depths) else ():
             is_moved[group.rows] = group.lifted_keys in lifting or group.values(key) == group.inner
-        layers = (
-            self._lines.line(row).layers[place.depth] for row in rows[~is_moved[rows]].tolist()
-        )
+        return is_moved
+
+    def _are_moved(self, place: Place, rows: Integers) -> bool:
+        """True if the values at a place are the inner texts of their layers, or were lifted."""
+        key = place.path[0]
+        lifting = _lifting_keys(place.path)
+        layers = (self._lines.line(row).layers[place.depth] for row in rows.tolist())
         return all(layer.lifted_keys in lifting or layer.inner_key == key for layer in layers)
 
     @cached_property
@@ -141,20 +203,21 @@ class OwnValues:
 
     def _includes(self, shown: str | None, text: str) -> bool:
         """True if the text of an alias is another form of this field's value."""
-        if self._name == EXCEPTION:  # OTLP's exception is built around the stack trace.
+        if self.name == EXCEPTION:  # OTLP's exception is built around the stack trace.
             return shown is not None and text.strip() in shown
-        return self._name == LEVEL.name and usual_name(text) == shown
+        return self.name == LEVEL.name and usual_name(text) == shown
 
     def _in_json(self) -> Mask:
         codes, shapes = self._lines.shapes
         in_json = np.zeros(len(self.rows), bool)
         for depth in {place.depth for place in self._column.places if place.source is Source.LAYER}:
             is_object = [len(layers) > depth and layers[depth].is_object for layers, *_ in shapes]
-            in_layer = self._where(partial(_is_in_layer, depth))
-            in_json |= in_layer & np.array(is_object)[codes[self.rows]]
+            if any(is_object):
+                in_layer = self._where(partial(_is_in_layer, depth))
+                in_json |= in_layer & np.array(is_object)[codes[self.rows]]
         return in_json
 
-    def _keep_distinct(self, identities: Callable[[Sequence[str]], list[str]]) -> None:
+    def _keep_distinct(self, identities: Identities) -> None:
         several = np.flatnonzero(np.bincount(self.rows)[self.rows] > 1)
         codes, texts = numbered((self.texts[index] for index in several.tolist()), len(several))
         codes = numbered(identities(texts), len(texts))[0][codes]
@@ -179,18 +242,27 @@ class OwnValues:
         return self._column.where(lambda place, _: accepts(place))[self._chosen]
 
 
-def spelled_types(texts: list[str]) -> dict[str, int]:
-    """Count the types that some texts spell."""
-    distinct = set(texts)
-    numbers = [text for text in distinct if not text.lstrip(_NUMBER_SIGNS)]
-    if numbers:
-        numbers = list(compress(numbers, accepted_texts(_ANY_NUMBER, numbers).tolist()))
-    types = {}
-    for name, own in (("number", set(numbers)), ("boolean", distinct & {"true", "false"})):
-        if own:
-            types[name] = len(texts) if own == distinct else sum(map(own.__contains__, texts))
-    strings = len(texts) - sum(types.values())
-    return {**types, "string": strings} if strings else types
+def spelled_type_codes(distinct: list[str]) -> Integers:
+    """Return the type that each of some distinct texts spells."""
+    types = np.full(len(distinct), TYPE_CODES[str])
+    is_number = ~mask_of(map(str.lstrip, distinct, repeat(NUMBER_SIGNS)))
+    if numbers := list(compress(distinct, is_number.tobytes())):
+        if not all(map(str.isdigit, numbers)):
+            is_number[is_number] = accepted_texts(_ANY_NUMBER, numbers)
+        types[is_number] = TYPE_CODES[int]
+    for text in {"true", "false"}.intersection(distinct):
+        types[distinct.index(text)] = TYPE_CODES[bool]
+    return types
+
+
+def named_types(counts: Sequence[int]) -> dict[str, int]:
+    """Return the number of values of each type, given the count of each type code."""
+    types: dict[str, int] = {}
+    for code, count in compress(enumerate(counts), counts):
+        is_element, kind = divmod(code, len(_TYPE_NAMES))
+        for name in (_TYPE_NAMES[kind], "array")[: 1 + is_element]:
+            types[name] = types.get(name, 0) + count
+    return types
 
 
 def with_all_lines(lines: ParsedLines) -> ParsedLines:
@@ -208,6 +280,7 @@ class _UnlimitedLines(RawLines):
         return np.zeros(len(self), bool)
 
 
+@lru_cache(maxsize=1024)  # The size is arbitrary.
 def _may_be_moved(place: Place) -> bool:
     if place.source is not Source.LAYER or place.alias:
         return False
@@ -224,6 +297,10 @@ def _is_own_value(place: Place, role: Role | None) -> bool:
 
 def _is_scalar(place: Place) -> bool:
     return place.kind is Kind.SCALAR
+
+
+def _is_plain(place: Place) -> bool:
+    return _is_scalar(place) and not _is_element(place) and place.rank is None
 
 
 def _is_element(place: Place) -> bool:

@@ -10,16 +10,22 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.lists import numbered
 from millstream_server.logs.derived_fields.extractions import extracted_names
 from millstream_server.logs.derived_fields.fields import DerivedField, field_for
+from millstream_server.logs.derived_fields.listable_names import is_listable
+from millstream_server.logs.fields.bulk.listed_values import ListedValues, listed_values
 from millstream_server.logs.fields.bulk.names import LineNames
-from millstream_server.logs.fields.bulk.own_values import OwnValues, spelled_types, with_all_lines
+from millstream_server.logs.fields.bulk.own_values import (
+    named_types,
+    spelled_type_codes,
+    with_all_lines,
+)
 from millstream_server.logs.fields.listed_names import (
     IMPLICIT_NAMES,
-    NAME_LENGTH_MAX,
-    STANDARD_NAMES,
 )
-from millstream_server.logs.fields.names import KEY, TOPIC
+from millstream_server.logs.fields.names import TOPIC
 from millstream_server.logs.fields.numbers import unmarked
 from millstream_server.logs.formats.folding import fold
+from millstream_server.sealing.columns.tallies.kept_values import TOP_MAX
+from millstream_server.sealing.columns.tallies.reader import FieldTally, TalliedRows
 from millstream_server.search.language.parser import extractions_in
 from millstream_server.search.results.fields.derived import derived_values
 from millstream_server.search.results.fields.packed_ids import PackedIds
@@ -31,7 +37,7 @@ from millstream_server.search.results.fields.pruning import (
     values_per_field,
 )
 from millstream_server.search.results.portions import Portion, PortionCollector
-from millstream_server.search.scan.counting.bulk import labels_for
+from millstream_server.search.scan.counting.bulk import add_counts, labels_for
 from millstream_server.search.terms.term import Term
 from millstream_server.search.terms.values import ABBREVIATION_LENGTH
 
@@ -42,6 +48,7 @@ _ALWAYS_COUNTED = (*IMPLICIT_NAMES, TOPIC)
 # A scan stops at these sizes.
 _COUNTED_FIELDS_MAX = 3 * FIELDS_MAX
 _COUNTED_VALUES_MAX = 250_000
+_PARTIAL_VALUES_MAX = 4000
 # The values in a response. Even long ones must fit into a message.
 _SENT_VALUES_MAX = 10_000
 _SENT_PER_FIELD_MAX = 1000
@@ -60,13 +67,25 @@ class _Tally:
         #: This has the values instead of ``values``, as long as all of them fit.
         self.ids = PackedIds()
         self.omitted_ids = 0
+        #: The stored tallies that omit values. Each has its own error, so the broker merges them.
+        self.partial: list[FieldTally] = []
         self.is_duplicate = True
 
-    def add(self, found: OwnValues, *, with_values: bool) -> None:
-        self.lines += found.line_count
-        self.types.update(found.types())
+    def add(self, found: ListedValues, *, with_values: bool) -> None:
+        self.lines += int(np.count_nonzero(np.full(len(found.rows), found.counts_line)))
+        type_codes = np.full(len(found.rows), found.type_codes)
+        self.types.update(named_types(np.bincount(type_codes).tolist()))
         if with_values:
             self._count(found.texts)
+
+    def add_stored(self, stored: FieldTally, *, with_values: bool) -> None:
+        self.lines += stored.lines
+        self.types.update(stored.types)
+        if with_values and stored.omitted_lines_max:
+            self.partial.append(stored)
+        elif with_values:
+            self._unpack_ids()
+            add_counts(self.values, stored.texts, stored.counts)
 
     def add_computed(
         self, counts: Counter[str], types: Mapping[str, int], *, with_values: bool
@@ -113,38 +132,29 @@ class FieldCollector(PortionCollector):
     def add_portion(self, portion: Portion) -> int:
         """Take all rows, and return their number."""
         lines = with_all_lines(portion.lines)
-        self._total_lines += len(lines)
+        self._add_lines(len(lines))
         names = spelled = set(self._asked.fields)
+        listed = None
         if not names:
-            listed = LineNames(lines, _is_usable, with_prefixes=self._with_prefixes)
+            listed = LineNames(lines, is_listable, with_prefixes=self._with_prefixes)
             self._unnamed_lines += int(listed.is_unnamed.sum())
             spelled = {*_ALWAYS_COUNTED, *listed.counts}
             listed.counts.update(listed.prefixed)
-            names = {*_ALWAYS_COUNTED, *self._chosen_names(listed.counts)}
+            names = self._chosen_names(listed.counts)
         with_values = self._asked.top > 0
         for name, counts in derived_values(lines, self._derived.values()).items():
-            self._tallies[name].add_computed(
-                counts, spelled_types(list(counts.elements())), with_values=with_values
-            )
-        if TOPIC in names:
-            topics = Counter({self._topic: len(lines)})
-            types = {"string": len(lines)}
-            self._tallies[TOPIC].add_computed(topics, types, with_values=with_values)
-        core: dict[str | None, OwnValues] = {}
-        # An alias comes after its core field, with which it is compared.
-        for name in sorted(names - {TOPIC, *self._derived}, key=STANDARD_NAMES.__contains__):
-            column = lines.key_column(portion.keys) if name == KEY else lines.column(name)
-            found = OwnValues(lines, name, column, identities)
-            if name in IMPLICIT_NAMES:
-                core[name] = found
-            if len(found.rows):
-                tally = self._tallies[name]
-                tally.add(found, with_values=with_values)
-                if tally.is_duplicate and name in spelled:
-                    standard = core.get(STANDARD_NAMES.get(name))
-                    tally.is_duplicate = not self._asked.fields and found.is_duplicate(standard)
-        value_count = sum(len(tally.values) + tally.ids.count for tally in self._tallies.values())
-        self.is_full |= value_count > _COUNTED_VALUES_MAX
+            codes = spelled_type_codes(list(counts)).repeat(list(counts.values()))
+            types = named_types(np.bincount(codes).tolist())
+            self._tallies[name].add_computed(counts, types, with_values=with_values)
+        one_set = np.zeros(len(lines), np.uint8)
+        own_names = names - {TOPIC, *self._derived}
+        for found in listed_values(lines, own_names, listed, lambda: portion.keys, identities):
+            tally = self._tallies[found.name]
+            tally.add(found, with_values=with_values)
+            if tally.is_duplicate and found.name in spelled:
+                is_original = self._asked.fields or np.any(found.in_original_sets(one_set))
+                tally.is_duplicate = not is_original
+        self._check_limits()
         return len(lines)
 
     def write_result(self, response: pb.SearchSpanResponse) -> None:
@@ -160,27 +170,75 @@ class FieldCollector(PortionCollector):
                 # One more value than can be sent shows the largest dropped count.
                 limit = tally.ids.count if self._asked.value_contains else _SENT_PER_FIELD_MAX + 1
                 tally.values, tally.omitted_ids = tally.ids.frequent(limit)
-        sizes = (len(tally.values) for tally in tallies.values())
+        sizes = [len(tally.values) for tally in tallies.values()]
+        sizes += [len(each.texts) for tally in tallies.values() for each in tally.partial]
         values_max = min(_SENT_PER_FIELD_MAX, values_per_field(sizes, _SENT_VALUES_MAX))
         for name, tally in tallies.items():
             field = result.fields.add(
                 name=name, lines=tally.lines, types=tally.types, is_duplicate=tally.is_duplicate
             )
-            self._write_values(field, self._labels(tally), values_max)
+            self._write_values(field, self._labels(tally.values), values_max)
             field.distinct_values += tally.omitted_ids
+            for stored in tally.partial:
+                counts: dict[str, int] = {}
+                add_counts(counts, stored.texts, stored.counts)
+                field = result.fields.add(name=name, is_duplicate=tally.is_duplicate)
+                self._write_values(field, self._labels(counts), values_max)
+                field.distinct_values += stored.omitted_values
+                field.dropped_value_lines = max(field.dropped_value_lines, stored.omitted_lines_max)
+
+    def _suffices(self, tallied: TalliedRows) -> bool:
+        """True unless the request may need a name or a value that a tally block has left out."""
+        asked = self._asked
+        fields = {field.name: field for field in tallied.fields}
+        names = set(asked.fields or fields) - {TOPIC}
+        if not names <= fields.keys():
+            return False
+        needs_all_values = asked.fields or asked.value_contains or asked.top > TOP_MAX
+        omits_values = any(fields[name].omitted_lines_max for name in names)
+        return not (asked.top and needs_all_values and omits_values)
+
+    def _add_tallied(self, tallied: TalliedRows) -> None:
+        self._add_lines(len(tallied.rows))
+        named = set(self._asked.fields)
+        sizes = {field.name: sum(field.types.values()) for field in tallied.fields}
+        names = named or self._chosen_names(sizes)
+        for field in tallied.fields:
+            if field.name in names:
+                tally = self._tallies[field.name]
+                tally.add_stored(field, with_values=self._asked.top > 0)
+                tally.is_duplicate &= field.is_duplicate and not named
+        self._check_limits()
+
+    def _add_lines(self, count: int) -> None:
+        self._total_lines += count
+        if not self._asked.fields or TOPIC in self._asked.fields:
+            self._tallies[TOPIC].add_computed(
+                Counter({self._topic: count}), {"string": count}, with_values=self._asked.top > 0
+            )
+
+    def _check_limits(self) -> None:
+        tallies = self._tallies.values()
+        counted = sum(len(tally.values) + tally.ids.count for tally in tallies)
+        partial = sum(len(each.texts) + 1 for tally in tallies for each in tally.partial)
+        self.is_full |= counted > _COUNTED_VALUES_MAX or partial > _PARTIAL_VALUES_MAX
 
     def _chosen_names(self, value_counts: dict[str, int]) -> set[str]:
-        """Return the other names to count in a portion. If there are too many, some are dropped
-        first. The scan then stops, because the figures of its fields must be exact."""
+        """Return the names to count in some rows. If there are too many, some are dropped first,
+        and the scan stops. No name can join after that, because its figures must be exact."""
         names = value_counts.keys() - _ALWAYS_COUNTED
-        if len(names | self._tallies.keys()) <= _COUNTED_FIELDS_MAX:
-            return names
-        counts = Counter(value_counts)
-        counts.update({name: tally.types.total() for name, tally in self._tallies.items()})
-        for name in _ALWAYS_COUNTED:
-            del counts[name]
-        self.is_full = True
-        return names.difference(self._drop_surplus(counts))
+        if self._dropped_field_lines:
+            late = names - self._tallies.keys()
+            self._dropped_field_lines += max(map(value_counts.__getitem__, late), default=0)
+            names -= late
+        elif len(names | self._tallies.keys()) > _COUNTED_FIELDS_MAX:
+            counts = Counter(value_counts)
+            counts.update({name: tally.types.total() for name, tally in self._tallies.items()})
+            for name in _ALWAYS_COUNTED:
+                del counts[name]
+            self.is_full = True
+            names.difference_update(self._drop_surplus(counts))
+        return names.union(_ALWAYS_COUNTED)
 
     def _drop_surplus(self, value_counts: Mapping[str, int]) -> list[str]:
         """Drop the fields that a response cannot hold, and return their names."""
@@ -194,9 +252,8 @@ class FieldCollector(PortionCollector):
             del self._tallies[name]
         return surplus
 
-    def _labels(self, tally: _Tally) -> dict[str, int]:
+    def _labels(self, counts: dict[str, int]) -> dict[str, int]:
         """Return the count for each spelling of the wanted values."""
-        counts: dict[str, int] = tally.values
         part = fold(self._asked.value_contains)
         if part:
             counts = {text: count for text, count in counts.items() if part in fold(unmarked(text))}
@@ -225,13 +282,6 @@ class FieldCollector(PortionCollector):
                 counts[label] -= labels[variant]
         field.spellings.extend(counts)
         field.counts.extend(counts.values())
-
-
-def _is_usable(name: str) -> bool:
-    """True if a query can refer to a line's own field of this name."""
-    if name.startswith("@") and (name == TOPIC or isinstance(field_for(name, ()), DerivedField)):
-        return False
-    return 0 < len(name) <= NAME_LENGTH_MAX and name.isprintable()
 
 
 def _regrouped(counts: dict[str, int], keys: Iterable[str]) -> dict[str, int]:

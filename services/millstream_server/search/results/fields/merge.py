@@ -15,6 +15,7 @@ from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.listed_names import OPTIONAL_PREFIXES
 from millstream_server.search.results.fields.pruning import (
     SPELLINGS_MAX,
+    identities,
     identity,
     surplus_fields,
     values_per_field,
@@ -59,8 +60,8 @@ class _Field:
         self.is_duplicate &= scanned.is_duplicate
         values = self.values
         present = set()
-        for spelling, count in zip(scanned.spellings, scanned.counts, strict=True):
-            key = identity(spelling)
+        labels = list(scanned.spellings)
+        for key, spelling, count in zip(identities(labels), labels, scanned.counts, strict=True):
             value = values.get(key) or values.setdefault(key, _Value())
             value.count += count
             spellings = value.spellings
@@ -132,9 +133,10 @@ class FieldTotals:
         self._loss += result.dropped_field_lines
         for scanned in result.fields:
             field = fields.get(scanned.name) or fields.setdefault(scanned.name, _Field())
-            field.spared += result.dropped_field_lines
             field.add(scanned)
             yield
+        for name in {scanned.name for scanned in result.fields}:  # A name may repeat.
+            fields[name].spared += result.dropped_field_lines
         self._prune_fields()
         sizes = [len(field.values) for field in fields.values()]
         limit = min(_VALUES_KEPT_PER_FIELD, values_per_field(sizes, _VALUES_KEPT))

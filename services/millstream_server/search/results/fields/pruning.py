@@ -3,10 +3,12 @@
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
+from itertools import compress, count, repeat
+from operator import contains
 
 from millstream_server.logs.fields.numbers import in_group_notation
+from millstream_server.logs.fields.value_groups import group_texts
 from millstream_server.logs.formats.folding import fold
-from millstream_server.search.scan.counting.bulk import with_other_forms
 from millstream_server.search.terms.values import digest
 
 FIELDS_MAX = 1000
@@ -59,7 +61,7 @@ def identity(label: str) -> str:
 def identities(labels: Iterable[str]) -> list[str]:
     """Return ``identity`` for each label."""
     texts = list(labels)
-    found = list(map(str.lower, texts))
-    for index in with_other_forms(texts):
+    found = group_texts(texts)
+    for index in compress(count(), map(contains, texts, repeat("…"))):
         found[index] = identity(texts[index])
     return found

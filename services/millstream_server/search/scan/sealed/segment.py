@@ -20,7 +20,7 @@ import pyarrow as pa
 from millstream_server.logs.columns.buffers import Numbers, numbers_of
 from millstream_server.logs.columns.cells import IRREGULAR, Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.columns.table import Cells, FieldTable
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.derived_fields.derived_cells import (
     has_stored_source,
     stored_sources,
@@ -48,6 +48,9 @@ from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.streams.counts import DERIVED_FIELDS
 from millstream_server.sealing.columns.streams.summaries import LabelledGroups, StreamSummaries
 from millstream_server.sealing.columns.summaries import CountSummaries, ValueSummaries
+from millstream_server.sealing.columns.tallies.layout import TALLY_BLOCK, may_be_rare
+from millstream_server.sealing.columns.tallies.reader import TalliedRows, TallyBlock, rare_cells
+from millstream_server.sealing.columns.tallies.slices import SERVICE
 from millstream_server.sealing.format.cached import NotCachedError
 from millstream_server.sealing.format.manifest import CorruptFileError, RangeReader
 from millstream_server.sealing.format_changes.parser_changes import file_changes, groups_by_parsers
@@ -175,7 +178,7 @@ class SearchedSegment:
         unaffected: Collection[int] = (),
     ) -> FieldTable:
         """Return the cells of those fields that have a column, as ``from_arrow`` does, and of
-        the fields that have cell blocks or stand for labels. The ``unaffected`` row groups keep
+        the fields that the index has or that stand for labels. The ``unaffected`` row groups keep
         their stored cells."""
         if stored := self._block_cells(groups, names, unaffected):
             table = self.fields(groups, set(names).difference(stored), as_numbers, unaffected)
@@ -210,6 +213,30 @@ class SearchedSegment:
                 table = _with_irregular(table, column.field, mask)
         return table
 
+    def tallied(
+        self, groups: Sequence[int], rows: Integers, unaffected: Collection[int] = ()
+    ) -> list[TalliedRows]:
+        """Return the stored tallies for some rows, if these are in a single row group."""
+        if len(groups) > 1 or TALLY_BLOCK not in self._block_names:
+            return []
+        try:
+            [block] = self._blocks(groups, [TALLY_BLOCK]).get(TALLY_BLOCK, [b""])
+        except UnusableIndexError as error:
+            self._note_unusable(error)
+            return []
+        if not block:
+            return []
+        if self._changes:
+            [is_outdated] = self._outdated_rows(groups, [None], unaffected)
+            rows = rows[~is_outdated[rows]]
+
+        def read_columns() -> tuple[Cells, Integers]:
+            table = self._stored_table(groups, self.columns_for([SERVICE]), ())
+            return table.cells(SERVICE), self.numbers(groups, schema.SORT_TIME)
+
+        found = TallyBlock(block, self.groups[groups[0]].row_count).tallied(rows, read_columns)
+        return [found] if found else []
+
     def columns_for(self, names: Collection[str]) -> list[FieldColumn]:
         """Return the columns that the file has for some fields."""
         return [column for column in self._columns if column.field in names] if names else []
@@ -232,8 +259,7 @@ class SearchedSegment:
                 found.update(text_lookup(wanted, parsers).candidates(self._index, own))
             return [group for group in groups if group in found]
         except UnusableIndexError as error:
-            self.needs_refresh = True
-            self.index_error = str(error)
+            self._note_unusable(error)
             return groups
 
     def unaffected(self, wanted: ScanFilter) -> frozenset[int]:
@@ -251,8 +277,7 @@ class SearchedSegment:
             if self._index is not None:
                 return lookup.places(self._index, groups)
         except UnusableIndexError as error:
-            self.needs_refresh = True
-            self.index_error = str(error)
+            self._note_unusable(error)
         return [[] for _ in groups]
 
     def may_have_escapes(self, group: int) -> bool:
@@ -335,40 +360,58 @@ class SearchedSegment:
     def _block_cells(
         self, groups: Sequence[int], names: Collection[str], unaffected: Collection[int]
     ) -> Mapping[str, Cells]:
-        """Return the cells of those fields for which any of the row groups has a cell block."""
-        index = self._index
-        if index is None or STORED_FIELDS.keys().isdisjoint(names):
+        """Return the cells that the search index has for some fields in any of the row groups."""
+        derived = sorted(STORED_FIELDS.keys() & names)
+        rare = set(filter(may_be_rare, names)) if TALLY_BLOCK in self._block_names else set()
+        rare.difference_update(column.field for column in self.columns_for(rare))
+        if not self._block_names or not (derived or rare):
             return {}
-        wanted = {
-            name: field.shown_name
-            for name, field in STORED_FIELDS.items()
-            if name in names and field.shown_name in fields_with_blocks(index)
-        }
         row_counts = [self.groups[group].row_count for group in groups]
 
         def load() -> tuple[FieldTable, int]:
-            columns = {}
-            for name, shown_name in wanted.items():
-                if any(blocks := index.cell_blocks(shown_name, groups)):
-                    columns[name] = decode_cells(blocks, row_counts)
+            shown_names = [STORED_FIELDS[name].shown_name for name in derived]
+            blocks = self._blocks(groups, [*shown_names, TALLY_BLOCK] if rare else shown_names)
+            columns = {
+                name: decode_cells(blocks[shown_name], row_counts)
+                for name, shown_name in zip(derived, shown_names, strict=True)
+                if shown_name in blocks
+            }
+            if TALLY_BLOCK in blocks:
+                columns |= rare_cells(blocks[TALLY_BLOCK], row_counts, rare)
             table = FieldTable(sum(row_counts), columns)
             return table, table_bytes(table) + _ENTRY_BYTES
 
-        key = self.file_id, tuple(groups), tuple(wanted)
+        key = self.file_id, tuple(groups), (*derived, *sorted(rare))
         try:
             table: FieldTable = self._small_columns.get(key, load)
-        except NotCachedError:
-            index.announce_cells(wanted.values(), self.read_ahead.with_following(groups))
-            raise
         except UnusableIndexError as error:
-            self.needs_refresh = True
-            self.index_error = str(error)
+            self._note_unusable(error)
             return {}
         if self._changes and table.columns:
             [is_outdated] = self._outdated_rows(groups, [None], unaffected)
             for name in table.columns:
                 table = _with_irregular(table, name, is_outdated)
         return table.columns
+
+    def _blocks(self, groups: Sequence[int], names: Sequence[str]) -> dict[str, list[bytes]]:
+        """Read the blocks for those names that any of the row groups has. Raises
+        UnusableIndexError."""
+        index = self._index
+        assert index is not None
+        names = [name for name in names if name in self._block_names]
+        try:
+            return {name: own for name in names if any(own := index.cell_blocks(name, groups))}
+        except NotCachedError:
+            index.announce_cells(names, self.read_ahead.with_following(groups))
+            raise
+
+    @cached_property
+    def _block_names(self) -> list[str]:
+        return [] if self._index is None else fields_with_blocks(self._index)
+
+    def _note_unusable(self, error: UnusableIndexError) -> None:
+        self.needs_refresh = True
+        self.index_error = str(error)
 
     def _stored_table(
         self, groups: Sequence[int], columns: Sequence[FieldColumn], as_numbers: Collection[str]
@@ -477,8 +520,7 @@ class SearchedSegment:
             self.needs_refresh = True
             return None
         except UnusableIndexError as error:
-            self.needs_refresh = True
-            self.index_error = str(error)
+            self._note_unusable(error)
             return None
         return summaries
 

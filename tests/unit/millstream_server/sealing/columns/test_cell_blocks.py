@@ -23,6 +23,7 @@ from millstream_server.sealing.columns.cell_blocks import decode_cells, encode_c
 from millstream_server.sealing.columns.derived_blocks import RULES_VERSION, STORED_FIELDS
 from millstream_server.sealing.format.jobs import SealedPaths, SealedSource, VerifyJob
 from millstream_server.sealing.format_changes import suspects
+from millstream_server.sealing.index.reader import SearchIndex
 from millstream_server.sealing.parquet import derived
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.worker import row_output
@@ -144,7 +145,8 @@ def test_a_corrupt_block_is_ignored_until_a_refresh_replaces_it():
     disk = Disk()
     source = disk.seal(plain_batches(REQUESTS))
     file = disk.files.open(source.paths.index)
-    file.write(file.size() - 12, [b"flip"])
+    [block] = SearchIndex(file, disk.open(source).id).cell_blocks("@route", [0])
+    file.write(disk.files.content(source.paths.index).index(block), [b"flip"])
     table, needs_refresh = stored(disk, source)
     assert needs_refresh
     assert ROUTE not in table.columns

@@ -2,28 +2,24 @@
 
 import json
 from collections import Counter
-from contextlib import nullcontext
 from random import Random
-from types import SimpleNamespace
 
 import pytest
 
-from millstream.v1.search_fields_pb2 import ListFieldsRequest
 from millstream.v1.search_service_pb2 import SearchResponse
-from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_server.logs.fields.bulk import parsed_lines
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS
 from millstream_server.logs.formats.table import FORMATS
 from millstream_server.search.language.parser import parse_query
-from millstream_server.search.list_fields import list_fields
 from millstream_server.search.results.fields import collector as field_counts
 from millstream_server.search.results.fields import merge as totals
 from millstream_server.search.results.fields import pruning
 from millstream_server.search.terms.groups import labels_of
 from millstream_server.search.terms.values import digest
 from tests.fakes.escaped_lines import MUTATIONS
+from tests.fakes.field_lists import calls_of, listing, responses_of
 from tests.fakes.group_names import by_digest
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster
@@ -37,23 +33,6 @@ pytestmark = pytest.mark.slow
 
 # These are listed as `level` and `status`.
 LIFTED = {"record.level.name", "@fields.status"}
-
-
-async def responses_of(search, **options):
-    searches = SimpleNamespace(admitted=nullcontext, run=search, metadata_version=LATEST_VERSION)
-    call = list_fields(searches, ListFieldsRequest(**options), None)
-    return [response async for response in call]
-
-
-async def listing(log, query="", **options):
-    async def search(request, caller, aggregation):
-        yield await log.search(
-            aggregation=aggregation, **{field.name: value for field, value in request.ListFields()}
-        )
-
-    last = (await responses_of(search, query=query, **options))[-1]
-    assert not last.progress.failures
-    return last.list
 
 
 async def fields_of(*lines, **options):
@@ -296,18 +275,6 @@ async def test_one_line_with_other_headers_stays_apart_in_a_sealed_file(odd, tmp
     assert await listing(SealedLog(tmp_path, batches)) == await listing(UnsealedLog(batches))
 
 
-def calls_of(module, name, monkeypatch):
-    calls = []
-    function = getattr(module, name)
-
-    def counting(*given, **options):
-        calls.append(given)
-        return function(*given, **options)
-
-    monkeypatch.setattr(module, name, counting)
-    return calls
-
-
 @pytest.mark.parametrize(
     "spell",
     [
@@ -322,7 +289,7 @@ async def test_the_surplus_names_of_wide_lines_are_dropped_before_their_values_a
 ):
     monkeypatch.setattr(pruning, "FIELDS_MAX", 40)
     monkeypatch.setattr(field_counts, "_COUNTED_FIELDS_MAX", 120)
-    counted = calls_of(field_counts, "OwnValues", monkeypatch)
+    counted = calls_of(field_counts._Tally, "add", monkeypatch)
     texts = [spell([f"m{line}_{key}" for key in range(500)]) for line in range(4)]
     result = await listing(UnsealedLog(batches_of([text.encode() for text in texts])))
     assert len(counted) < 60

@@ -1,0 +1,65 @@
+"""Compressed bytes and numbers as members of MessagePack. No I/O."""
+
+from collections.abc import Sequence
+
+import msgspec
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.logs.columns.table import Integers
+
+_CODEC = pa.Codec("zstd", 9)
+
+
+class Packed(msgspec.Struct, frozen=True, array_like=True):
+    """Compressed bytes."""
+
+    size_bytes: int
+    data: bytes
+
+    @classmethod
+    def of(cls, content: bytes) -> "Packed":
+        """Compress bytes."""
+        return cls(len(content), _CODEC.compress(content, asbytes=True))
+
+    def content(self) -> bytes:
+        """Reverse ``of``."""
+        content: bytes = _CODEC.decompress(self.data, self.size_bytes, asbytes=True)
+        return content
+
+
+class PackedNumbers(msgspec.Struct, frozen=True, array_like=True):
+    """Integers from zero, of which most are small."""
+
+    #: A byte for each number, which is 255 for a large one.
+    small: Packed
+    #: The large numbers, with 32 bits.
+    large: Packed
+
+    @classmethod
+    def of(cls, numbers: Integers) -> "PackedNumbers":
+        """Compress numbers."""
+        small = np.minimum(numbers, 255).astype(np.uint8)
+        large = numbers[small == 255].astype("<u4")
+        return cls(Packed.of(small.tobytes()), Packed.of(large.tobytes()))
+
+    def numbers(self) -> Integers:
+        """Reverse ``of``."""
+        small = np.frombuffer(self.small.content(), np.uint8)
+        numbers = small.astype(np.intp)
+        numbers[small == 255] = np.frombuffer(self.large.content(), "<u4")
+        return numbers
+
+    @classmethod
+    def of_runs(cls, numbers: Integers, sizes: Sequence[int]) -> "PackedNumbers":
+        """Compress consecutive runs of ascending numbers as their differences. No run is empty."""
+        steps = np.diff(numbers, prepend=0)
+        starts = np.cumsum([0, *sizes])[:-1]
+        steps[starts] = numbers[starts]
+        return cls.of(steps)
+
+    def runs(self, sizes: Sequence[int]) -> Integers:
+        """Reverse ``of_runs``."""
+        totals = np.append(0, self.numbers().cumsum())
+        numbers: Integers = totals[1:] - totals[np.cumsum([0, *sizes])[:-1]].repeat(sizes)
+        return numbers

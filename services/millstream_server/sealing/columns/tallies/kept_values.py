@@ -1,0 +1,67 @@
+"""Chooses the values of a field that a tally block names. No I/O."""
+
+from itertools import compress
+from typing import NamedTuple
+
+import numpy as np
+
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import lengths_of, numbered
+from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.fields.value_groups import group_texts
+
+#: A list with up to this many values for each field can do without the omitted values.
+TOP_MAX = 10
+# A field within these limits keeps all its values, unless they are IDs.
+_VALUES_MAX = 256
+_LENGTH_MAX = 32_768
+# Values that mostly occur only once are IDs if they are this long or this many. A small row group
+# keeps them, so that the list of a small log is exact.
+_ID_LENGTH_MIN = 8
+_SHORT_IDS_MIN = 100
+_SMALL_GROUP_ROWS = 1024
+# The number of values that a field keeps even if they are no more frequent than the omitted ones.
+_EXAMPLES = 5
+# A value is also kept if it has this share of the field's values in one service.
+_SHARE_MIN = 0.01
+_LINES_MIN = 8
+
+
+class KeptValues(NamedTuple):
+    """The choice for a field that omits some values."""
+
+    #: For each distinct text. All spellings of a value are kept or omitted together.
+    is_kept: Mask
+    omitted_lines_max: int
+    omitted_values: int
+
+
+def kept_values(
+    texts: list[str], codes: Integers, services: Integers, row_count: int
+) -> KeptValues | None:
+    """Return None if all texts are kept. Each occurrence has a code, which is an index in the
+    distinct ``texts``, and the number of its service."""
+    if len(texts) <= _VALUES_MAX and (length := sum(map(len, texts))) <= _LENGTH_MAX:
+        is_large = len(texts) > _SHORT_IDS_MIN or length >= _ID_LENGTH_MIN * len(texts)
+        are_ids = is_large and 2 * len(texts) > len(codes)
+        if len(texts) <= TOP_MAX or row_count <= _SMALL_GROUP_ROWS or not are_ids:
+            return None
+    groups: Integers = np.arange(len(texts))
+    keys = group_texts(texts)
+    if keys != texts and len(set(keys)) < len(keys):
+        groups, _ = numbered(keys, len(keys))
+    codes = groups.take(codes)
+    counts = np.bincount(codes)
+    order = np.argsort(-counts, kind="stable")
+    is_kept = counts > counts[order[: TOP_MAX + 1][-1]]
+    is_kept[order[:_EXAMPLES]] = True
+    if len(codes) > _VALUES_MAX:
+        for service in np.flatnonzero(np.bincount(services)).tolist():
+            own = np.bincount(codes[services == service], minlength=len(counts))
+            is_kept |= own >= max(_LINES_MIN, _SHARE_MIN * own.sum())
+            is_kept[own.argmax()] = True
+    kept = is_kept.take(groups)
+    lengths = np.bincount(groups[kept], lengths_of([*compress(texts, kept.tobytes())]), len(counts))
+    is_kept[order[lengths[order].cumsum() > _LENGTH_MAX]] = False
+    omitted = counts[~is_kept]
+    return KeptValues(is_kept.take(groups), int(omitted.max(initial=0)), len(omitted))

@@ -1,0 +1,179 @@
+"""Reads a tally block. No I/O."""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cached_property
+from typing import NamedTuple
+
+import numpy as np
+from msgspec import msgpack
+
+from millstream_server.logs.columns.cells import IRREGULAR, Cell, Mask, fits_cell
+from millstream_server.logs.columns.lists import Objects, identical_to, objects_of
+from millstream_server.logs.columns.table import Cells, Integers
+from millstream_server.logs.fields.bulk.own_values import named_types
+from millstream_server.sealing.columns.cell_blocks import joined_columns
+from millstream_server.sealing.columns.tallies.layout import (
+    COUNTS_LINE,
+    IS_ALONE,
+    IS_ORIGINAL,
+    IS_VALUE,
+    TYPE_BITS,
+    FieldDirectory,
+    StoredTallies,
+)
+
+_decode_block = msgpack.Decoder(StoredTallies).decode
+_decode_directory = msgpack.Decoder(FieldDirectory).decode
+
+
+class FieldTally(NamedTuple):
+    """The figures of one field in some rows."""
+
+    name: str
+    lines: int
+    types: dict[str, int]
+    is_duplicate: bool
+    #: The values that the block names, with their exact counts. A text may repeat.
+    texts: list[str]
+    counts: list[int]
+    #: No other value is in more lines than this.
+    omitted_lines_max: int
+    #: A lower bound for the number of other values.
+    omitted_values: int
+
+
+class TalliedRows(NamedTuple):
+    """Some rows that a tally block describes."""
+
+    rows: Integers
+    fields: list[FieldTally]
+
+
+class TallyBlock:
+    """The block of one row group."""
+
+    def __init__(self, block: bytes, row_count: int) -> None:
+        self._stored = _decode_block(block)
+        self._directory = _decode_directory(self._stored.directory.content())
+        self._row_count = row_count
+
+    def cells(self, name: str) -> Cells | None:
+        """Return the cells of a field, if it is a rare one."""
+        directory = self._directory
+        if name not in directory.names[: len(directory.entry_counts)]:
+            return None
+        field = directory.names.index(name)
+        symbols = _range_of(directory.symbol_counts, field)
+        entries = _range_of(directory.entry_counts, field)
+        cells: list[Cell] = [
+            text if flags & IS_ALONE and text is not None and fits_cell(text) else IRREGULAR
+            for text, flags in zip(self._texts[symbols], self._flags[symbols].tolist(), strict=True)
+        ]
+        skipped_rows = self._stored.skipped_rows.numbers()
+        numbers, distinct = Cells.of([None, *cells, *[IRREGULAR][: len(skipped_rows)]])
+        codes = np.zeros(self._row_count, np.min_scalar_type(len(distinct)))
+        rows = self._entry_rows[entries]
+        codes[rows] = numbers[1:].take(self._stored.entry_symbols.numbers()[entries])
+        codes[skipped_rows] = numbers[-1]
+        return Cells(codes, distinct)
+
+    def tallied(
+        self, rows: Integers, read_columns: Callable[[], tuple[Cells, Integers]]
+    ) -> TalliedRows | None:
+        """Add up the slices that are completely among some rows, if there are any. The function
+        returns the stored services and the timestamps of the row group."""
+        stored = self._stored
+        sizes = np.array(stored.slice_sizes)
+        is_covered = np.ones(self._row_count, bool)
+        is_covered[stored.skipped_rows.numbers()] = False
+        rows = rows[is_covered[rows]]
+        is_whole = sizes > 0
+        if len(rows) < sizes.sum():
+            slices = stored.plan.slices_of(*read_columns())
+            # A column with very many notes has irregular cells in place of some services.
+            if (np.bincount(slices[is_covered], minlength=len(sizes)) != sizes).any():
+                return None
+            is_whole &= np.bincount(slices[rows], minlength=len(sizes)) == sizes
+            is_covered &= is_whole.take(slices)
+        if not is_whole.any():
+            return None
+        frequent = stored.counts.numbers().reshape(len(sizes), -1)[is_whole].sum(axis=0)
+        counts = np.append(self._rare_counts(is_covered), frequent)
+        fields = self._fields(counts, has_all_rows=bool(is_covered.all()))
+        return TalliedRows(np.flatnonzero(is_covered), list(fields))
+
+    def _rare_counts(self, is_covered: Mask) -> Integers:
+        """Return the count of each symbol of the rare fields in some rows."""
+        sizes = np.array(self._directory.entry_counts, np.intp)
+        first_symbols = np.cumsum([0, *self._directory.symbol_counts[: len(sizes)]])
+        symbols = self._stored.entry_symbols.numbers() + first_symbols[:-1].repeat(sizes)
+        return np.bincount(symbols[is_covered[self._entry_rows]], minlength=first_symbols[-1])
+
+    def _fields(self, counts: Integers, *, has_all_rows: bool) -> Iterator[FieldTally]:
+        directory = self._directory
+        flags = self._flags
+        field_count = len(directory.names)
+        owners = np.arange(field_count).repeat(directory.symbol_counts)
+        counts = counts * (flags & IS_VALUE > 0)
+
+        def totals(is_counted: Mask) -> list[int]:
+            sums: list[int] = np.bincount(owners, counts * is_counted).astype(int).tolist()
+            return sums
+
+        is_omitted = identical_to(self._texts, None)
+        omitted = totals(is_omitted)
+        lines = totals(flags & COUNTS_LINE > 0)
+        original = totals(flags & IS_ORIGINAL > 0)
+        types = np.zeros((field_count, TYPE_BITS + 1), np.intp)
+        np.add.at(types, (owners, flags & TYPE_BITS), counts)
+        is_named = (counts > 0) & ~is_omitted
+        texts = self._texts[is_named].tolist()
+        named_counts = counts[is_named].tolist()
+        bounds = owners[is_named].searchsorted(np.arange(field_count + 1)).tolist()
+        for field in np.flatnonzero(types.any(axis=1)).tolist():
+            own = slice(bounds[field], bounds[field + 1])
+            lines_max = min(omitted[field], directory.omitted_lines_max[field])
+            values_min = -(-omitted[field] // max(1, lines_max))
+            yield FieldTally(
+                directory.names[field],
+                lines[field],
+                named_types(types[field].tolist()),
+                not original[field],
+                texts[own],
+                named_counts[own],
+                lines_max,
+                directory.omitted_values[field] if has_all_rows else values_min,
+            )
+
+    @cached_property
+    def _texts(self) -> Objects:
+        texts = [None, *msgpack.decode(self._stored.texts.content())]
+        numbers = self._stored.symbol_texts.runs(self._directory.symbol_counts)
+        return objects_of(texts, len(texts)).take(numbers)
+
+    @cached_property
+    def _flags(self) -> Integers:
+        return self._stored.flags.numbers()
+
+    @cached_property
+    def _entry_rows(self) -> Integers:
+        carriers: Integers = self._stored.carrier_steps.numbers().cumsum() % self._row_count
+        return carriers.take(self._stored.entry_carriers.runs(self._directory.entry_counts))
+
+
+def rare_cells(
+    blocks: Sequence[bytes], row_counts: Sequence[int], names: Iterable[str]
+) -> dict[str, Cells]:
+    """Return the cells of those fields that are rare in any of some row groups. They are irregular
+    in the other row groups, whose blocks may be empty."""
+    opened = [
+        TallyBlock(block, row_count) if block else None
+        for block, row_count in zip(blocks, row_counts, strict=True)
+    ]
+    found = {name: [block.cells(name) if block else None for block in opened] for name in names}
+    return {name: joined_columns(own, row_counts) for name, own in found.items() if any(own)}
+
+
+def _range_of(sizes: list[int], index: int) -> slice:
+    start = sum(sizes[:index])
+    return slice(start, start + sizes[index])

@@ -1,0 +1,213 @@
+"""Computes the tally block of a row group. No I/O."""
+
+import re
+from collections.abc import Sequence
+from itertools import chain, compress, filterfalse
+from typing import NamedTuple
+
+import numpy as np
+import pyarrow as pa
+from msgspec import msgpack
+
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import integers_of, mask_of
+from millstream_server.logs.columns.table import Integers, group_rows, occurrence_numbers
+from millstream_server.logs.derived_fields.listable_names import is_listable
+from millstream_server.logs.fields.bulk.listed_values import ListedValues, listed_values
+from millstream_server.logs.fields.bulk.names import LineNames
+from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.listed_names import IMPLICIT_NAMES
+from millstream_server.logs.fields.value_groups import group_texts
+from millstream_server.sealing.columns.packing import Packed, PackedNumbers
+from millstream_server.sealing.columns.tallies.kept_values import kept_values
+from millstream_server.sealing.columns.tallies.layout import (
+    COUNTS_LINE,
+    IS_ALONE,
+    IS_ORIGINAL,
+    IS_VALUE,
+    FieldDirectory,
+    StoredTallies,
+    may_be_rare,
+)
+from millstream_server.sealing.columns.tallies.slices import SERVICE, SlicePlan
+
+# A search parses fewer lines in about the time that the bulk parser needs to start.
+_ROWS_MIN = 64
+# Each name has a fixed cost. The rows with further names are skipped.
+_NAMES_MAX = 600
+# A field is rare if it has this few values, or is in this share of the rows of its services.
+_RARE_VALUES_MAX = 32
+_RARE_SHARE_MAX = 0.05
+_LINE_BYTES_PER_BLOCK_BYTE = 20
+_SMALL_BLOCK_BYTES = 32_768
+# MessagePack cannot hold a surrogate, and an abbreviation counts as the value that it stands for.
+_UNSTORABLE = re.compile("[\ud800-\udfff]|]…")
+
+
+class _FieldEntries(NamedTuple):
+    """The symbols of a field, and their occurrences."""
+
+    name: str
+    is_rare: bool
+    #: These two have an element for each symbol.
+    texts: list[str | None]
+    flags: Integers
+    #: These two have an element for each occurrence.
+    rows: Integers
+    symbols: Integers
+    omitted_lines_max: int
+    omitted_values: int
+
+
+def tally_block(lines: ParsedLines, keys: pa.Array, sort_ms: Integers) -> bytes:
+    """Return the block of a row group, which is empty if it is not worth storing."""
+    if len(lines) < _ROWS_MIN:
+        return b""
+    listed = _names_in(lines)
+    if listed is None:
+        return b""
+    builder = _BlockBuilder(lines, sort_ms, listed.is_unnamed | lines.is_unread)
+    names = {*IMPLICIT_NAMES, *listed.counts}
+    for found in listed_values(lines, names, listed, lambda: keys, group_texts):
+        builder.add(found)
+    block = msgpack.encode(builder.finish())
+    bytes_max = max(_SMALL_BLOCK_BYTES, int(lines.raw.sizes.sum()) // _LINE_BYTES_PER_BLOCK_BYTE)
+    return block if len(block) <= bytes_max else b""
+
+
+def _names_in(lines: ParsedLines) -> LineNames | None:
+    """Return the names to store, or None if most rows would be skipped."""
+    listed = LineNames(lines, is_listable, with_prefixes=False)
+    if len(listed.counts) > _NAMES_MAX:
+        kept = dict(listed.counts.most_common(_NAMES_MAX))
+        if len(listed.counts) - len(kept) > len(lines):  # A second pass would hardly leave a row.
+            return None
+        listed = LineNames(lines, kept.__contains__, with_prefixes=False)
+    return listed if 2 * (listed.is_unnamed | lines.is_unread).sum() <= len(lines) else None
+
+
+class _BlockBuilder:
+    def __init__(self, lines: ParsedLines, sort_ms: Integers, is_skipped: Mask) -> None:
+        services = lines.cells(SERVICE)
+        self._plan = SlicePlan.of(services, sort_ms)
+        self._slices = self._plan.slices_of(services, sort_ms)
+        self._services = self._plan.slice_services.take(self._slices)
+        self._service_sizes = np.bincount(self._services)
+        self._is_skipped = is_skipped
+        self._fields: list[_FieldEntries] = []
+
+    def add(self, found: ListedValues) -> None:
+        rows = found.rows
+        codes, distinct = found.numbered
+        services = self._services.take(rows)
+        is_rare = self._is_rare(found, services)
+        flags = (
+            IS_VALUE
+            + found.type_codes
+            + IS_ORIGINAL * found.in_original_sets(self._slices)
+            + COUNTS_LINE * found.counts_line
+            + IS_ALONE * (is_rare and found.is_alone)
+        )
+        texts: list[str | None] = [*distinct]
+        if not all(map(str.isascii, distinct)):
+            self._skip_unstorable(texts, found)
+        kept = kept_values(distinct, codes, services, len(self._slices))
+        if kept:
+            texts = [*compress(texts, kept.is_kept.tobytes()), None]
+            codes = np.where(kept.is_kept, kept.is_kept.cumsum() - 1, len(texts) - 1).take(codes)
+        if isinstance(flags, int):
+            flags = np.full(len(texts), flags)
+        else:
+            symbols, examples = group_rows(len(rows), [codes, flags])
+            texts = [texts[code] for code in codes[examples].tolist()]
+            flags = flags[examples]
+            codes = symbols
+        if is_rare and len(others := found.rows_without_value):
+            rows = np.append(rows, others)
+            codes = np.append(codes, np.full(len(others), len(texts)))
+            flags = np.append(flags, 0)
+            texts.append(None)
+        omitted = (kept.omitted_lines_max, kept.omitted_values) if kept else (0, 0)
+        self._fields.append(_FieldEntries(found.name, is_rare, texts, flags, rows, codes, *omitted))
+
+    def finish(self) -> StoredTallies:
+        rare = [field for field in self._fields if field.is_rare]
+        frequent = [field for field in self._fields if not field.is_rare]
+        fields = rare + frequent
+        directory = FieldDirectory(
+            [field.name for field in fields],
+            [len(field.texts) for field in fields],
+            [field.omitted_lines_max for field in fields],
+            [field.omitted_values for field in fields],
+            [len(field.rows) for field in rare],
+        )
+        owners = np.arange(len(fields)).repeat(directory.symbol_counts)
+        numbers, texts = _sorted_texts([*chain.from_iterable(field.texts for field in fields)])
+        # Symbols are stored in the order of their texts. ``ranks`` has their new indexes.
+        order = np.lexsort((numbers, owners))
+        ranks = np.split(
+            occurrence_numbers(owners)[order.argsort()], np.cumsum(directory.symbol_counts)
+        )
+        symbols = [own.take(field.symbols) for field, own in zip(fields, ranks, strict=False)]
+        slice_count = len(self._plan.slice_services)
+        slices = np.where(self._is_skipped, slice_count, self._slices)
+        counts = [np.zeros((slice_count + 1, 0), np.intp)]
+        for field, own in zip(frequent, symbols[len(rare) :], strict=True):
+            width = len(field.texts)
+            places = slices.take(field.rows) * width + own
+            counts.append(np.bincount(places, None, (slice_count + 1) * width).reshape(-1, width))
+        return StoredTallies(
+            self._plan,
+            np.bincount(slices, minlength=slice_count)[:slice_count].tolist(),
+            PackedNumbers.of(np.flatnonzero(self._is_skipped)),
+            Packed.of(msgpack.encode(directory)),
+            Packed.of(msgpack.encode(texts)),
+            PackedNumbers.of_runs(numbers[order], directory.symbol_counts),
+            PackedNumbers.of(_joined([field.flags for field in fields])[order]),
+            PackedNumbers.of(np.hstack(counts)[:slice_count].ravel()),
+            *self._entries([field.rows for field in rare], _joined(symbols[: len(rare)])),
+        )
+
+    def _is_rare(self, found: ListedValues, services: Integers) -> bool:
+        if len(services) > _RARE_VALUES_MAX:
+            row_count = self._service_sizes[np.bincount(services).nonzero()].sum()
+            if len(services) > _RARE_SHARE_MAX * row_count:
+                return False
+        # A search reads a header without parsing, even if its values are IDs.
+        return may_be_rare(found.name) and not found.is_in_headers
+
+    def _skip_unstorable(self, texts: list[str | None], found: ListedValues) -> None:
+        codes, distinct = found.numbered
+        doubtful = np.flatnonzero(~mask_of(map(str.isascii, distinct))).tolist()
+        unstorable = [code for code in doubtful if _UNSTORABLE.search(distinct[code])]
+        self._is_skipped[found.rows[np.isin(codes, unstorable)]] = True
+        for code in unstorable:
+            texts[code] = None
+
+    def _entries(
+        self, field_rows: Sequence[Integers], symbols: Integers
+    ) -> tuple[PackedNumbers, PackedNumbers, PackedNumbers]:
+        """Return the steps of the carriers, and the carriers and the symbols of the entries."""
+        rows = _joined(field_rows)
+        sizes = list(map(len, field_rows))
+        carriers, examples = group_rows(len(rows), [self._services.take(rows), rows])
+        order = np.lexsort((carriers, np.arange(len(sizes)).repeat(sizes)))
+        return (
+            PackedNumbers.of(np.diff(rows[examples], prepend=0) % len(self._slices)),
+            PackedNumbers.of_runs(carriers[order], sizes),
+            PackedNumbers.of(symbols[order]),
+        )
+
+
+def _sorted_texts(texts: Sequence[str | None]) -> tuple[Integers, list[str]]:
+    """Return the number of each text, and the distinct texts. Integers come first, by their size,
+    so that those of one field get numbers with small differences."""
+    distinct = [str(text) for text in dict.fromkeys(texts) if text is not None]
+    integers = sorted(sorted(filter(str.isdigit, distinct)), key=len)
+    distinct = [*integers, *filterfalse(str.isdigit, distinct)]
+    numbers = {text: number for number, text in enumerate([None, *distinct])}
+    return integers_of(map(numbers.__getitem__, texts), len(texts)), distinct
+
+
+def _joined(arrays: Sequence[Integers]) -> Integers:
+    return np.concatenate([np.zeros(0, np.intp), *arrays])
