@@ -118,6 +118,26 @@ def test_a_drop_of_errors_or_of_most_lines_of_one_topic_needs_a_confirmation(pag
     submit(dialog, "Create the policy")
 
 
+@pytest.mark.parametrize(("services", "search_count"), [(2, 2), (101, 3)])
+def test_usage_searches_for_totals_only_if_groups_are_omitted(
+    page, cluster, services, search_count
+):
+    topic = f"usage-of-{services}"
+    send(cluster, topic, [logged("paid", f"s{number}") for number in range(services)], hours_ago=1)
+    urls = []
+    page.on("request", lambda request: urls.append(request.url))
+    visit(page, "usage", topics=topic)
+    expect(definition(page, "Lines so far")).to_have_text(str(services))
+    assert sum(url.endswith("/Search") for url in urls) == search_count
+
+
+@pytest.mark.parametrize("route", ["usage", "dashboards/Overview"])
+def test_a_page_shows_the_progress_of_a_slow_search(page, route):
+    page.route("**/Search", lambda _: None)
+    visit(page, route)
+    expect(page.get_by_role("progressbar", name="Progress of the search").first).to_be_visible()
+
+
 @pytest.mark.full
 def test_usage_ranks_the_groups_and_leads_to_their_lines(page, cluster):
     cart, auth = logged("x" * 47, "cart"), logged("y" * 47, "auth")

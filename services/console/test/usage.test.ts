@@ -5,6 +5,7 @@ import { DAY_MS, HOUR_MS } from "../src/text/times";
 import {
   groupVolumes,
   growthText,
+  hasEachLineOnce,
   totalVolume,
   type Volume,
   volumeOf,
@@ -30,7 +31,7 @@ function buckets(dailyBytes: number[]) {
 }
 
 function storedWeek(days: number) {
-  return weekOf([bucket(Math.round(24 * days), 1)], END_MS);
+  return weekOf([bucket(24 * (Math.floor(days) + 1), 1)], END_MS);
 }
 
 function figuresOf({ linesPerDay, bytesPerDay, growth }: Volume) {
@@ -62,6 +63,13 @@ test.each([
 ])("after %i hours, a line per hour gives %i lines per day", (hours, linesPerDay, growth) => {
   const counts = Array.from({ length: hours }, (_, index) => bucket(index + 1, 1));
   expect(totalOf(...counts)).toMatchObject({ linesPerDay, growth });
+});
+
+test("groups give the totals unless they overlap", () => {
+  const day = [bucket(24, 2, "cart"), bucket(24, 3, "auth")];
+  const withTotal = (bucketTotal: bigint) => day.map((group) => ({ ...group, bucketTotal }));
+  expect(hasEachLineOnce([...withTotal(5n), { ...bucket(48, 1), bucketTotal: 1n }])).toBe(true);
+  expect(hasEachLineOnce(withTotal(4n))).toBe(false);
 });
 
 test("topics without lines have no volume", () => {

@@ -36,7 +36,8 @@ def _views(hours: int) -> list[_View]:
     pages = [
         ("Overview", "dashboards/Overview?", overview),
         ("Logs", "logs?topics=@logs&", logs),
-        ("Patterns", "logs?topics=@logs&tab=patterns&", patterns),
+        # The fields would follow the patterns, and cancelling them can cost the next page a worker.
+        ("Patterns", "logs?topics=@logs&tab=patterns&sidebar=0&", patterns),
     ]
     views = [
         _View(f"{name} {length}h", f"{route}since={length}h", pictures, has_goal=length == 1)
@@ -87,7 +88,7 @@ class PageTimer:
             self._failures.extend(f"page {view.name}: {text}" for text in errors)
             if self._screenshots:
                 path = self._screenshots / f"{view.name.lower().replace(' ', '-')}.png"
-                page.screenshot(path=path, full_page=True)
+                page.screenshot(path=path)
             return times_ms
 
 

@@ -70,6 +70,8 @@ export function useCaller() {
       // Repeating rejected credentials would count as failed logins.
       return failureOf(state.error).reason === "UNAUTHENTICATED" ? false : RECONNECT_MS;
     },
+    // Every button that depends on a permission uses this query.
+    refetchOnMount: false,
     refetchOnWindowFocus: ({ state }) => !state.error,
   });
 }

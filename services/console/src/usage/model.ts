@@ -41,11 +41,17 @@ export interface GroupVolume extends Volume {
   condition: string;
 }
 
-/** `totals` count all lines, also before the week, in buckets short enough to date the first line. */
+/** `totals` count all lines, also before the week. The first line may be anywhere in its day. */
 export function weekOf(totals: readonly SearchCount[], endMs: number): Week {
-  const firstMs = Math.min(endMs, ...totals.map(({ bucketStartMs }) => Number(bucketStartMs)));
-  const wholeDays = Math.floor((endMs - firstMs) / DAY_MS);
+  const firstMs = Math.min(endMs - 1, ...totals.map(({ bucketStartMs }) => Number(bucketStartMs)));
+  const wholeDays = Math.ceil((endMs - firstMs) / DAY_MS) - 1;
   return { endMs, firstWholeDay: Math.max(0, DAYS - wholeDays) };
+}
+
+/** False if a line is in several groups, because its field is an array. */
+export function hasEachLineOnce(counts: readonly SearchCount[]): boolean {
+  const totals = new Map(counts.map((bucket) => [bucket.bucketStartMs, bucket.bucketTotal]));
+  return sum([...totals.values()], Number) === sum(counts, (bucket) => bucket.count);
 }
 
 function mean(numbers: readonly number[], days: readonly number[]): number {

@@ -3,7 +3,7 @@
 import { useState } from "react";
 import { valueName } from "../logs/chart/series";
 import { LOG_TOPICS, topicList } from "../logs/model/query";
-import { ScanNotices, Unfinished } from "../logs/results/scan_states";
+import { ScanNotices, ScanProgress, Unfinished } from "../logs/results/scan_states";
 import { DropButton } from "../policies/drop_button";
 import { type Draft, dropDraft } from "../policies/model/definition";
 import { PolicyDialog } from "../policies/policy_dialog";
@@ -14,19 +14,8 @@ import { Choice } from "../ui/fields";
 import { Card, Meter, Page, Stat, Stats } from "../ui/layout";
 import { type Column, Table } from "../ui/table";
 import { DailyBars } from "./daily_bars";
-import {
-  DAYS,
-  type GroupVolume,
-  groupVolumes,
-  growthText,
-  hasDoubled,
-  totalVolume,
-  type Volume,
-  volumeOf,
-  type Week,
-  weekOf,
-} from "./model";
-import { type UsageScans, useUsage } from "./use_usage";
+import { DAYS, type GroupVolume, growthText, hasDoubled, type Volume, type Week } from "./model";
+import { useUsage } from "./use_usage";
 import "../styles/usage.css";
 
 // A large group is mostly noise, but its warnings and errors are not.
@@ -37,26 +26,16 @@ const FIELDS = { service: "service", level: "level", topic: "@topic", pattern: "
 
 type Grouping = keyof typeof TITLES;
 
-function countsOf(scan: UsageScans["totals"]) {
-  return scan.responses?.flatMap(({ counts }) => counts) ?? [];
-}
-
 export function UsagePage() {
   const { params } = useRoute();
   const wanted = params.get("by") ?? "";
   const grouping = Object.hasOwn(TITLES, wanted) ? (wanted as Grouping) : "service";
   const named = topicList(params.get("topics") ?? "");
   const topics = named.length ? named : [LOG_TOPICS];
-  const { endMs, range, totals, groups } = useUsage(topics, FIELDS[grouping]);
+  const { range, week, rows, total, scan, groups } = useUsage(topics, FIELDS[grouping]);
   const [draft, setDraft] = useState<Draft>();
 
-  const hasTotals = totals.activity === "idle";
-  const week = weekOf(countsOf(totals), endMs);
-  const rows = groupVolumes(countsOf(groups), week);
-  const total = totalVolume(volumeOf(countsOf(totals), week), rows, week);
-  // The groups are counted last. Their scan stands for both, unless the totals are incomplete.
-  const scan = hasTotals ? groups : totals;
-  const reported = totals.progress?.failures.length && !scan.failure ? totals : scan;
+  const isComplete = scan.activity === "idle";
   const drop: Column<GroupVolume> = {
     title: "Actions",
     cell: ({ value, condition }) => (
@@ -80,8 +59,8 @@ export function UsagePage() {
   const search = { topics: topics.join(","), ...range };
   return (
     <Page title="Usage" actions={<TopicsBox key={search.topics} topics={search.topics} />}>
-      <ScanNotices scan={reported} />
-      {hasTotals && <Totals total={total} week={week} />}
+      <ScanNotices scan={scan} />
+      <Totals total={isComplete ? total : undefined} week={week} />
       <Card
         title={`The last ${DAYS} days`}
         aside={
@@ -93,7 +72,8 @@ export function UsagePage() {
           />
         }
       >
-        {scan.activity === "idle" ? (
+        {scan.activity === "running" && <ScanProgress progress={scan.progress} />}
+        {isComplete ? (
           <div className="usage">
             <Table
               name="usage"
@@ -137,16 +117,16 @@ function TopicsBox({ topics }: { topics: string }) {
   );
 }
 
-function Totals({ total, week }: { total: Volume; week: Week }) {
-  const period = week.firstWholeDay < DAYS ? "per day" : "so far";
+function Totals({ total, week }: { total?: Volume; week: Week }) {
+  const period = !total || week.firstWholeDay < DAYS ? "per day" : "so far";
   return (
     <Stats>
-      <Stat name={`Bytes ${period}`} value={bytes(total.bytesPerDay)} note="Before compression" />
-      <Stat name={`Lines ${period}`} value={count(total.linesPerDay)} />
-      <Stat name="Last 24 hours" value={bytes(total.dailyBytes.at(-1))} />
+      <Stat name={`Bytes ${period}`} value={bytes(total?.bytesPerDay)} note="Before compression" />
+      <Stat name={`Lines ${period}`} value={count(total?.linesPerDay)} />
+      <Stat name="Last 24 hours" value={bytes(total?.dailyBytes.at(-1))} />
       <Stat
         name="Trend"
-        value={growthText(total.growth)}
+        value={growthText(total?.growth)}
         note="Last 24 hours against the earlier daily average"
       />
     </Stats>

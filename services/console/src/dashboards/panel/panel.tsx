@@ -7,6 +7,7 @@ import {
 import { Search } from "lucide-react";
 import { type ReactNode, useEffect, useId } from "react";
 import { narrowed } from "../../logs/model/query";
+import { ScanProgress } from "../../logs/results/scan_states";
 import { href } from "../../route";
 import { escaped } from "../../text/escapes";
 import { formParams } from "../model/panel";
@@ -39,7 +40,7 @@ export function Panel(props: Props) {
 
 function SearchPanel({ name, ...props }: Props & { name: string }) {
   const { panel, scope, round, onTopicsLeftOut } = props;
-  const result = useResult(panel, round);
+  const { result, progress } = useResult(panel, round);
   useEffect(() => {
     if (result && leavesOutTopics(result)) onTopicsLeftOut();
   }, [result, onTopicsLeftOut]);
@@ -52,6 +53,7 @@ function SearchPanel({ name, ...props }: Props & { name: string }) {
   const to = logsHref(found?.spec ?? spec, form);
   return (
     <Frame {...props} link={{ to, label: `Open ${escaped(panel.title)} as a search` }}>
+      {!result && <ScanProgress progress={progress} />}
       <div className="view">
         <SearchResult panel={panel} result={result} name={name} />
       </div>

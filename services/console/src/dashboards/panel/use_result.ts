@@ -7,6 +7,7 @@ import {
 import type { LogPattern, PatternSummary } from "@millstream/v1/search_patterns_pb";
 import type { SearchCount, SearchProgress } from "@millstream/v1/search_service_pb";
 import { keepPreviousData, skipToken, useQuery } from "@tanstack/react-query";
+import { useState } from "react";
 import { listPatterns, search } from "../../api/clients";
 import { type Failure, failureOf } from "../../api/failure";
 import { statisticText } from "../../logs/chart/statistics";
@@ -50,15 +51,19 @@ export function specIn({ topics, query }: DashboardPanel, round: Round): Spec {
   return { topics, query: narrowed(query, round.filter), since, until: iso(round.toMs) };
 }
 
+type OnProgress = (progress?: SearchProgress) => void;
+
 class Loader {
   readonly result: Result;
   readonly #round: Round;
   readonly #signal: AbortSignal;
+  readonly #onProgress: OnProgress;
 
-  constructor(spec: Spec, round: Round, signal: AbortSignal) {
+  constructor(spec: Spec, round: Round, signal: AbortSignal, onProgress: OnProgress) {
     this.result = { spec };
     this.#round = round;
     this.#signal = signal;
+    this.#onProgress = onProgress;
   }
 
   async lines(spec: Spec, view: View): Promise<void> {
@@ -105,7 +110,10 @@ class Loader {
       if (++attempts === ATTEMPTS_MAX) throw new Error(message);
       responses = [];
     };
-    for await (const response of retrying(call, this.#signal, restart)) responses.push(response);
+    for await (const response of retrying(call, this.#signal, restart)) {
+      responses.push(response);
+      this.#onProgress(response.progress);
+    }
     this.#signal.throwIfAborted();
     this.result.progress = responses.at(-1)?.progress;
     return responses;
@@ -113,9 +121,14 @@ class Loader {
 }
 
 /** A failure is a result too, so that it stays visible during the next round. */
-async function load(panel: DashboardPanel, round: Round, signal: AbortSignal): Promise<Result> {
+async function load(
+  panel: DashboardPanel,
+  round: Round,
+  signal: AbortSignal,
+  onProgress: OnProgress,
+): Promise<Result> {
   const [spec, view] = [specIn(panel, round), viewOfPanel(panel)];
-  const loader = new Loader(spec, round, signal);
+  const loader = new Loader(spec, round, signal, onProgress);
   try {
     if (panel.kind === Kind.ROUTES) await loader.routes(spec, view);
     else if (view.tab === "chart") await loader.groups(spec, view);
@@ -127,17 +140,19 @@ async function load(panel: DashboardPanel, round: Round, signal: AbortSignal): P
   }
 }
 
-/** Returns the result of the latest round that the panel has finished. */
-export function useResult(panel: DashboardPanel, round?: Round): Result | undefined {
-  return useQuery({
+/** Returns the result of the latest round that the panel has finished, and its latest progress. */
+export function useResult(panel: DashboardPanel, round?: Round) {
+  const [progress, setProgress] = useState<SearchProgress>();
+  const { data: result } = useQuery({
     queryKey: [PANEL_KEY, { ...panel, title: "" }, round],
     queryFn: round
-      ? ({ signal }) => slots.run(signal, () => load(panel, round, signal))
+      ? ({ signal }) => slots.run(signal, () => load(panel, round, signal, setProgress))
       : skipToken,
     placeholderData: keepPreviousData,
     structuralSharing: false,
     staleTime: "static",
     refetchInterval: false,
     gcTime: 0,
-  }).data;
+  });
+  return { result, progress };
 }

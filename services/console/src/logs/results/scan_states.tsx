@@ -1,5 +1,6 @@
 /** Shows that a scan is still running, has failed, or has an incomplete result. */
 
+import type { SearchProgress } from "@millstream/v1/search_service_pb";
 import { CircleAlert } from "lucide-react";
 import { sentence } from "../../api/failure";
 import { escaped } from "../../text/escapes";
@@ -40,6 +41,15 @@ export function ScanNotices({
       )}
       <Warnings texts={warnings ?? []} />
     </>
+  );
+}
+
+/** A thin bar with the share of the bytes that a running search has covered. */
+export function ScanProgress({ progress }: { progress?: SearchProgress }) {
+  const done = Number(progress?.bytesSearched ?? 0);
+  const fraction = done && done / (done + Number(progress?.bytesRemaining));
+  return (
+    <progress className="scan-progress" aria-label="Progress of the search" value={fraction} />
   );
 }
 

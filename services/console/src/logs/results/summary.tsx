@@ -1,6 +1,5 @@
 /** Says what was searched, how far the search has come, and what it could not search. */
 
-import type { SearchProgress } from "@millstream/v1/search_service_pb";
 import { Square } from "lucide-react";
 import { useEffect, useState } from "react";
 import { sentence } from "../../api/failure";
@@ -18,6 +17,7 @@ import { FUTURE_LINES_MAX } from "../search/future";
 import type { RunningScan } from "../search/scan";
 import type { RunningSearch } from "../search/use_search";
 import { isWithoutTopics } from "./no_hits";
+import { ScanProgress } from "./scan_states";
 
 const SLOW_START_MS = 2_000;
 const SCOPE_NAMES = new Map([
@@ -32,11 +32,6 @@ interface Props {
   scans: readonly RunningScan[];
   isLive: boolean;
   search: RunningSearch;
-}
-
-function fractionOf(progress: SearchProgress | undefined): number {
-  const done = Number(progress?.bytesSearched ?? 0);
-  return done && done / (done + Number(progress?.bytesRemaining));
 }
 
 function statement({ spec, view, isLive, search: { hits, counts, period } }: Props): string {
@@ -89,9 +84,7 @@ export function Summary(props: Props) {
           Stop
         </Button>
       )}
-      {running && (
-        <progress aria-label="Progress of the search" value={fractionOf(running.progress)} />
-      )}
+      {running && <ScanProgress progress={running.progress} />}
     </footer>
   );
 }
