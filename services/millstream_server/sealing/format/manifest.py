@@ -39,8 +39,8 @@ MAGIC = b"PAR1"
 CHUNK = struct.Struct("<II")
 # The number of rows, the length and the CRC-32C of a page.
 PAGE = struct.Struct("<III")
-#: The search index has a bit for each page of a row group, and one more, in 32 bits.
-PAGES_MAX = 31
+#: The search index needs at least one of 63 bits for each page of a row group.
+PAGES_MAX = 63
 _TRAILER = struct.Struct("<II16s")
 _END = struct.Struct("<I4s")
 
@@ -80,6 +80,8 @@ class RowGroup(Struct, frozen=True, omit_defaults=True):
     stored_weight_bytes: int = 0
     # A ``PAGE`` for each page of the column ``value``. If empty, the chunk counts as one page.
     pages: bytes = b""
+    # If set, all rows have this leader epoch.
+    leader_epoch: int | None = None
 
     @property
     def weight_bytes(self) -> int:

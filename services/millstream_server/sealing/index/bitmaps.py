@@ -2,7 +2,7 @@ r"""Builds the bitmap of a row group from its raw and its decoded text. No I/O.
 
 The bitmap is a Bloom filter of the text's windows. It includes the texts that escapes hide, so the
 record ``dead\u006cock`` sets the bits of ``deadlock`` too. The vocabulary is built from the same
-text. If the hidden texts of a page are uncertain, every search reads that page. A format without
+text. If the hidden texts of a zone are uncertain, every search reads that zone. A format without
 pages sets all bits instead.
 """
 
@@ -22,7 +22,8 @@ from millstream_server.logs.fields.bulk.hidden_texts import (
     decoded_texts,
 )
 from millstream_server.logs.formats.folding import FOLDS_TO_ASCII
-from millstream_server.sealing.index.layout import ENVELOPES, STRIPES, Bitmap
+from millstream_server.sealing.index.layout import STRIPES, Bitmap
+from millstream_server.sealing.index.places import ENVELOPES, Zones
 from millstream_server.sealing.index.vocabulary import build_vocabulary
 from millstream_server.sealing.index.windows import (
     THINNINGS,
@@ -103,8 +104,9 @@ def build_bitmap(
 def _by_place(
     texts: Sequence[bytes | None], page_bounds: Sequence[int]
 ) -> dict[int, Sequence[bytes | None]]:
-    pages = {1 << page: texts[start:end] for page, (start, end) in enumerate(pairwise(page_bounds))}
-    return {**pages, ENVELOPES: texts[page_bounds[-1] :]}
+    bounds = Zones(page_bounds).bounds
+    zones = {1 << zone: texts[start:end] for zone, (start, end) in enumerate(pairwise(bounds))}
+    return {**zones, ENVELOPES: texts[bounds[-1] :]}
 
 
 def _place_text(texts: Iterable[bytes | None]) -> _PlaceText:

@@ -19,8 +19,6 @@ import struct
 import google_crc32c
 import msgspec
 
-from millstream_server.sealing.format.manifest import PAGES_MAX
-
 MAGIC = b"MSIX"
 #: The format of release 0.4.0, which an index without a thinned bitmap still has.
 FIRST_FORMAT_VERSION = 1
@@ -35,10 +33,6 @@ CHECKSUM_BYTES = 4
 STRIPES = 512
 #: This covers the header and the directory of a file with over 1,000 row groups.
 FIRST_READ_BYTES = 8 << 10
-#: In a set of *places*, bit *n* stands for page *n* of a row group's values, and this bit for the
-#: keys and headers of all its rows.
-ENVELOPES = 1 << PAGES_MAX
-ALL_PLACES = 2 * ENVELOPES - 1
 
 
 class Bitmap(msgspec.Struct, frozen=True):

@@ -1,9 +1,9 @@
-"""Finds the row groups and the pages that may contain the texts that a query requires.
+"""Finds the row groups and the zones that may contain the texts that a query requires.
 
 For example, a trace ID of 32 characters has 27 windows. They are looked up in four *rounds* of up
 to eight windows, and each window costs one read. A row group is ruled out as soon as its
 bitmap lacks a bit, so the first round or two are usually the only ones for a file without the ID.
-The vocabularies of the remaining row groups then show which of their pages have the words.
+The vocabularies of the remaining row groups then show which of their zones have the words.
 """
 
 from collections.abc import Iterable, Sequence
@@ -12,7 +12,7 @@ from functools import cached_property
 import numpy as np
 from numpy.typing import NDArray
 
-from millstream_server.sealing.index.layout import ALL_PLACES
+from millstream_server.sealing.index.places import ALL_PLACES
 from millstream_server.sealing.index.reader import SearchIndex
 from millstream_server.sealing.index.vocabulary import Fragment, Vocabulary, fragments_in
 from millstream_server.sealing.index.windows import (
@@ -56,18 +56,18 @@ class _Alternatives:
     """Folded texts, of which a matching record contains at least one."""
 
     def __init__(self, texts: Sequence[bytes]) -> None:
-        self._texts = texts
+        self.folded = tuple(texts)
 
     @cached_property
     def _rounds(self) -> list[list[_LookupRound]]:
         """The rounds of each text. Empty if a text has no window, and is possible everywhere."""
-        windows = list(map(windows_in, self._texts))
+        windows = list(map(windows_in, self.folded))
         return list(map(_rounds_for, windows)) if all(len(own.kinds) for own in windows) else []
 
     @cached_property
     def fragments(self) -> list[list[Fragment]]:
         """The fragments of each text. Empty if a text has none."""
-        fragments = list(map(fragments_in, self._texts))
+        fragments = list(map(fragments_in, self.folded))
         return fragments if all(fragments) else []
 
     def excluded(self, index: SearchIndex, groups: Sequence[int]) -> set[int]:
@@ -118,22 +118,19 @@ class TextLookup:
         """For each of some ``candidates``, return the places that may have a text of each set.
         The lists are empty if the index is outdated."""
         sets = self._sets_for(index)
+        known = [index.known_places.setdefault(texts.folded, {}) for texts in sets]
+        new = [group for group in groups if any(group not in own for own in known)]
         has_words = any(texts.fragments for texts in sets)
-        blocks = index.vocabularies(groups) if has_words else [b""] * len(groups)
+        blocks = index.vocabularies(new) if has_words else [b""] * len(new)
         # These are candidates even if their bitmaps rule out all their other places.
-        uncertain_groups = [group for group in groups if group in index.uncertain_places]
-        excluded = [texts.excluded(index, uncertain_groups) for texts in sets]
-        found = []
-        for group, block in zip(groups, blocks, strict=True):
+        uncertain = [group for group in new if group in index.uncertain_places]
+        excluded = [texts.excluded(index, uncertain) for texts in sets]
+        for group, block in zip(new, blocks, strict=True):
             vocabulary = Vocabulary(block) if block else None
-            uncertain = index.uncertain_places.get(group, 0)
-            found.append(
-                [
-                    uncertain if group in lacking else uncertain | texts.places(vocabulary)
-                    for texts, lacking in zip(sets, excluded, strict=True)
-                ]
-            )
-        return found
+            for texts, lacking, own in zip(sets, excluded, known, strict=True):
+                listed = 0 if group in lacking else texts.places(vocabulary)
+                own[group] = listed | index.uncertain_places.get(group, 0)
+        return [[own[group] for own in known] for group in groups]
 
     def _sets_for(self, index: SearchIndex) -> list[_Alternatives]:
         if not index.has_current_normalization:

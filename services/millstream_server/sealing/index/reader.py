@@ -71,6 +71,8 @@ class SearchIndex:
             position += size + CHECKSUM_BYTES
         #: The places that may hold any text, for the row groups that have such places.
         self.uncertain_places: Mapping[int, int] = directory.uncertain_places
+        #: The results of lookups, by their texts and row groups. The stages of a scan share them.
+        self.known_places: dict[tuple[bytes, ...], dict[int, int]] = {}
 
     @property
     def is_outdated(self) -> bool:

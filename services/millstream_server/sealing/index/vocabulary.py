@@ -1,6 +1,5 @@
 """The *vocabulary* of a row group lists its words, and the places that have each of them. No I/O.
 
-A *place* is a page of values, or the keys and headers of all rows. Sets of places are bit masks.
 A *word* is a whole run of letters in folded text, where every character outside ASCII counts as a
 letter. So ``OOMKilled2`` has the word ``oomkilled``, and ``x7oom9`` has ``oom``. Words of fewer
 than three bytes are left out, and so are those of the letters a to f, which IDs produce in masses.
@@ -16,6 +15,7 @@ import re
 import struct
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
+from itertools import accumulate, pairwise
 
 import msgspec
 import numpy as np
@@ -26,13 +26,12 @@ from numpy.typing import NDArray
 from millstream_server.logs.columns.buffers import (
     Numbers,
     listed,
-    numbers_of,
     slice_codes,
     strings_of,
     taken,
 )
 from millstream_server.logs.fields.spelling.raw_bytes import occurrences
-from millstream_server.sealing.index.layout import ALL_PLACES
+from millstream_server.sealing.index.places import ALL_PLACES
 from millstream_server.sealing.index.windows import SEPARATORS
 
 # This byte surrounds each stored word, and replaces all other bytes in a text.
@@ -46,7 +45,7 @@ _SEPARATOR = re.compile(b"[%b]" % re.escape(SEPARATORS))
 # The words of the usual logs take less than a hundredth of a full row group, before compression.
 _SHARE_OF_TEXT_MAX = 1 / 64
 _LISTED_BYTES_MIN = 4096
-_TRIGRAM_HASH_BITS = 14
+_TRIGRAM_HASH_BITS = 12
 _TRIGRAM_FACTOR = np.uint32(0x9E37_79B1)
 # These two are arbitrary, and limit the time of a lookup.
 _FRAGMENTS_MAX = 8
@@ -55,7 +54,8 @@ _MATCHING_WORDS_MAX = 256
 _HEADER = struct.Struct("<I")
 _CODEC = pa.Codec("zstd", 3)
 
-_Masks = NDArray[np.uint32]
+_MASK = np.dtype("<u8")
+_Masks = NDArray[np.uint64]
 
 
 class _Stored(msgspec.Struct, frozen=True, array_like=True):
@@ -72,21 +72,17 @@ _decode = msgspec.msgpack.Decoder(_Stored).decode
 
 
 def build_vocabulary(texts: Mapping[int, bytes]) -> bytes:
-    """Return the block for the ASCII or folded text of each place. There is at least one."""
-    own_words = {place: _distinct_words(text) for place, text in texts.items()}
-    encoded = pa.concat_arrays(list(own_words.values())).dictionary_encode()
-    masks = np.zeros(len(encoded.dictionary), "<u4")
-    places = np.array(list(texts), np.uint32).repeat(list(map(len, own_words.values())))
-    np.add.at(masks, numbers_of(encoded.indices), places)
-    sizes = np.diff(strings_of(encoded.dictionary).bounds) + len(_BORDER)
+    """Return the block for the ASCII or folded text of each place."""
+    words, masks = _words_of(texts)
+    sizes = np.diff(strings_of(words).bounds) + len(_BORDER)
     bytes_max = max(_LISTED_BYTES_MIN, _SHARE_OF_TEXT_MAX * sum(map(len, texts.values())))
     noisy = _noisy_places(list(texts), masks, sizes, bytes_max)
     masks &= ALL_PLACES ^ sum(noisy)
     kept = np.flatnonzero(masks)
     stored = _Stored(
-        _joined(taken(encoded.dictionary, kept)),
+        _BORDER.join([b"", *listed(taken(words, kept), b""), b""]),
         masks[kept].view(np.uint8).reshape(-1, masks.itemsize).T.tobytes(),
-        {place: _trigram_bitmap(_joined(own_words[place])) for place in noisy},
+        {place: _trigram_bitmap(texts[place].translate(_LETTERS)) for place in noisy},
     )
     content = msgspec.msgpack.encode(stored)
     return _HEADER.pack(len(content)) + bytes(_CODEC.compress(content))
@@ -150,7 +146,7 @@ class Vocabulary:
         for position in positions:
             number += words.count(_BORDER, counted_end, position + 1)
             counted_end = position + 1
-            places |= int.from_bytes(planes[number :: len(planes) // 4], "little")
+            places |= int.from_bytes(planes[number :: len(planes) // _MASK.itemsize], "little")
         return places
 
     def _noisy_places(self, fragment: Fragment) -> int:
@@ -161,23 +157,26 @@ class Vocabulary:
         )
 
 
-def _distinct_words(text: bytes) -> pa.Array:
-    letters = stringzilla.translate(_BORDER + text + _BORDER, _LETTERS)
+def _words_of(texts: Mapping[int, bytes]) -> tuple[pa.Array, _Masks]:
+    """Return the distinct words, and the places of each."""
+    letters = stringzilla.translate(_BORDER.join([b"", *texts.values(), b""]), _LETTERS)
     is_trigram = _begins_trigram(np.frombuffer(letters, np.uint8))
-    edges = np.flatnonzero(is_trigram[:-1] != is_trigram[1:])
-    _, words = slice_codes(memoryview(letters), edges[::2] + 1, edges[1::2] + 3)
+    edges = np.flatnonzero(np.diff(is_trigram))
+    starts = edges[::2] + 1
+    codes, words = slice_codes(memoryview(letters), starts, edges[1::2] + 3)
+    masks = np.zeros(len(words), _MASK)
+    borders = [0, *accumulate(len(text) + len(_BORDER) for text in texts.values())]
+    for place, (first, end) in zip(texts, pairwise(starts.searchsorted(borders)), strict=True):
+        masks[codes[first:end].astype(np.intp)] |= place
     bounds, data, _ = strings_of(words)
     highest = np.maximum.reduceat(np.frombuffer(data, np.uint8, bounds[-1]), bounds[:-1])
-    return taken(words, np.flatnonzero(highest > _LAST_HEX_LETTER))
+    kept = np.flatnonzero(highest > _LAST_HEX_LETTER)
+    return taken(words, kept), masks[kept]
 
 
 def _begins_trigram(letters: NDArray[np.uint8]) -> NDArray[np.bool_]:
     is_letter = letters.astype(np.bool_)
     return is_letter[:-2] & is_letter[1:-1] & is_letter[2:]
-
-
-def _joined(words: pa.Array) -> bytes:
-    return _BORDER.join([b"", *listed(words, b""), b""])
 
 
 def _noisy_places(

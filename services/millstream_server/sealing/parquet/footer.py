@@ -19,7 +19,6 @@ _FILE_GROUPS = 4
 # of RowGroup,
 _GROUP_CHUNKS = 1
 _GROUP_UNCOMPRESSED_BYTES = 2
-_GROUP_ROWS = 3
 _GROUP_POSITION = 5
 _GROUP_BYTES = 6
 _GROUP_ORDINAL = 7
@@ -27,7 +26,6 @@ _GROUP_ORDINAL = 7
 _CHUNK_POSITION = 2
 _CHUNK_METADATA = 3
 # and of ColumnMetaData.
-_CHUNK_ROWS = 5
 _CHUNK_UNCOMPRESSED_BYTES = 6
 _CHUNK_BYTES = 7
 _DATA_PAGE_POSITION = 9
@@ -52,7 +50,8 @@ class EncodedGroup(NamedTuple):
     @classmethod
     def only_one_of(cls, file: bytes) -> "EncodedGroup":
         """Return the row group of a file that has no other."""
-        [entry] = group_entries(_footer_of(file))
+        footer_bytes = int.from_bytes(file[-8:-4], "little")
+        [entry] = group_entries(file[-8 - footer_bytes :])
         chunks = []
         for chunk in _chunk_entries(entry):
             start = _start_of(chunk)
@@ -84,34 +83,6 @@ def with_groups(footer: bytes, entries: Sequence[bytes], row_count: int) -> byte
     """Return a footer with the encoded entries of other row groups, which have its schema."""
     file, _ = decode_struct(footer)
     file.values[_FILE_GROUPS].items[:] = entries
-    return _encoded_footer(file, row_count)
-
-
-class ChunkFooter:
-    """The footer of a file with a single column chunk, as a template for other such files."""
-
-    def __init__(self, file: bytes) -> None:
-        self._file, _ = decode_struct(_footer_of(file))
-        [self._group] = self._file.values[_FILE_GROUPS].items
-        [chunk] = _chunk_entries(self._group)
-        self._chunk = chunk.values[_CHUNK_METADATA]
-        # The later fields are optional, and describe the values of the template.
-        for field in [field for field in self._chunk.types if field > _DATA_PAGE_POSITION]:
-            del self._chunk.types[field]
-
-    def encode(self, row_count: int, chunk_bytes: int) -> bytes:
-        """Return the footer for a chunk without a dictionary."""
-        self._group.values[_GROUP_ROWS] = row_count
-        self._chunk.values[_CHUNK_ROWS] = row_count
-        self._chunk.values[_CHUNK_BYTES] = chunk_bytes
-        return _encoded_footer(self._file, row_count)
-
-
-def _footer_of(file: bytes) -> bytes:
-    return file[-8 - int.from_bytes(file[-8:-4], "little") :]
-
-
-def _encoded_footer(file: Struct, row_count: int) -> bytes:
     file.values[_FILE_ROWS] = row_count
     encoded = encode_struct(file)
     return encoded + len(encoded).to_bytes(4, "little") + MAGIC

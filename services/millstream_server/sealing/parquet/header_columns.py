@@ -23,6 +23,8 @@ import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import (
     Numbers,
+    header_array,
+    headers_of,
     nulls_of,
     number_array,
     numbers_of,
@@ -89,12 +91,15 @@ def header_sets_from(stored: Rows) -> HeaderSets:
     """Return the headers of one row group, given its ``stored_header_names``."""
     if _SETS in stored:
         codes = numbers_of(stored[_SET_NUMBER])
-        sets = taken(stored[_SETS], np.arange(codes.max() + 1))
+        items = headers_of(stored[_SETS])  # The rows after the last set have no items.
+        sets = header_array(items._replace(bounds=items.bounds[: codes.max() + 2]), HEADERS_TYPE)
         headers = HeaderSets(codes, np.zeros(len(codes), np.int32), DistinctHeaders(sets))
     else:
         headers = HeaderSets.from_arrow(_lists_from(stored))
     if _NANOS not in stored:
         return headers
+    if stored[_NANOS].null_count == len(headers.codes):
+        return headers._replace(nanos=numbers_of(stored[schema.NANOS]))
     nanos = numbers_of(stored[_NANOS])
     is_null = nulls_of(stored[_NANOS])
     if is_null is not None:

@@ -38,16 +38,13 @@ from millstream_server.sealing.parquet.footer import EncodedGroup, group_entries
 from millstream_server.sealing.parquet.header_columns import header_sets_from
 from millstream_server.sealing.parquet.layout import (
     STORED,
-    VALUE_BYTES,
     VALUE_LEAF,
     from_stored,
     stored_names,
 )
-from millstream_server.sealing.parquet.pages import decode_pages
-from millstream_server.sealing.parquet.text_columns import joined_bytes
 from millstream_server.sealing.parquet.thrift import Struct
 from millstream_server.sealing.rows.groups import RecordRows
-from millstream_server.sealing.rows.schema import HEADERS, VALUE, WITHOUT_HEADERS, Rows
+from millstream_server.sealing.rows.schema import HEADERS, WITHOUT_HEADERS, Rows
 
 # When parsed, a manifest and a footer take about this many times the memory of their bytes.
 _MANIFEST_GROWTH = 3
@@ -165,22 +162,11 @@ class SealedFile:
         headers = HeaderSets.concatenated([self.read_header_sets([group])])
         return RecordRows(self.read(group, WITHOUT_HEADERS), headers)
 
-    def read_pages(self, group: int, pages: Sequence[int]) -> pa.Array:
-        """Return the values in some pages of a row group, whose numbers are ascending."""
-        stored = self.groups[group]
-        bounds = stored.page_bounds
-        if len(pages) == len(bounds) - 1:
-            return self.read(group, [VALUE])[VALUE]
-        places = _page_places(stored, pages)
+    def read_pages(self, group: int, pages: Sequence[int]) -> list[bytes]:
+        """Verify and return some of the pages in ``RowGroup.pages``."""
+        places = _page_places(self.groups[group], pages)
         require(self._file, (place[:2] for place in places), is_index=False)
-        verified = [read_verified(self._file, stored, *place) for place in places]
-        row_count = sum(bounds[page + 1] - bounds[page] for page in pages)
-        values = _whole(decode_pages(verified, row_count))
-        if not (values.null_count and VALUE_BYTES in stored.used_columns):
-            return values
-        others = self.read(group, [VALUE_BYTES])[VALUE_BYTES]
-        own = pa.concat_arrays([others[bounds[page] : bounds[page + 1]] for page in pages])
-        return joined_bytes(values, own, pa.binary())
+        return [read_verified(self._file, self.groups[group], *place) for place in places]
 
     def require(
         self, groups: Sequence[int], names: Collection[str], pages: Mapping[int, Sequence[int]] = {}

@@ -73,7 +73,7 @@ def encode_struct(struct: Struct) -> bytes:
 
 def _decode(kind: int, data: bytes, at: int) -> tuple[Any, int]:
     if _I16 <= kind <= _I64:
-        zigzag, at = _varint(data, at)
+        zigzag, at = decode_varint(data, at)
         return zigzag >> 1 ^ -(zigzag & 1), at
     if kind == _STRUCT:
         return decode_struct(data, at)
@@ -82,20 +82,20 @@ def _decode(kind: int, data: bytes, at: int) -> tuple[Any, int]:
         found = List(data[at] & _NIBBLE_MAX, [])
         at = at + 1
         if size == _NIBBLE_MAX:
-            size, at = _varint(data, at)
+            size, at = decode_varint(data, at)
         for _ in range(size):  # A boolean item takes a byte.
             item, at = _decode(max(_BYTE, found.item_type), data, at)
             found.items.append(item)
         return found, at
     if kind == _BINARY:
-        size, at = _varint(data, at)
+        size, at = decode_varint(data, at)
     else:
         size = _FIXED_BYTES[kind]
     return data[at : at + size], at + size
 
 
-def _varint(data: bytes, at: int) -> tuple[int, int]:
-    """Unlike the lengths in a batch, these numbers have up to 64 bits."""
+def decode_varint(data: bytes, at: int) -> tuple[int, int]:
+    """Return a number and its end. Unlike a length in a batch, it has up to 64 bits."""
     number = shift = 0
     while (byte := data[at]) & 0x80:
         number |= (byte & 0x7F) << shift

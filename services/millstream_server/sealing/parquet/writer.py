@@ -65,6 +65,7 @@ class SealedFileWriter:
         stored, used = to_stored(records, derived, self._format_version)
         offsets = numbers_of(records.columns[schema.OFFSET])
         sort_ms = numbers_of(records.columns[schema.SORT_TIME])
+        epochs = numbers_of(records.columns[schema.LEADER_EPOCH])
         group = RowGroup(
             first_offset=int(offsets[0]),
             next_offset=int(offsets[-1]) + 1,
@@ -74,6 +75,7 @@ class SealedFileWriter:
             max_sort_ms=int(sort_ms.max()),
             used_columns=used,
             stored_weight_bytes=int(records.weights().sum()),
+            leader_epoch=int(epochs[0]) if (epochs == epochs[0]).all() else None,
         )
         level = FAST_LEVEL
         if is_full(group.weight_bytes, self._group_bytes):

@@ -172,5 +172,4 @@ def _nearest(rows: SelectedRows, lines_max: int, bytes_max: int) -> SelectedRows
 
 
 def _sizes(rows: SelectedRows) -> Integers:
-    bounds = rows.block.value_strings.bounds
-    return bounds[rows.rows + 1] - bounds[rows.rows]
+    return rows.block.sizes_at(rows.rows)

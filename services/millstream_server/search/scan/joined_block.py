@@ -13,7 +13,7 @@ from itertools import accumulate, chain
 import numpy as np
 import pyarrow as pa
 
-from millstream_server.logs.columns.buffers import Strings, strings_of, taken
+from millstream_server.logs.columns.buffers import Strings, strings_of
 from millstream_server.logs.columns.cells import MatchVerdict
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
@@ -64,7 +64,7 @@ class JoinedBlock(RecordBlock):
 
     @cached_property
     def values(self) -> pa.Array:
-        return pa.concat_arrays([taken(part.block.values, part.rows) for part in self._parts])
+        return pa.concat_arrays([part.values for part in self._parts])
 
     @cached_property
     def headers(self) -> HeaderSets:

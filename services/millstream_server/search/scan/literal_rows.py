@@ -4,17 +4,18 @@ The values of a block lie in one buffer, so a binary search maps the position of
 row. If the values end at 40, 90 and 150, a literal at 100 is in the third row. Headers are searched
 once for each distinct set, however many rows have that set.
 
-Each set of literals sees only the rows that have passed the previous sets.
+Each set of literals sees only the rows that have passed the previous sets. In a sealed segment, it
+also skips the zones and the headers in which the vocabulary rules it out.
 """
 
 from collections.abc import Iterator, Sequence
 
 import numpy as np
+import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import (
     Strings,
     headers_of,
-    string_array,
     strings_of,
     taken,
 )
@@ -47,28 +48,38 @@ def rows_with_literals(prefilter: Prefilter, block: RecordBlock, rows: Integers)
 
 
 def _has_literal(literals: LiteralSet, block: RecordBlock, rows: Integers) -> Mask:
-    _ = block.values  # An archive downloads the other columns together with this one.
+    is_possible, in_envelopes = block.places_of(literals, rows)
+    # The values come first, because an archive downloads the other columns together with them.
+    values, indexes = block.values_around(rows[is_possible])
     found = np.zeros(len(rows), bool)
-    if block.has_headers:
+    if in_envelopes and block.has_headers:
         found |= _in_headers(literals, block.headers)[rows]
-    if block.keys is not None:
+    if in_envelopes and block.keys is not None:
         found |= _in_short_items(literals, [block.keys])[rows]
-    found[~found] = has_literal_in_value(literals, block, rows[~found])
+    indexes = indexes[~found[is_possible]]
+    found[is_possible & ~found] = _in_values_at(literals, block, values, indexes)
     return found
 
 
 def has_literal_in_value(literals: LiteralSet, block: RecordBlock, rows: Integers) -> Mask:
     """Return which of some rows may have a literal in their value."""
-    if not len(rows):
+    is_possible = block.places_of(literals, rows).in_value
+    found = np.zeros(len(rows), bool)
+    found[is_possible] = _in_values_at(literals, block, *block.values_around(rows[is_possible]))
+    return found
+
+
+def _in_values_at(
+    literals: LiteralSet, block: RecordBlock, values: pa.Array, indexes: Integers
+) -> Mask:
+    if not len(indexes):
         return np.zeros(0, bool)
-    values = block.value_strings
     has_escapes = block.may_have_escapes()
-    span = range(rows[0], rows[-1] + 1)
-    if len(rows) <= _COPIED_SHARE_MAX * len(span):
-        copied = strings_of(taken(string_array(values), rows))
-        return _in_values(literals, copied, has_escapes=has_escapes)
-    spanned = Strings(values.bounds[span.start : span.stop + 1], values.data, None)
-    return _in_values(literals, spanned, has_escapes=has_escapes)[rows - span.start]
+    span = range(indexes[0], indexes[-1] + 1)
+    if len(indexes) <= _COPIED_SHARE_MAX * len(span):
+        return _in_values(literals, strings_of(taken(values, indexes)), has_escapes=has_escapes)
+    spanned = strings_of(values.slice(span.start, len(span)))
+    return _in_values(literals, spanned, has_escapes=has_escapes)[indexes - span.start]
 
 
 def _in_values(literals: LiteralSet, values: Strings, *, has_escapes: bool) -> Mask:

@@ -187,7 +187,7 @@ def _candidates(wanted: ScanFilter, rows: SelectedRows, work: int) -> Iterator[P
     if not len(rows):
         return
     # If every row is a candidate, the first ones take all the work, and the rest is not searched.
-    sizes = np.diff(rows.block.value_strings.bounds)[rows.rows]
+    sizes = rows.block.sizes_at(rows.rows[: 1 + work // _PARSING_WORK])
     first_count = 1 + int(np.cumsum(sizes + _PARSING_WORK).searchsorted(work))
     for part in filter(len, (rows.nearest(first_count), rows.beyond(first_count))):
         numbers = rows_with_literals(prefilter, rows.block, part.rows)

@@ -10,11 +10,12 @@ filter has parsed 900 rows and 800 of them match, the count takes its cells from
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Sequence
 from functools import cached_property
+from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
 
-from millstream_server.logs.columns.buffers import Strings, strings_of
+from millstream_server.logs.columns.buffers import Strings, strings_of, taken
 from millstream_server.logs.columns.cells import Mask, MatchVerdict
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
@@ -26,6 +27,7 @@ from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.search.scan.block_cache import BlockMemory, ExtractedCells, ParsedRows
 from millstream_server.search.scan.messages import ScanFilter
+from millstream_server.search.scan.prefilter.literals import LiteralSet
 from millstream_server.search.terms.term import Term
 from millstream_server.storage.batches.kafka_records import Fields
 
@@ -34,6 +36,15 @@ _PARSED_SELECTIONS_MAX = 2
 _VERDICTS_MAX = 8
 # Extracting a field from parsed lines is at least this many times as fast as parsing them.
 _PARSING_FACTOR = 4
+
+
+class LiteralPlaces(NamedTuple):
+    """Where some rows may have a literal."""
+
+    #: The rows that may have it in their value.
+    in_value: Mask
+    #: False if no key and no header has it.
+    in_envelopes: bool
 
 
 class RecordBlock(ABC):
@@ -98,7 +109,7 @@ class RecordBlock(ABC):
     @cached_property
     def value_sizes(self) -> Integers:
         """The size of each value in bytes."""
-        return np.diff(self.value_strings.bounds)
+        return np.diff(self._value_strings.bounds)
 
     @abstractmethod
     def stored_fields(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
@@ -115,6 +126,10 @@ class RecordBlock(ABC):
     def may_match(self, wanted: ScanFilter) -> bool:
         """False if an index shows that no row matches."""
         return True
+
+    def places_of(self, literals: LiteralSet, rows: Integers) -> LiteralPlaces:
+        """Return where an index allows some rows to have one of the literals."""
+        return LiteralPlaces(np.ones(len(rows), bool), in_envelopes=True)
 
     def may_have_escapes(self) -> bool:
         """False if an index shows that the rows spell all their texts literally."""
@@ -134,19 +149,29 @@ class RecordBlock(ABC):
         """Return the number of each row."""
         return np.arange(self.row_count)
 
-    @cached_property
-    def value_strings(self) -> Strings:
-        """The buffers of the values."""
-        return strings_of(self.values)
+    def values_around(self, rows: Integers) -> tuple[pa.Array, Integers]:
+        """Return values that include those of some rows, and the index of each of these rows.
+        Unlike ``values``, this decompresses only the pages that have them."""
+        return self.values, rows
+
+    def values_at(self, rows: Integers) -> pa.Array:
+        """Return the values of exactly these rows."""
+        values, indexes = self.values_around(rows)
+        return values if len(indexes) == len(values) else taken(values, indexes)
+
+    def sizes_at(self, rows: Integers) -> Integers:
+        """Return the sizes of some values, which are about to be read."""
+        values, indexes = self.values_around(rows)
+        bounds = strings_of(values).bounds
+        return bounds[indexes + 1] - bounds[indexes]
 
     def value_bytes(self, rows: Integers) -> int:
-        """Return the total size of some values, which are about to be read."""
-        bounds = self.value_strings.bounds
-        return int((bounds[rows + 1] - bounds[rows]).sum())
+        """Return the total of ``sizes_at``."""
+        return int(self.sizes_at(rows).sum())
 
     def record(self, row: int) -> Fields:
         """Return the key, the value and the headers of one row. Its deltas are zero."""
-        value = _item_of(self.value_strings, row)
+        value = self._value(row)
         headers = self.headers.at(row) if self.has_headers else ()
         return 0, 0, _item_of(self.keys, row), value, headers
 
@@ -168,8 +193,7 @@ class RecordBlock(ABC):
             if np.array_equal(parsed.rows, rows):
                 recent.append(recent.pop(index))
                 return parsed.lines
-        raw = RawLines(self.values, self.headers, parsers)
-        lines = ParsedLines(raw if len(rows) == self.row_count else raw.take(rows))
+        lines = ParsedLines(RawLines(self.values_at(rows), self.headers.take(rows), parsers))
         if len(recent) >= _PARSED_SELECTIONS_MAX:
             costs = [each.size_bytes for each in recent]
             del recent[costs.index(min(costs))]
@@ -192,6 +216,13 @@ class RecordBlock(ABC):
             table = table_of(parsed.lines, missing)
             extracted |= {name: ExtractedCells(parsed.rows, table.cells(name)) for name in missing}
         return FieldTable(len(rows), {name: _cells_at(extracted[name], rows) for name in names})
+
+    @cached_property
+    def _value_strings(self) -> Strings:
+        return strings_of(self.values)
+
+    def _value(self, row: int) -> bytes | None:
+        return _item_of(self._value_strings, row)
 
     def _with_sizes(
         self, table: FieldTable, names: Collection[str], as_numbers: Collection[str]

@@ -157,8 +157,7 @@ class SelectedRows:
     @property
     def values(self) -> pa.Array:
         """The value of each row. Unlike ``lines``, this does not read the headers."""
-        values = self.block.values
-        return values if len(self) == len(values) else taken(values, self.rows)
+        return self.block.values_at(self.rows)
 
     @cached_property
     def headers(self) -> HeaderSets:

@@ -15,6 +15,7 @@ from millstream_server.search.scan.counting.counter import FineBorders, GroupCou
 from millstream_server.search.scan.messages import ScanFilter
 
 if TYPE_CHECKING:  # The broker imports this module, and must not load numpy.
+    from millstream_server.logs.columns.cells import Mask
     from millstream_server.logs.columns.table import Integers
     from millstream_server.sealing.columns.streams.counts import StreamCount
     from millstream_server.sealing.format.manifest import UndecodableBatch
@@ -59,11 +60,17 @@ class SourceStep(NamedTuple):
     undecodable: Sequence["UndecodableBatch"] = ()
     #: True if the stored fields of the block suffice for the filter and the count.
     needs_no_lines: bool = False
+    #: If set, an index has ruled out the other rows of the block.
+    candidates: "Mask | None" = None
 
     def rows_in(self, offsets: range, times_ms: range) -> "Integers":
         """Return the rows of the block that may match, at some offsets and in a time range."""
         assert self.block is not None
-        return self.block.rows_in(overlap(self.offsets, offsets), times_ms)
+        rows = self.block.rows_in(overlap(self.offsets, offsets), times_ms)
+        if self.candidates is None:
+            return rows
+        is_whole = len(rows) == self.block.row_count
+        return rows[self.candidates if is_whole else self.candidates[rows]]
 
 
 class RecordSource(Protocol):

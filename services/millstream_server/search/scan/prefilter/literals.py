@@ -107,6 +107,7 @@ class LiteralSet:
     """Alternative literals, of which a matching record contains at least one."""
 
     def __init__(self, alternatives: Sequence[StoredLiteral]) -> None:
+        self.alternatives = alternatives
         texts = [each for each in alternatives if isinstance(each, str)]
         self._literals = _without_longer({each for text in texts for each in _literals_for(text)})
         self._formats = [

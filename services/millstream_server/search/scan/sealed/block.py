@@ -8,10 +8,13 @@ import numpy as np
 import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import Strings, numbers_of, strings_of
+from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import FieldTable, Integers
 from millstream_server.logs.fields.bulk.origins import RowOrigins
 from millstream_server.sealing.format.manifest import RowGroup
+from millstream_server.sealing.index.places import ALL_PLACES, ENVELOPES, Zones, zones_of
+from millstream_server.sealing.parquet.layout import VALUE_BYTES
 from millstream_server.sealing.rows import schema
 from millstream_server.search.scan.block_cache import (
     BlockCache,
@@ -20,8 +23,14 @@ from millstream_server.search.scan.block_cache import (
     table_bytes,
 )
 from millstream_server.search.scan.messages import ScanFilter
-from millstream_server.search.scan.record_block import RecordBlock, within
+from millstream_server.search.scan.prefilter.literals import LiteralSet
+from millstream_server.search.scan.record_block import LiteralPlaces, RecordBlock, within
+from millstream_server.search.scan.sealed.filter_literals import literal_lookup
+from millstream_server.search.scan.sealed.paged_values import PagedValues
 from millstream_server.search.scan.sealed.segment import SearchedSegment
+
+# For more than this share of the rows, pyarrow reads the whole column faster than its pages.
+_PAGED_SHARE_MAX = 0.5
 
 
 def is_in_offsets(group: RowGroup, offsets: range) -> bool:
@@ -47,9 +56,14 @@ class _ReadColumns(BlockMemory):
     def __init__(self) -> None:
         super().__init__()
         self.arrays: dict[str, pa.Array] = {}
+        self.pages: PagedValues | None = None
         self.headers: HeaderSets | None = None
         self.nanos: Integers | None = None
         self.fields: list[_ReadFields] = []
+
+    @property
+    def size_bytes(self) -> int:
+        return super().size_bytes + (self.pages.size_bytes if self.pages else 0)
 
     def known_fields(
         self, names: Collection[str], as_numbers: Collection[str] = ()
@@ -105,6 +119,9 @@ class SealedBlock(RecordBlock):
 
     @cached_property
     def times_ms(self) -> Integers:
+        exact_times = {schema.CREATE_TIME, schema.SORT_TIME}
+        if all(exact_times.isdisjoint(group.used_columns) for group in self._groups):
+            return self.sort_ms
         return numbers_of(self._array(schema.TIMESTAMP))
 
     @cached_property
@@ -113,6 +130,9 @@ class SealedBlock(RecordBlock):
 
     @cached_property
     def epochs(self) -> Integers:
+        epoch = self._groups[0].leader_epoch
+        if epoch is not None and len(self._groups) == 1:
+            return np.broadcast_to(epoch, self.row_count)
         return numbers_of(self._array(schema.LEADER_EPOCH))
 
     @cached_property
@@ -123,7 +143,32 @@ class SealedBlock(RecordBlock):
 
     @property
     def values(self) -> pa.Array:
+        self._columns.pages = None
         return self._array(schema.VALUE)
+
+    def values_around(self, rows: Integers) -> tuple[pa.Array, Integers]:
+        if not len(rows):
+            return pa.nulls(0, pa.binary()), rows
+        pages = self._pages() if len(rows) <= _PAGED_SHARE_MAX * self.row_count else None
+        if pages is None:
+            return self.values, rows
+        return pages.at(self, rows), np.arange(len(rows))
+
+    def read_pages(self, pages: Sequence[int]) -> tuple[list[bytes], Integers]:
+        """See ``PageSource``."""
+        # The pages come first, because an archive downloads the other columns together with them.
+        stored = self._segment.read_pages(self.numbers[0], pages)
+        # Hits need the times, which cost much less here than in reads of their own.
+        self._read_arrays(schema.LENGTH, schema.SORT_TIME, schema.NANOS)
+        return stored, self.value_sizes
+
+    def binary_values(self) -> pa.Array:
+        """See ``PageSource``."""
+        return self._array(VALUE_BYTES)
+
+    def rows_in_zones(self, places: Sequence[int]) -> Mask:
+        """Return the rows in some zones, given the places of each row group."""
+        return np.concatenate(list(map(Zones.rows_in, map(zones_of, self._groups), places)))
 
     @property
     def headers(self) -> HeaderSets:
@@ -162,6 +207,12 @@ class SealedBlock(RecordBlock):
     def may_match(self, wanted: ScanFilter) -> bool:
         return bool(self._segment.may_match(wanted, list(self.numbers)))
 
+    def places_of(self, literals: LiteralSet, rows: Integers) -> LiteralPlaces:
+        found = self._segment.places(literal_lookup(literals), self.numbers)
+        places = [of_sets[0] if of_sets else ALL_PLACES for of_sets in found]
+        in_value = self.rows_in_zones(places)
+        return LiteralPlaces(in_value[rows], any(own & ENVELOPES for own in places))
+
     def may_have_escapes(self) -> bool:
         return any(map(self._segment.may_have_escapes, self.numbers))
 
@@ -177,11 +228,28 @@ class SealedBlock(RecordBlock):
             is_wanted &= within(self.sort_ms, times_ms)
         return np.flatnonzero(is_wanted)
 
+    def _pages(self) -> PagedValues | None:
+        """Return None if the values are read as a whole."""
+        columns = self._columns
+        has_pages = len(self._groups) == 1 and self._groups[0].pages
+        if has_pages and columns.pages is None and schema.VALUE not in columns.arrays:
+            columns.pages = PagedValues(self._groups[0])
+        return columns.pages
+
+    def _value(self, row: int) -> bytes | None:
+        pages = self._pages()
+        return super()._value(row) if pages is None else pages.item(self, row)
+
     def _array(self, name: str) -> pa.Array:
         """Return a record column."""
+        if name not in self._columns.arrays:
+            self._read_arrays(name)
+        return self._columns.arrays[name]
+
+    def _read_arrays(self, *names: str) -> None:
         columns = self._columns
-        if name not in columns.arrays:
-            read = self._segment.read(self.numbers, [name])[name]
-            columns.arrays[name] = read
-            columns.column_bytes += read.get_total_buffer_size()
-        return columns.arrays[name]
+        missing = [name for name in names if name not in columns.arrays]
+        if missing:
+            read = self._segment.read(self.numbers, missing)
+            columns.arrays |= read
+            columns.column_bytes += sum(array.get_total_buffer_size() for array in read.values())

@@ -10,6 +10,7 @@ from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.prefilter.index_lookup import lookup_for
+from millstream_server.search.scan.prefilter.literals import LiteralSet
 
 
 # A scan for alerts has the filters of all rules.
@@ -24,6 +25,12 @@ def requirements_of(wanted: ScanFilter) -> Requirements:
 def text_lookup(wanted: ScanFilter, parsers: ParserSet) -> TextLookup:
     """Return the lookup for row groups in which only some of the topic's parsers matter."""
     return lookup_for(requirements_of(wanted), parsers)
+
+
+@lru_cache(maxsize=1024)
+def literal_lookup(literals: LiteralSet) -> TextLookup:
+    """Return the lookup for one set of the prefilter."""
+    return lookup_for([literals.alternatives])
 
 
 @lru_cache(maxsize=1024)

@@ -13,6 +13,7 @@ from millstream_server.sealing.rows import schema
 GROUPS_PER_DOWNLOAD = 8
 # The columns that every hit needs, in addition to its value.
 _HIT_COLUMNS = (
+    schema.LENGTH,
     schema.SORT_TIME,
     schema.TIMESTAMP,
     schema.LEADER_EPOCH,

@@ -1,16 +1,19 @@
 """Reads the records of a scan from a sealed segment.
 
 The manifest's offsets and times, the summaries and the text index rule out whole row groups. The
-summaries may also count a row group, or list its streams. Every other row group becomes a block.
+summaries may also count a row group, or list its streams. The vocabularies of the others rule out
+zones, and each row group that has a zone left becomes a block.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from functools import partial
+from functools import partial, reduce
 from itertools import groupby
+from operator import and_
 
 import numpy as np
 
 from millstream_server.logs.derived_fields.derived_cells import stored_sources
+from millstream_server.sealing.index.places import ALL_PLACES, ENVELOPES, zones_of
 from millstream_server.search.logql.columns.stored_labels import rows_needing_lines
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.compiled import compiled
@@ -19,7 +22,7 @@ from millstream_server.search.scan.counting.counter import GroupCounts
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.record_block import fields_named_by, within
 from millstream_server.search.scan.sealed.block import SealedBlock, is_in_offsets, is_in_times
-from millstream_server.search.scan.sealed.filter_literals import service_filters
+from millstream_server.search.scan.sealed.filter_literals import service_filters, text_lookup
 from millstream_server.search.scan.sealed.segment import SearchedSegment
 from millstream_server.search.scan.sealed.summary_counts import SummaryCounter
 from millstream_server.search.scan.source import Selection, SourceStep
@@ -66,7 +69,9 @@ class SealedRecordSource:
         # Those of all passes so far, and filters for the services that the search may name.
         self._spared: set[int] = set()
         self._services: list[ScanFilter] = []
-        # True if the filter of the current pass has left only a few row groups.
+        # The zones that the filter of the current pass may match, as a mask for each row group.
+        self._places: dict[int, int] = {}
+        # True if that filter has left only a few row groups.
         self._is_selective = False
         # If some row groups have lines that must be parsed, the next ones probably do too.
         self._joins_groups = False
@@ -94,9 +99,10 @@ class SealedRecordSource:
             yield from self._counted(numbers, selection)
         elif selection.json_labels:
             self._joins_groups = True
+            numbers = self._with_words(numbers, selection)
             yield from self._joined(numbers, partial(_read_json_labels, selection=selection))
         else:
-            for number in numbers:
+            for number in self._with_words(numbers, selection):
                 yield self._step([number], self._block([number]))
 
     def bound_ms(
@@ -172,8 +178,27 @@ class SealedRecordSource:
             self._current = None
         self._is_selective = len(numbers) <= kept_max
         numbers = numbers[:: -1 if selection.backwards else 1]
+        self._places = {}
         self._segment.read_ahead.expect(numbers)
         return numbers
+
+    def _with_words(self, numbers: list[int], selection: Selection) -> list[int]:
+        """Return those of some possible row groups in which the vocabulary leaves a zone."""
+        lookup = text_lookup(selection.filter, selection.filter.parsers)
+        remaining = []
+        pages = {}
+        for number, of_sets in zip(numbers, self._segment.places(lookup, numbers), strict=True):
+            # A text in the keys or headers may belong to a row of any zone.
+            places = reduce(and_, (own for own in of_sets if not own & ENVELOPES), ALL_PLACES)
+            if places:
+                remaining.append(number)
+            if places not in (0, ALL_PLACES):
+                self._places[number] = places
+                group = self._segment.groups[number]
+                if group.pages:
+                    pages[number] = zones_of(group).pages_of(places)
+        self._segment.read_ahead.expect(remaining, pages)
+        return remaining
 
     def _is_whole(self, number: int) -> bool:
         group = self._segment.groups[number]
@@ -196,7 +221,11 @@ class SealedRecordSource:
         counts: GroupCounts | None = None,
     ) -> SourceStep:
         parts = range(self.numbers.index(min(numbers)), self.numbers.index(max(numbers)) + 1)
-        return SourceStep(self.offsets(parts), self.size_bytes(parts), block, counts)
+        step = SourceStep(self.offsets(parts), self.size_bytes(parts), block, counts)
+        if block is None or self._places.keys().isdisjoint(numbers):
+            return step
+        places = [self._places.get(number, ALL_PLACES) for number in block.numbers]
+        return step._replace(candidates=block.rows_in_zones(places))
 
     def _counted(self, numbers: list[int], selection: Selection) -> Iterator[SourceStep]:
         """Count row groups by their summaries. Join the others while their columns suffice."""
@@ -204,7 +233,7 @@ class SealedRecordSource:
         columns_suffice = partial(self._read_counted_fields, selection=selection)
         for run, counts in SummaryCounter(self._segment, selection).runs(numbers):
             if counts is None:
-                yield from self._joined(run, columns_suffice)
+                yield from self._joined(self._with_words(run, selection), columns_suffice)
             else:
                 yield self._step(run, counts=counts)
 

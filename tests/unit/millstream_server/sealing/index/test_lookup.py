@@ -17,31 +17,28 @@ from millstream_server.sealing.index.writer import encode_index
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.scan.prefilter.index_lookup import lookup_for
 from tests.fakes.escaped_lines import MUTATIONS, queries_about
-from tests.fakes.search_index import IDENTITY, Ranges, all_groups, encoded, opened
+from tests.fakes.search_index import (
+    IDENTITY,
+    PARTS,
+    UNCERTAIN,
+    WRAPPINGS,
+    Ranges,
+    all_groups,
+    broken_line,
+    encoded,
+    noise,
+    opened,
+    raw,
+)
 from tests.log_formats import WRAPPERS
 
 pytestmark = pytest.mark.slow
 
 UNRELATED = [b'{"level":"INFO","message":"paid"}']
-WRAPPINGS = (
-    *WRAPPERS.values(),
-    lambda text: f"at=1 msg={json.dumps(text)}",
-    lambda text: f"done {json.dumps({'note': text}, ensure_ascii=False)}",
-    lambda text: json.dumps({"message": text}).replace("/", "\\/"),
-)
-PARTS = (
-    *("deadlock", "STOCK", "ney", "m", "u0041", "33", "/var/", "Ошибка", "数据库", "ß", "İ", "🔥"),
-    *('"', "\\", "\\\\", "\\u00", "\\u0061", "\\ud83d", "\\udd25", "\\/", "\\n", "\n", "?", " a="),
-    *("\x1b", "\x1b[3", "\x1b[0m", "\\u001b[1m", "#033[K", "#0", "[", "\udcd0", "\udcb6"),
-)
 
 
 def candidates(query, index):
     return lookup_for(parse_query(query).required()).candidates(index, all_groups(index))
-
-
-def raw(text):
-    return text.encode("utf-8", "surrogateescape")
 
 
 @pytest.mark.sampled
@@ -65,16 +62,9 @@ def test_a_row_group_with_a_matching_line_is_a_candidate(row):
 @pytest.mark.parametrize("seed", range(4))
 def test_every_raw_or_parsed_text_of_nested_and_broken_lines_is_found(seed):
     random, groups = Random(seed), []
-
-    def noise(count):
-        return "".join(random.choices(PARTS, k=count))
-
     for _ in range(400):
-        value = raw(random.choice(("%s", '{"a":"%s"}', 'a="%s"')) % noise(8))
-        for wrap in random.choices(WRAPPINGS, k=random.randrange(4)):
-            mutate = MUTATIONS[random.choice(("none", "colours", "escapes"))]
-            value = raw(mutate(random, wrap(value.decode("utf-8", "replace"))))
-        groups.append([raw(noise(2)), value, raw(noise(2))])
+        value = broken_line(random)
+        groups.append([raw(noise(random, 2)), value, raw(noise(random, 2))])
     index = opened(encoded(groups))
     for group, (_, value, _) in enumerate(groups):
         line = ParsedLine("t", None, value, ())
@@ -123,16 +113,7 @@ def test_a_query_without_a_long_required_text_rules_out_nothing(query):
     assert candidates(query, opened(encoded([UNRELATED] * 2))) == [0, 1]
 
 
-@pytest.mark.parametrize(
-    "value",
-    [
-        b'{"PRIORITY":"6","MESSAGE":["100","101"]}',
-        b'{"PRIORITY":"6","MESS\\u0041GE":[100,101]}',
-        b"a\x1b\x1b[0m[0mb",
-        b"\\" + b"u005c" * 10_000,
-    ],
-    ids=["strings as bytes", "escaped key", "nested colours", "endless escapes"],
-)
+@pytest.mark.parametrize("value", UNCERTAIN.values(), ids=UNCERTAIN)
 def test_a_row_group_whose_text_is_uncertain_is_always_a_candidate(value):
     index = opened(encoded([UNRELATED, [value]]))
     assert candidates("anything", index) == [1]
