@@ -85,11 +85,12 @@ class Probes:
             if source.has_known_match(self._selection(self._filter(text))):
                 del self.pending[text]
         if self.pending and not self._asked.hits_only and not self._begins_late(source):
+            needs_names = not self.pending.keys() <= set(self._asked.level_queries)
             if not self._asked.without_sample:
-                self._sample(source, results)
+                (self._sample if needs_names else self._count_sample)(source, results)
             self._examine_candidates(source, results)
             own_filter = filter_of(self._request)
-            if self.pending and own_filter.text and results.sampled_lines:
+            if needs_names and self.pending and own_filter.text and results.sampled_lines:
                 self._work_left = _SAMPLE_WORK_MAX
                 self._note_names(islice(self._lines(source, own_filter), _SAMPLE_LINES))
             self._write_names(results)
@@ -118,6 +119,18 @@ class Probes:
             if not self.pending:
                 return
         self._note_names(sample)
+
+    def _count_sample(self, source: RecordSource, results: pb.ProbeResults) -> None:
+        """Count the lines of a sample without parsing them. Any match among them is also among
+        the first candidates of its probe."""
+        bytes_left = _DECODED_BYTES_MAX
+        for step in source.steps(self._selection(ScanFilter())):
+            if step.block is not None:
+                row_count = len(step.rows_in(self._offsets, self._times_ms))
+                results.sampled_lines = min(_SAMPLE_LINES, results.sampled_lines + row_count)
+                bytes_left -= step.size_bytes
+            if step.undecodable or results.sampled_lines == _SAMPLE_LINES or bytes_left <= 0:
+                return
 
     def _note_names(self, lines: Iterable[ParsedLine]) -> None:
         for line in lines:
