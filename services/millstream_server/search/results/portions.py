@@ -100,7 +100,7 @@ Portion = BlockPortion | CopiedPortion
 
 
 class PortionCollector(LineCollector):
-    """Takes the matching rows in portions. It receives none after it has become full."""
+    """Takes the matching rows in portions."""
 
     #: If False, the times of a ``CopiedPortion`` are empty, which saves reading their columns.
     needs_times = True

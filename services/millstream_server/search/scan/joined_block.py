@@ -17,6 +17,7 @@ from millstream_server.logs.columns.buffers import Strings, strings_of
 from millstream_server.logs.columns.cells import MatchVerdict
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.sealing.columns.tallies.reader import TalliedRows
 from millstream_server.search.scan.block_cache import BlockMemory
 from millstream_server.search.scan.record_block import RecordBlock
 from millstream_server.search.scan.selected_rows import SelectedRows
@@ -89,6 +90,16 @@ class JoinedBlock(RecordBlock):
     def stored_row(self, row: int, names: Collection[str]) -> FieldTable:
         block, own_row = self._origin_of(row)
         return block.stored_row(own_row, names)
+
+    def tallied(self, rows: Integers) -> list[TalliedRows]:
+        found = []
+        for part, start in zip(self._parts, self._starts, strict=True):
+            own = rows[(rows >= start) & (rows < start + len(part))] - start
+            found += [
+                each._replace(rows=start + part.rows.searchsorted(each.rows))
+                for each in part.block.tallied(part.rows[own])
+            ]
+        return found
 
     def stored_nanos(self) -> Integers | None:
         if any(part.block.stored_nanos() is None for part in self._parts):

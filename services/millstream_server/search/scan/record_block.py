@@ -25,6 +25,7 @@ from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.origins import RowOrigins
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.sealing.columns.tallies.reader import TalliedRows
 from millstream_server.search.scan.block_cache import BlockMemory, ExtractedCells, ParsedRows
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.prefilter.literals import LiteralSet
@@ -118,6 +119,10 @@ class RecordBlock(ABC):
     def stored_row(self, row: int, names: Collection[str]) -> FieldTable:
         """Like ``stored_fields``, for a single row."""
         return _single_row(self.stored_fields(names), row)
+
+    def tallied(self, rows: Integers) -> list[TalliedRows]:
+        """Return the stored tallies of the fields, for as many of some rows as possible."""
+        return []
 
     def stored_nanos(self) -> Integers | None:
         """Return ``record_nanos`` for each row, if that is known without parsing."""

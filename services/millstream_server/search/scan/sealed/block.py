@@ -12,6 +12,7 @@ from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import FieldTable, Integers
 from millstream_server.logs.fields.bulk.origins import RowOrigins
+from millstream_server.sealing.columns.tallies.reader import TalliedRows
 from millstream_server.sealing.format.manifest import RowGroup
 from millstream_server.sealing.index.places import ALL_PLACES, ENVELOPES, Zones, zones_of
 from millstream_server.sealing.parquet.layout import VALUE_BYTES
@@ -195,6 +196,9 @@ class SealedBlock(RecordBlock):
             self._columns.fields.append(_ReadFields(frozenset(names), table))
             self._columns.column_bytes += table_bytes(table)
         return self._with_sizes(table, names, as_numbers)
+
+    def tallied(self, rows: Integers) -> list[TalliedRows]:
+        return self._segment.tallied(self.numbers, rows, self._unaffected)
 
     def stored_nanos(self) -> Integers | None:
         columns = self._columns
