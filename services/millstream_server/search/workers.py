@@ -51,7 +51,7 @@ class Workers:
             pool = self._spare
         self._large_scans[pool] += is_large
         try:
-            result = await pool.submit(task.SerializeToString(), _search_of(request))
+            result = await pool.submit(task.SerializeToString(), request.search_id)
             return pb.ScanResult.FromString(result)
         finally:
             self._large_scans[pool] -= is_large
@@ -70,15 +70,6 @@ class Workers:
         await self._searches.close()
         await self._alerts.close()
         await self._spare.close()
-
-
-def _search_of(request: pb.SearchSpanRequest) -> int | None:
-    """Identify a search by what all its requests have in common. The result is a hash, because the
-    queue remembers it, and a query may have erased text. Alerts keep the order of their scans."""
-    if request.is_urgent:
-        return None
-    times = request.since_ms, request.until_ms, request.newest_first
-    return hash((request.query, request.logql, request.WhichOneof("kind"), times))
 
 
 def _is_large(request: pb.SearchSpanRequest) -> bool:

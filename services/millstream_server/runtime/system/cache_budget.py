@@ -45,8 +45,8 @@ class CacheBudget:
             max(self._weights, key=lambda cache: cache.size_bytes / self._weights[cache]).evict()
 
 
-#: The budget of this process.
-PROCESS_BUDGET = CacheBudget(96 << 20)
+#: The budget of this process. Workers that rarely read anything twice lower it.
+PROCESS_BUDGET = CacheBudget(80 << 20)
 
 
 class LruCache(Generic[T]):

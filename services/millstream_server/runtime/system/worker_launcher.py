@@ -44,6 +44,8 @@ def _spawn(module: str, niceness: int, stdin: socket.socket) -> subprocess.Popen
         "OMP_NUM_THREADS": str(usable_processors()),
         # Arrow's own allocator holds about 60 MB more, which NumPy and Python cannot reuse.
         "ARROW_DEFAULT_MEMORY_POOL": "system",
+        # A huge page stays resident as a whole, even if most of it is free.
+        "NUMPY_MADVISE_HUGEPAGE": "0",
     }
     # A separate process group does not receive the Ctrl-C that stops the broker.
     process = subprocess.Popen(

@@ -59,7 +59,7 @@ def serve(run_task: Callable[[bytes], bytes], idle_steps: Iterator[None] | None 
             if trim_at_s is None and end_s - begin_s > _LARGE_TASK_S:
                 trim_at_s = end_s + _TRIM_DELAY_S
             if trim_at_s and (end_s > trim_at_s or not _has_input(broker, _TRIM_PAUSE_S)):
-                gc.collect(1)
+                gc.collect()
                 trim_heap()
                 trim_at_s = None
 

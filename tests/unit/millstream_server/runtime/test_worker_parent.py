@@ -13,7 +13,7 @@ import pytest
 from millstream_protocol.errors import ServiceError
 from millstream_server.runtime.system import worker_launcher
 from millstream_server.runtime.system.worker_pool import WorkerPool
-from tests.cluster.process_status import children
+from tests.cluster.process_status import children, rss_megabytes
 from tests.waiting import LIMIT_S, until
 
 pytestmark = pytest.mark.slow
@@ -187,3 +187,11 @@ def test_the_first_process_of_a_container_reaps_the_workers_of_a_killed_parent()
         "print(os.path.exists(f'/proc/{worker}'))",
     ]
     assert output_of_broker(statements).endswith(b"False\n")
+
+
+async def test_an_idle_worker_returns_its_free_memory(new_pool):
+    pool = new_pool()
+    worker, _ = await ask(pool, IDS)
+    before_mb = rss_megabytes(worker)
+    await ask(pool, "len([b'x' * 1_000_000 for _ in range(60)]), time.sleep(0.03)")
+    await until(lambda: rss_megabytes(worker) < before_mb + 20)
