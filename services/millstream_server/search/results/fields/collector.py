@@ -38,6 +38,7 @@ from millstream_server.search.results.fields.pruning import (
 )
 from millstream_server.search.results.portions import Portion, PortionCollector
 from millstream_server.search.scan.counting.bulk import add_counts, labels_for
+from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.search.terms.term import Term
 from millstream_server.search.terms.values import ABBREVIATION_LENGTH
 
@@ -128,6 +129,21 @@ class FieldCollector(PortionCollector):
         self._unnamed_lines = 0
         self._dropped_field_lines = 0
         self._spellings_left = _SENT_SPELLINGS_MAX
+
+    def add_rows(self, rows: SelectedRows) -> int:
+        """Take the nearest of the rows that match, or all of them if tally blocks describe any."""
+        stored = [] if self._derived or self._with_prefixes else rows.block.tallied(rows.rows)
+        stored = list(filter(self._suffices, stored))
+        if not stored:
+            return super().add_rows(rows)
+        is_left = np.ones(rows.block.row_count, bool)
+        for tallied in stored:
+            self._add_tallied(tallied)
+            is_left[tallied.rows] = False
+        rest = rows.take(is_left[rows.rows])
+        while len(rest):
+            rest = rest.beyond(super().add_rows(rest))
+        return len(rows)
 
     def add_portion(self, portion: Portion) -> int:
         """Take all rows, and return their number."""
