@@ -1,7 +1,8 @@
 """A *cell block* stores the cells of any one field for the rows of one row group. No I/O.
 
 It has the distinct cells, and a code for each row. The codes are stored by their byte planes,
-because the higher bytes are mostly zero. The whole block is compressed with zstd.
+because the higher bytes are mostly zero. The cells and each plane are separate frames of zstd, so
+that each has its own entropy coding.
 """
 
 import struct
@@ -19,21 +20,24 @@ from millstream_server.logs.formats.text import without_surrogates
 BLOCK_LAYOUT_VERSION = 1
 # The size before compression.
 _HEADER = struct.Struct("<I")
-_CODEC = pa.Codec("zstd", 3)
+_CODEC = pa.Codec("zstd", 1)
 _decode = msgpack.Decoder(tuple[list[Cell], bytes]).decode
 
 
 def encode_cells(cells: Cells) -> bytes:
     """Return the block for at least one row. It omits the cells that no row has."""
     codes, examples = group_rows(len(cells.codes), [cells.codes])
+    order = np.argsort(-np.bincount(codes), kind="stable")  # Frequent cells get the small codes.
+    codes = order.argsort().take(codes)
     distinct = [
         IRREGULAR if isinstance(cell, str) and without_surrogates(cell) != cell else cell
-        for cell in cells.at(examples)
+        for cell in cells.at(examples[order])
     ]
     width = np.min_scalar_type(len(distinct)).itemsize
     planes = codes.astype(f"<u{width}").view(np.uint8).reshape(-1, width).T
     content = msgpack.encode((distinct, planes.tobytes()))
-    return _HEADER.pack(len(content)) + bytes(_CODEC.compress(content))
+    pieces = [content[: -planes.size], *(plane.tobytes() for plane in planes)]
+    return b"".join([_HEADER.pack(len(content)), *map(_CODEC.compress, pieces)])
 
 
 def decode_cells(blocks: Sequence[bytes], row_counts: Sequence[int]) -> Cells:

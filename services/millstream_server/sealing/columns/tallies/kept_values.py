@@ -15,8 +15,9 @@ TOP_MAX = 10
 # A field within these limits keeps all its values, unless they are IDs.
 _VALUES_MAX = 256
 _LENGTH_MAX = 32_768
-# Values that mostly occur only once are IDs if they are this long or this many. A small row group
+# Values with fewer lines than this on average are IDs, if they are long or many. A small row group
 # keeps them, so that the list of a small log is exact.
+_LINES_PER_ID_MAX = 3
 _ID_LENGTH_MIN = 8
 _SHORT_IDS_MIN = 100
 _SMALL_GROUP_ROWS = 1024
@@ -43,7 +44,7 @@ def kept_values(
     distinct ``texts``, and the number of its service."""
     if len(texts) <= _VALUES_MAX and (length := sum(map(len, texts))) <= _LENGTH_MAX:
         is_large = len(texts) > _SHORT_IDS_MIN or length >= _ID_LENGTH_MIN * len(texts)
-        are_ids = is_large and 2 * len(texts) > len(codes)
+        are_ids = is_large and len(codes) < _LINES_PER_ID_MAX * len(texts)
         if len(texts) <= TOP_MAX or row_count <= _SMALL_GROUP_ROWS or not are_ids:
             return None
     groups: Integers = np.arange(len(texts))
