@@ -42,7 +42,7 @@ from millstream_server.broker.resources.runs import (
 from millstream_server.broker.state.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
 from millstream_server.storage.batches.aborted_batches import AbortedBatches, AbortedRange
 from millstream_server.storage.batches.kafka_batches import unwrap
-from millstream_server.storage.log.chunks import Location
+from millstream_server.storage.log.chunks import ChunkFinder, Location
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.timestamp_search import FoundOffset
 from millstream_server.storage.model.aborted import AbortedIndex
@@ -286,6 +286,8 @@ class Reader:
     ) -> Location:
         """Call ``Log.locate`` for offsets below the last stable offset. Raises ServiceError."""
         assert end_offset <= self.end_offset(replica, READ_COMMITTED)
+        if found := ChunkFinder(replica.log).locate_in_memory(start_offset, end_offset):
+            return found
         locate = partial(replica.log.locate, start_offset, end_offset, bytes_max)
         return await self._look_up(replica, locate)
 

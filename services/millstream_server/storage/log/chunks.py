@@ -1,7 +1,7 @@
 """Divides a range of offsets into *chunks* that a search can skip by time or read in one piece."""
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import pairwise
 from operator import attrgetter
@@ -49,7 +49,7 @@ Location = FileRange | SealedSegment | list[StoredChunk]
 
 
 class ChunkFinder:
-    """Locates the chunks of one log. Only ``newest_ms`` may run on the event loop."""
+    """Locates the chunks of one log. Only ``locate`` does I/O."""
 
     def __init__(self, files: LogFiles) -> None:
         self._files = files
@@ -65,6 +65,22 @@ class ChunkFinder:
                 )
             with suppress(SegmentReplacedError):
                 return self._locate(start, end, bytes_max)
+
+    def locate_in_memory(self, start: int, end: int) -> SealedSegment | list[StoredChunk] | None:
+        """Like ``locate``, but return None if that would need I/O or fail."""
+        files = self._files
+        segments = files.segments.all
+        first_offset = max(files.local_start_offset, segments[0].base_offset)
+        if files.failure is not None or start < first_offset or end > files.written_end_offset:
+            return None
+        chunks = []
+        for segment, low, high in _overlapping(segments, start, end):
+            if self._newest_ms(segment) is None:
+                return None
+            if (low, high) == (start, end):
+                return segment if isinstance(segment, SealedSegment) else None
+            chunks.append(self._chunk(segment, low, high))
+        return chunks
 
     def newest_ms(self, segments: Iterable[Segment]) -> int | None:
         """``Log.newest_ms`` documents the result."""
@@ -85,12 +101,8 @@ class ChunkFinder:
         segments, generation, chunks = files.segments.all, files.generation, []
         if segments[0].base_offset > start:  # Retention deleted a segment after the range check.
             raise OffsetOutOfRangeError(start, files.local_start_offset, end)
-        first = bisect_right(segments, start, key=_BASE_OFFSET) - 1
-        for segment in segments[first : bisect_left(segments, end, key=_BASE_OFFSET)]:
+        for segment, low, high in _overlapping(segments, start, end):
             sealed = segment if isinstance(segment, SealedSegment) else None
-            low, high = max(start, segment.base_offset), min(end, segment.tail.next_offset)
-            if low >= high:
-                continue
             try:
                 if segment is not segments[-1]:
                     segment.load_times(segment.tail.next_offset)
@@ -98,11 +110,14 @@ class ChunkFinder:
                     return sealed or self._in_segment(segment, start, end, bytes_max)
             except (CorruptSegmentError, OSError) as error:
                 raise_read_failure(files, segment, low, generation, error)
-            offset_count = segment.tail.next_offset - segment.base_offset
-            size = segment.record_bytes * (high - low) // offset_count
-            oldest_ms = sealed.oldest_ms if sealed else None
-            chunks.append(StoredChunk(low, high, size, self._newest_ms(segment), oldest_ms))
+            chunks.append(self._chunk(segment, low, high))
         return chunks
+
+    def _chunk(self, segment: Segment, low: int, high: int) -> StoredChunk:
+        offset_count = segment.tail.next_offset - segment.base_offset
+        size = segment.record_bytes * (high - low) // offset_count
+        oldest_ms = segment.oldest_ms if isinstance(segment, SealedSegment) else None
+        return StoredChunk(low, high, size, self._newest_ms(segment), oldest_ms)
 
     def _in_segment(
         self, segment: Segment, start: int, end: int, bytes_max: int
@@ -144,6 +159,17 @@ class ChunkFinder:
         return timestamp_by_type(
             self._files.config, segment.max_timestamp_ms, segment.append_timestamp_ms
         )
+
+
+def _overlapping(
+    segments: Sequence[Segment], start: int, end: int
+) -> Iterator[tuple[Segment, int, int]]:
+    """Yield each segment that has some of these offsets, with the start and the end of its part."""
+    first = bisect_right(segments, start, key=_BASE_OFFSET) - 1
+    for segment in segments[first : bisect_left(segments, end, key=_BASE_OFFSET)]:
+        low, high = max(start, segment.base_offset), min(end, segment.tail.next_offset)
+        if low < high:
+            yield segment, low, high
 
 
 def timestamp_by_type(config: LogConfig, producer_ms: int, append_ms: int) -> int:
