@@ -11,7 +11,7 @@ from operator import contains
 
 import numpy as np
 
-from millstream_server.logs.columns.buffers import listed, taken
+from millstream_server.logs.columns.buffers import listed
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import mask_of
 from millstream_server.logs.fields.fine_time import NANOS_PER_MS
@@ -43,7 +43,7 @@ class OldLines:
         """Return the rows whose lines are much older than their records."""
         new = rows.take(~self._is_examined[rows.rows])
         if len(new):
-            values = listed(taken(new.block.values, new.rows), b"")
+            values = listed(new.values, b"")
             times_ms = new.sort_ms.tolist()
             # Most lines spell the minute of their record, which is faster to find than their time.
             minutes = map(_spelled, (new.sort_ms.clip(0, _LAST_MS) // _MINUTE_MS).tolist())
