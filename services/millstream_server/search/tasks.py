@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cache
+from typing import TYPE_CHECKING
 
 from millstream.record import CorruptBatchError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -17,6 +18,9 @@ from millstream_server.search.scan.scan import pausing_scan
 from millstream_server.search.scan.shared_probes import SharedProbes
 from millstream_server.search.scan.small_chunks import SMALL_BYTES, suits_joint_filter
 from millstream_server.search.scan.source import UnreadableError
+
+if TYPE_CHECKING:
+    from millstream_server.search.results.standing.joint_count import SmallChunk
 
 # A scan stops after this much CPU time, so that searches take turns.
 _SCAN_S = 0.1
@@ -45,14 +49,14 @@ def run_task(task: pb.ScanTask) -> pb.ScanResult:
 
 def _run_bundle(tasks: Sequence[pb.ScanTask]) -> list[pb.ScanResult]:
     begin_s = time.process_time()
-    sources = _jointly_filtered(tasks) if any(map(suits_joint_filter, tasks)) else {}
+    chunks = _jointly_counted(tasks) if any(map(suits_joint_filter, tasks)) else {}
     filtering_s = time.process_time() - begin_s
-    left_s = _BUNDLE_S * (_FILTERED_BUNDLE_FACTOR if sources else 1)
+    left_s = _BUNDLE_S * (_FILTERED_BUNDLE_FACTOR if chunks else 1)
     cutoff = HitCutoff(tasks[0].request.needed_hits, backwards=tasks[0].request.newest_first)
     probes = SharedProbes()
     scans = []
     for index, task in enumerate(tasks):
-        scan = _TimedScan(task, cutoff, sources.get(index), probes)
+        scan = _TimedScan(task, cutoff, chunks.get(index), probes)
         scan.advance()
         scans.append(scan)
         left_s -= scan.used_s
@@ -61,22 +65,17 @@ def _run_bundle(tasks: Sequence[pb.ScanTask]) -> list[pb.ScanResult]:
     return [scan.finish(shared_s=filtering_s / len(scans)) for scan in scans]
 
 
-def _jointly_filtered(tasks: Sequence[pb.ScanTask]) -> dict[int, BatchSource]:
-    """Filter the small chunks together. Returns their sources by the indexes of their tasks."""
-    from millstream_server.search.results.standing.joint_filter import SmallChunk, filter_jointly
+def _jointly_counted(tasks: Sequence[pb.ScanTask]) -> dict[int, "SmallChunk"]:
+    """Count the small chunks together. Returns them by the indexes of their tasks."""
+    from millstream_server.search.results.standing.joint_count import SmallChunk, count_jointly
 
-    sources = {}
-    chunks = []
+    chunks = {}
     for index, task in enumerate(tasks):
-        if not suits_joint_filter(task):
-            continue
-        with suppress(OSError, CorruptBatchError):  # The scan reads again, and reports the error.
-            source = _batch_source(task)
-            if (block := source.load_whole(SMALL_BYTES)) is not None:
-                sources[index] = source
-                chunks.append(SmallChunk(task.request, block))
-    filter_jointly(chunks)
-    return sources
+        if suits_joint_filter(task) and task.request.standing.queries:
+            with suppress(OSError, CorruptBatchError):  # The scan reads again, and reports it.
+                chunks[index] = SmallChunk(task.request, _batch_source(task), SMALL_BYTES)
+    count_jointly(list(chunks.values()))
+    return chunks
 
 
 class _TimedScan:
@@ -86,7 +85,7 @@ class _TimedScan:
         self,
         task: pb.ScanTask,
         cutoff: HitCutoff,
-        source: BatchSource | None = None,
+        chunk: "SmallChunk | None" = None,
         probes: SharedProbes | None = None,
     ) -> None:
         self.used_s = 0.0
@@ -97,7 +96,7 @@ class _TimedScan:
         self._cpu_deadline_s = 0.0
         self._result: pb.ScanResult | None = None
         if task.HasField("segment"):
-            self._work = _scan_batches(task, self._is_late, cutoff, source)
+            self._work = _scan_batches(task, self._is_late, cutoff, chunk)
         else:
             self._work = _sealed_scanner()(task, self._is_late, cutoff)
 
@@ -136,9 +135,11 @@ class _TimedScan:
 
 
 def _scan_batches(
-    task: pb.ScanTask, is_late: Callable[[], bool], cutoff: HitCutoff, source: BatchSource | None
+    task: pb.ScanTask, is_late: Callable[[], bool], cutoff: HitCutoff, chunk: "SmallChunk | None"
 ) -> Pausing[pb.ScanResult]:
-    source = source or _batch_source(task)
+    if chunk is not None:
+        return pb.ScanResult(response=chunk.finish(is_late))
+    source = _batch_source(task)
     return pb.ScanResult(response=(yield from pausing_scan(source, task.request, is_late, cutoff)))
 
 

@@ -30,10 +30,13 @@ class StandingCounts(_message.Message):
     SKIPPED_FIELD_NUMBER: _builtins.int
     SURVEY_SINCE_MS_FIELD_NUMBER: _builtins.int
     IS_BACKLOG_FIELD_NUMBER: _builtins.int
+    CHECKS_ARRIVALS_FIELD_NUMBER: _builtins.int
     survey_since_ms: _builtins.int
     """If set, the scan has no queries, and reports the untimely lines that arrived from this time on."""
     is_backlog: _builtins.bool
     """The scan is one of many that read stored records, instead of the new records of one tick."""
+    checks_arrivals: _builtins.bool
+    """Also set `StandingResults.is_timely`. Leaders before version 0.6.0 ignore this."""
     @_builtins.property
     def queries(self) -> _containers.RepeatedCompositeFieldContainer[Global___StandingCount]:
         """The queries."""
@@ -59,10 +62,11 @@ class StandingCounts(_message.Message):
         skipped: _abc.Iterable[Global___ArrivalRange] | None = ...,
         survey_since_ms: _builtins.int | None = ...,
         is_backlog: _builtins.bool = ...,
+        checks_arrivals: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_survey_since_ms", b"_survey_since_ms", "only", b"only", "survey_since_ms", b"survey_since_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_survey_since_ms", b"_survey_since_ms", "is_backlog", b"is_backlog", "only", b"only", "queries", b"queries", "skipped", b"skipped", "survey_since_ms", b"survey_since_ms", "wrong_clocks", b"wrong_clocks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_survey_since_ms", b"_survey_since_ms", "checks_arrivals", b"checks_arrivals", "is_backlog", b"is_backlog", "only", b"only", "queries", b"queries", "skipped", b"skipped", "survey_since_ms", b"survey_since_ms", "wrong_clocks", b"wrong_clocks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__survey_since_ms: _TypeAlias = _typing.Literal["survey_since_ms"]  # noqa: Y015
     _WhichOneofArgType__survey_since_ms: _TypeAlias = _typing.Literal["_survey_since_ms", b"_survey_since_ms"]  # noqa: Y015
@@ -223,8 +227,11 @@ class StandingResults(_message.Message):
     RESULTS_FIELD_NUMBER: _builtins.int
     RUNS_FIELD_NUMBER: _builtins.int
     IS_SURVEY_COMPLETE_FIELD_NUMBER: _builtins.int
+    IS_TIMELY_FIELD_NUMBER: _builtins.int
     is_survey_complete: _builtins.bool
     """The survey has reached the lines that arrived before `survey_since_ms`."""
+    is_timely: _builtins.bool
+    """A survey of the scanned lines would report no runs."""
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___StandingResult]:
         """One result for each query."""
@@ -239,10 +246,11 @@ class StandingResults(_message.Message):
         results: _abc.Iterable[Global___StandingResult] | None = ...,
         runs: _abc.Iterable[Global___UntimelyRun] | None = ...,
         is_survey_complete: _builtins.bool = ...,
+        is_timely: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_survey_complete", b"is_survey_complete", "results", b"results", "runs", b"runs"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_survey_complete", b"is_survey_complete", "is_timely", b"is_timely", "results", b"results", "runs", b"runs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 import numpy as np
 
 from millstream_protocol.v1 import standing_scan_pb2 as pb
+from millstream_server.logs.columns.buffers import listed
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.table import Integers
 from millstream_server.search.results.standing.old_lines import stated_age_ms
@@ -46,14 +47,24 @@ def untimely_runs(rows: SelectedRows) -> Iterator[pb.UntimelyRun]:
     has_timely_line = np.isin(arrivals_ms, arrivals_ms[is_timely])
     for is_chosen in (lags_ms > LATE_MS, lags_ms < -LATE_MS):
         yield from _runs(arrivals_ms[is_chosen], lags_ms[is_chosen], has_timely_line[is_chosen])
-    if not rows.block.is_sealed:  # The sample would decompress all values.
-        yield from _stated_runs(rows.take(is_timely))
+    yield from _stated_runs(rows.take(is_timely))
+
+
+def are_timely(rows: SelectedRows) -> bool:
+    """True if some rows have no ``untimely_runs``."""
+    if (np.abs(_lags_ms(rows.append_ms, rows.sort_ms)) > LATE_MS).any():
+        return False
+    return not any(_stated_runs(rows))
 
 
 def _stated_runs(rows: SelectedRows) -> Iterator[pb.UntimelyRun]:
+    if rows.block.is_sealed:  # The sample would decompress all values.
+        return
     sample = rows.take(slice(None, None, 1 + len(rows) // _STATED_SAMPLES))
-    values = [value for _, _, _, value, _ in map(sample.record, range(len(sample)))]
+    values = listed(sample.values, b"")
     ages_ms = np.array(list(map(stated_age_ms, values, sample.sort_ms.tolist())), np.int64)
+    if not ages_ms.any():
+        return
     is_old = ages_ms > 0
     for run in _runs(sample.append_ms[is_old], ages_ms[is_old], ~is_old[is_old]):
         run.is_stated = True

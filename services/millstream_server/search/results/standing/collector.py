@@ -1,13 +1,18 @@
 """Counts a chunk for many standing queries, which share each block, or surveys its arrivals."""
 
 import time
+from collections.abc import Iterable
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_protocol.v1.standing_scan_pb2 import StandingResults
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.sealing.format.cached import NotCachedError
-from millstream_server.search.results.standing.arrivals import counted_times, untimely_runs
+from millstream_server.search.results.standing.arrivals import (
+    are_timely,
+    counted_times,
+    untimely_runs,
+)
 from millstream_server.search.results.standing.query_count import QueryCount, SharedWork
 from millstream_server.search.results.standing.query_plan import shared_names
 from millstream_server.search.scan.collectors import LineCollector
@@ -19,7 +24,7 @@ from millstream_server.search.terms.term import Term
 # After this much CPU time for one block, or with a result of this size, the remaining queries are
 # left to another scan.
 _STEP_S = 0.4
-_RESPONSE_BYTES = 1 << 20
+RESPONSE_BYTES = 1 << 20
 # Evaluating a query on a line this many times takes less time than starting the bulk parser.
 _SINGLE_EVALUATIONS_MAX = 200
 
@@ -44,7 +49,7 @@ class SurveyCollector(LineCollector):
         is_recent = rows.append_ms >= self._since_ms
         self._results.runs.extend(untimely_runs(rows.take(is_recent)))
         self._results.is_survey_complete = not is_recent[0]
-        self.is_full = not is_recent[0] or self._results.ByteSize() > _RESPONSE_BYTES
+        self.is_full = not is_recent[0] or self._results.ByteSize() > RESPONSE_BYTES
         return len(rows)
 
     def write(self, response: pb.SearchSpanResponse) -> None:
@@ -57,7 +62,7 @@ class StandingCollector(LineCollector):
 
     def __init__(self, request: pb.SearchSpanRequest) -> None:
         super().__init__(None)
-        self._results = StandingResults()
+        self._results = StandingResults(is_timely=request.standing.checks_arrivals)
         self._asked = request.standing
         self._wrong_clocks = list(map(ArrivalRange.of, request.standing.wrong_clocks))
         # The queries that have counted all blocks so far.
@@ -69,14 +74,10 @@ class StandingCollector(LineCollector):
                 self._counts.append(QueryCount(asked, request.topic, parsers, result))
             except ValueError as error:  # The broker that accepted it may have another version.
                 result.loss = f"the leader cannot parse the query: {error}"
-        plans = [count.query for count in self._counts]
-        self._filtered_names = shared_names(plan.filtered_names for plan in plans)
-        self._counted_names = shared_names(plan.counted_names for plan in plans)
-        as_cells = shared_names(set(plan.counted_names) - plan.number_names for plan in plans)
-        self._number_names = set(self._counted_names).difference(as_cells)
 
     def add_rows(self, rows: SelectedRows) -> int:
         """Count the rows for each query, while there is time and space in the response."""
+        self._results.is_timely = self._results.is_timely and are_timely(rows)
         is_counted, times_ms = counted_times(rows.block, self._asked)
         if is_counted[rows.rows].any():
             shared = SharedWork(times_ms, self._wrong_clocks)
@@ -84,17 +85,7 @@ class StandingCollector(LineCollector):
         return len(rows)
 
     def _count(self, rows: SelectedRows, shared: SharedWork) -> None:
-        block = rows.block
-        # One read or one pass of the bulk parser serves the fields of all queries.
-        if block.is_sealed:
-            # A statistic needs numbers, whereas a filter tests the texts of the same column.
-            block.stored_fields(self._counted_names, self._number_names)
-            block.stored_fields(self._filtered_names)
-        elif len(rows) * len(self._counts) > _SINGLE_EVALUATIONS_MAX:
-            names = extractable([*self._filtered_names, *self._counted_names])
-            block.extracted_fields(block.all_rows(), names, rows.context.parsers)
-        else:  # Compiling the formats must not make the first query seem slow.
-            _ = ParsedLine("", None, b"12:00:00 INFO ready", ()).layers
+        read_fields(rows, self._counts)
         end_offset = rows.offsets.item(-1) + 1
         size_bytes = self._results.ByteSize()
         deadline_s = time.process_time() + _STEP_S
@@ -102,7 +93,7 @@ class StandingCollector(LineCollector):
         unfinished = []
         for count in self._counts:
             result = count.result
-            if is_late or size_bytes > _RESPONSE_BYTES:
+            if is_late or size_bytes > RESPONSE_BYTES:
                 result.stop_offset = end_offset
                 continue
             size_bytes -= result.ByteSize()
@@ -122,3 +113,21 @@ class StandingCollector(LineCollector):
     def write(self, response: pb.SearchSpanResponse) -> None:
         """Put the result of each query into a response."""
         response.standing.CopyFrom(self._results)
+
+
+def read_fields(rows: SelectedRows, counts: Iterable[QueryCount]) -> None:
+    """Let one read, or one pass of the bulk parser, serve the fields of all queries."""
+    block = rows.block
+    plans = [count.query for count in counts]
+    filtered_names = shared_names(plan.filtered_names for plan in plans)
+    counted_names = shared_names(plan.counted_names for plan in plans)
+    if block.is_sealed:
+        # A statistic needs numbers, whereas a filter tests the texts of the same column.
+        as_cells = shared_names(set(plan.counted_names) - plan.number_names for plan in plans)
+        block.stored_fields(counted_names, set(counted_names).difference(as_cells))
+        block.stored_fields(filtered_names)
+    elif len(rows) * len(plans) > _SINGLE_EVALUATIONS_MAX:
+        names = extractable([*filtered_names, *counted_names])
+        block.extracted_fields(block.all_rows(), names, rows.context.parsers)
+    else:  # Compiling the formats must not make the first query seem slow.
+        _ = ParsedLine("", None, b"12:00:00 INFO ready", ()).layers

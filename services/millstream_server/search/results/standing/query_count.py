@@ -20,10 +20,15 @@ from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import standing_scan_pb2 as pb
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.logs.derived_fields.fields import PATTERN, field_for
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.fields.streams import label_field
-from millstream_server.logs.patterns.bulk.line_signatures import signatures_of
+from millstream_server.logs.patterns.bulk.line_signatures import (
+    LineSignatures,
+    signatures_from_cells,
+    signatures_of,
+)
 from millstream_server.logs.patterns.signatures import Signature, signature_of
 from millstream_server.search.results.portions import stored_cells
 from millstream_server.search.results.standing.old_lines import AGE_MINUTES_MAX, OldLines
@@ -48,6 +53,8 @@ _BUDGET_PER_ROW_S = 15e-6
 _LABELS_MAX = 4000
 # The columns for the level and the text of a signature. The values of labels are not abbreviated.
 _SIGNATURE_NAMES = [label_field(name, or_metadata=True) for name in ("@level", "@text")]
+_LAST_NAME = label_field("@last", or_metadata=True)
+_PATTERN_NAME = field_for(PATTERN, ()).name
 
 #: For each group, the timestamps and offsets of its lines.
 _Places = defaultdict[Group, list[tuple[int, int]]]
@@ -84,9 +91,15 @@ class QueryCount:
     """One query of a scan, which writes to its ``result``."""
 
     def __init__(
-        self, asked: pb.StandingCount, topic: str, parsers: ParserSet, result: pb.StandingResult
+        self,
+        asked: pb.StandingCount,
+        topic: str,
+        parsers: ParserSet,
+        result: pb.StandingResult,
+        last_labels: Cells | None = None,
     ) -> None:
-        """Raises ValueError if the query or its statistic is invalid."""
+        """``last_labels`` has a further label for each row, if only one block is counted. Raises
+        ValueError if the query or its statistic is invalid."""
         self.result = result
         self.query = query = plan_of(asked, parsers)
         self.filter = query.filter
@@ -101,6 +114,9 @@ class QueryCount:
         self._tiers = [Tier(next(tiers).start_ms, width_ms) for width_ms, tiers in alike]
         self._tallies_max = _LABELS_MAX // max(1, len(self._fields) + 3 * asked.by_signature)
         self._grouped_names = query.grouped_names + (_SIGNATURE_NAMES if asked.by_signature else [])
+        self._last_labels = last_labels
+        if last_labels is not None:
+            self._grouped_names.append(_LAST_NAME)
         # ``SharedWork.times_ms`` of the current block.
         self._times_ms: Integers = np.zeros(0, np.int64)
         self._budget_s = _BUDGET_S
@@ -148,10 +164,13 @@ class QueryCount:
     def _count(self, hits: SelectedRows, shared: SharedWork) -> None:
         """Count the hits of a block, and add their tallies to the result."""
         table = counted_table(hits, self.query.counted_names, self.query.number_names)
-        has_signatures = self._by_signature and len(hits) > selected_rows.HANDFUL
-        if has_signatures:
-            table = _with_signatures(table, hits)
-        is_irregular = np.full(len(hits), self._by_signature and not has_signatures)
+        signatures = _signatures_in_bulk(hits) if self._by_signature else None
+        if signatures is not None:
+            table = _with_signatures(table, signatures)
+        if self._last_labels is not None:
+            own = self._last_labels._replace(codes=self._last_labels.codes[hits.rows])
+            table = table._replace(columns={**table.columns, _LAST_NAME: own})
+        is_irregular = np.full(len(hits), self._by_signature and signatures is None)
         for name in self.query.counted_names:
             is_irregular |= table.cells(name).irregular()
         regular = np.flatnonzero(~is_irregular)
@@ -190,6 +209,9 @@ class QueryCount:
             if self._by_signature:
                 signature = shared.signature(offset, line)
                 last_labels = signature.level, signature.text
+            if self._last_labels is not None:
+                codes, distinct = self._last_labels
+                last_labels += (str(distinct[codes.item(hits.rows.item(index))]),)
             bucket_ms = bucket_of(time_ms, self._tiers)
             for group in counter.add_line(bucket_ms, offset, line, last_labels):
                 places[group].append((time_ms, offset))
@@ -276,8 +298,16 @@ class QueryCount:
             self.result.warnings.append(text)
 
 
-def _with_signatures(table: FieldTable, hits: SelectedRows) -> FieldTable:
-    found = signatures_of(hits.lines, stored_cells(hits, "level"))
+def _signatures_in_bulk(hits: SelectedRows) -> LineSignatures | None:
+    """Returns None if the line parser is faster."""
+    levels = stored_cells(hits, "level")
+    patterns = stored_cells(hits, _PATTERN_NAME) if hits.block.is_sealed else None
+    if levels is not None and patterns is not None:
+        return signatures_from_cells(levels, patterns, hits.line)
+    return signatures_of(hits.lines, levels) if len(hits) > selected_rows.HANDFUL else None
+
+
+def _with_signatures(table: FieldTable, found: LineSignatures) -> FieldTable:
     levels = Cells.of([signature.level for signature in found.distinct])
     texts = Cells.of([signature.text for signature in found.distinct])
     columns = dict(table.columns)

@@ -6,6 +6,7 @@ from functools import lru_cache
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import standing_scan_pb2 as pb
 from millstream_server.logs.derived_fields.fields import derived_field, field_named
+from millstream_server.logs.fields.names import TOPIC
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.counting.columns import counted_fields
@@ -13,6 +14,9 @@ from millstream_server.search.scan.counting.internal_names import with_internal_
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.record_block import fields_named_by
 from millstream_server.search.scan.row_filter import RowFilter
+from millstream_server.search.terms.field_term import FieldTerm
+from millstream_server.search.terms.operators import AllOf, AnyOf, Not
+from millstream_server.search.terms.term import Term
 
 
 class QueryPlan:
@@ -29,6 +33,8 @@ class QueryPlan:
         self.grouped_fields = list(map(field_named, counting.fields))
         self.statistics = list(counting.statistics)
         self.counted_names, self.number_names = counted_fields(counting)
+        #: True if a line's topic can change the result.
+        self.reads_topic = _reads_topic(self.term) or TOPIC in self.counted_names
 
 
 _cached_plan = lru_cache(maxsize=1024)(QueryPlan)
@@ -44,3 +50,12 @@ def shared_names(names_of_queries: Iterable[Collection[str]]) -> list[str]:
     """Return the fields that queries can share. Each query derives the others from its own hits."""
     names = {name for names in names_of_queries for name in names}
     return sorted(name for name in names if not derived_field(name))
+
+
+def _reads_topic(term: Term | None) -> bool:
+    """Unlike ``Term.conditions``, this includes the members of pasted JSON."""
+    if isinstance(term, AllOf | AnyOf):
+        return any(map(_reads_topic, term.terms))
+    if isinstance(term, Not):
+        return _reads_topic(term.term)
+    return isinstance(term, FieldTerm) and term.field.name == TOPIC

@@ -20,11 +20,11 @@ from millstream.v1.record_pb2 import HeaderColumns, Records
 from millstream_server.logs.columns.buffers import Strings, binary_array, strings_of
 from millstream_server.logs.columns.cells import MatchVerdict
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.logs.columns.table import FieldTable, Integers
 from millstream_server.sealing.rows.decoding import DecodedBatch, PackedStrings
 from millstream_server.search.scan.batches.block import UnsealedBlock
 from millstream_server.search.scan.batches.payload_layout import decode_columns, places_in
-from millstream_server.search.scan.block_cache import BlockMemory, ExtractedCells
+from millstream_server.search.scan.block_cache import BlockMemory
 from millstream_server.search.terms.term import Term
 from millstream_server.storage.batches import kafka_records
 from millstream_server.storage.batches.kafka_records import Fields
@@ -54,7 +54,6 @@ class FewRecordsBlock(UnsealedBlock):
         columns: list[Integers] = list(np.array(numbers, np.int64))
         self._offsets, self._sort_ms, self._times_ms, self._append_ms, self._epochs = columns
         self.has_headers = any(headers for _, _, _, _, headers in self._fields)
-        self._given_verdicts: dict[Term, MatchVerdict] = {}
 
     @property
     def offsets(self) -> Integers:
@@ -97,18 +96,8 @@ class FewRecordsBlock(UnsealedBlock):
         record: Fields = self._fields[row]
         return record
 
-    def set_cells(self, name: str, cells: Cells) -> None:
-        """Keep the cells of a field that were extracted from a copy of all rows."""
-        self._memory.extracted[name] = ExtractedCells(self.all_rows(), cells)
-
-    def set_verdict(self, term: Term, verdict: MatchVerdict) -> None:
-        """Let a filter begin with its verdict about a copy of all rows."""
-        self._given_verdicts[term] = verdict
-
     def _first_verdict(self, term: Term) -> MatchVerdict:
         """Until fields are extracted, only the labels are known, and they would need arrays."""
-        if term in self._given_verdicts:
-            return self._given_verdicts[term]
         if self._memory.extracted:
             return super()._first_verdict(term)
         return FieldTable(self.row_count, {}).undecided()

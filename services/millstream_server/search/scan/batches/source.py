@@ -10,7 +10,6 @@ Decoding is the larger cost of a search for a rare word. So the prefilter first 
 of a part that is not cached, and only the records with a literal are copied.
 """
 
-import sys
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from functools import cache
@@ -109,7 +108,7 @@ class BatchSource:
         self._frames = frames = Frames(data)
         self._header = cache(frames.header)
         self._compressed = set(frames.compressed)
-        self._log_append_time = log_append_time
+        self.log_append_time = log_append_time
         self._aborted = AbortedBatches(aborted) if aborted else None
         self._cache = BlockCache() if blocks is None else blocks
         self._position = position
@@ -123,21 +122,26 @@ class BatchSource:
         self.part_count = len(self._parts)
         self._batch_bounds_ms: dict[tuple[int, bool], int] = {}
         self._last_step: SourceStep | None = None
-        self._whole: SourceStep | None = None
 
-    def load_whole(self, bytes_max: int) -> FewRecordsBlock | None:
-        """Return all records as one block, which ``steps`` yields from then on. Returns None if
-        there are none, or if they are invalid or too large. Raises CorruptBatchError."""
-        batches = range(len(self._frames.ends))
-        if not batches:
-            return None
-        self._frames.verify(batches)
-        records = self._copied(dict.fromkeys(batches), bytes_max, headers_max=sys.maxsize)
-        if not records:
-            return None
-        block = FewRecordsBlock(records)
-        self._whole = self._step(batches, block)
-        return block
+    def decode_whole(self, offsets: range, bytes_max: int) -> list[DecodedBatch]:
+        """Return all batches that have lines. Returns none if any is invalid, if they are too
+        large, or if they do not cover the offsets. Raises CorruptBatchError."""
+        indexes = range(len(self._frames.ends))
+        covered = self._offsets_of(indexes) if indexes else range(0)
+        if offsets.start not in covered or offsets.stop > covered.stop:
+            return []
+        batches = []
+        size_bytes = 0
+        for index in indexes:
+            if self._has_lines(self._header(index)):
+                try:
+                    batches.append(self._decode(index))
+                except ValueError:
+                    return []
+                size_bytes += batches[-1].size_bytes
+                if size_bytes > bytes_max:
+                    return []
+        return batches
 
     def offsets(self, parts: range) -> range:
         """Return the offsets of some parts."""
@@ -151,10 +155,7 @@ class BatchSource:
         return len(self._frames.span(batches)) if batches else 0
 
     def steps(self, selection: Selection) -> Iterator[SourceStep]:
-        """Yield one or more steps for each part, or the single step of ``load_whole``."""
-        return self._part_steps(selection) if self._whole is None else iter([self._whole])
-
-    def _part_steps(self, selection: Selection) -> Iterator[SourceStep]:
+        """Yield one or more steps for each part."""
         prefilter = compiled(selection.filter).prefilter
         unscreened_left = 0
         for part in self._parts[:: -1 if selection.backwards else 1]:
@@ -175,9 +176,7 @@ class BatchSource:
             if not any(self._newest_ms(index) >= selection.times_ms.start for index in batches):
                 yield self._step(part, None)
                 continue
-            records = None
-            if literals is not None:
-                records = self._copied(literals, _BLOCK_BYTES_MAX, _COPIED_HEADERS_MAX)
+            records = None if literals is None else self._copied(literals)
             if records is None:
                 if literals is not None:
                     unscreened_left = _UNSCREENED_PARTS
@@ -278,9 +277,7 @@ class BatchSource:
     def _has_few_records(self, part: range) -> bool:
         return len(self._offsets_of(part)) <= selected_rows.HANDFUL
 
-    def _copied(
-        self, literals: _Literals, bytes_max: int, headers_max: int
-    ) -> list[CopiedRecord] | None:
+    def _copied(self, literals: _Literals) -> list[CopiedRecord] | None:
         """Return the records with literals. Returns None if they are large, or if a batch is
         invalid, which decoding will report."""
         records: list[CopiedRecord] = []
@@ -290,7 +287,7 @@ class BatchSource:
             header = self._header(index)
             if not self._has_lines(header):
                 continue
-            by_append = has_append_time(header, self._log_append_time)
+            by_append = has_append_time(header, self.log_append_time)
             try:
                 payload = self._payload(index)
                 copied = records_at(payload, header, positions, by_append=by_append)
@@ -298,7 +295,7 @@ class BatchSource:
                 return None
             size_bytes += len(payload)
             header_count += sum(len(record.fields[-1]) for record in copied)
-            if size_bytes > bytes_max or header_count > headers_max:
+            if size_bytes > _BLOCK_BYTES_MAX or header_count > _COPIED_HEADERS_MAX:
                 return None
             records += copied
         return records
@@ -346,7 +343,7 @@ class BatchSource:
         batches = list(map(decoded.__getitem__, sorted(decoded)))
         if not batches:
             return _DecodedBatches(None, undecodable)
-        rows = rows_from(batches, log_append_time=self._log_append_time)
+        rows = rows_from(batches, log_append_time=self.log_append_time)
         return _DecodedBatches(BatchColumns(rows), undecodable)
 
     def _decoded_step(self, batches: range, decoded: _DecodedBatches) -> SourceStep:
@@ -381,7 +378,7 @@ class BatchSource:
         if bound_ms is None:
             header = self._header(index)
             bound_ms = self._newest_ms(index)
-            if not backwards and not has_append_time(header, self._log_append_time):
+            if not backwards and not has_append_time(header, self.log_append_time):
                 deltas_ms = _time_deltas_ms(self._frames.batch(index), header)
                 bound_ms = min(bound_ms, header.base_timestamp_ms + min(deltas_ms, default=0))
             self._batch_bounds_ms[index, backwards] = bound_ms
@@ -390,7 +387,7 @@ class BatchSource:
     def _newest_ms(self, index: int) -> int:
         """Return the timestamp after which no record of a batch sorts."""
         header = self._header(index)
-        by_append = has_append_time(header, self._log_append_time)
+        by_append = has_append_time(header, self.log_append_time)
         return header.append_timestamp_ms if by_append else header.max_timestamp_ms
 
     def _batches_of(self, parts: range) -> range:

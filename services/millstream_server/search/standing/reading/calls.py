@@ -19,6 +19,7 @@ from millstream_server.search.standing.reading.partitions import ReadFailure, St
 from millstream_server.search.standing.reading.progress import StandingProgress
 from millstream_server.search.standing.reading.scan_queue import ScanQueue
 from millstream_server.search.standing.reading.scans import SharedScan, regrouped
+from millstream_server.search.standing.reading.surveys import survey_after
 
 # The pause before a retry grows with the age of the failure, unless the metadata changes.
 _RETRY_MS_MIN = 100
@@ -174,6 +175,7 @@ class StandingCalls:
         progress = self._progress
         chunk = scan.chunk
         following = []
+        response = None
         try:
             request = scan.request(is_urgent=self._is_urgent)
             if request is not None:
@@ -185,6 +187,7 @@ class StandingCalls:
             chunk.failure = ReadFailure(error.message, self._now_ms(), chunk.failure)
             self._failed.append(scan)
         queue.finish(scan)
+        following += survey_after(scan, response, progress.round_ms)
         self._enqueue(following + progress.extend(chunk.partition))
 
     async def _add(self, scan: SharedScan, response: pb.SearchSpanResponse) -> None:

@@ -141,7 +141,7 @@ class StandingProgress:
             self.partitions.get((partition.place.topic_id, partition.place.number)) is partition
         )
         if self._may_survey and is_read:
-            scans += next_survey(partition, self._oldest_end_ms - _RESURVEYED_MS)
+            scans += next_survey(partition, self._oldest_end_ms - _RESURVEYED_MS, scans)
         return scans
 
     def take_backlogs(self) -> list[tuple[bytes, ArrivalRange]]:

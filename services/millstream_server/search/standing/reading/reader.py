@@ -6,6 +6,7 @@ from zlib import crc32
 
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import standing_scan_pb2 as pb
+from millstream_protocol.v1.partition_search_service_pb2 import ProbeRequest
 from millstream_server.logs.fields.numbers import unmarked, without_padding
 from millstream_server.logs.patterns.novelty import pattern_id
 from millstream_server.logs.patterns.signatures import Signature
@@ -37,6 +38,8 @@ class QueryReader:
         self._grid = BucketGrid(query)
         counting = SearchCounting(fields=query.fields, statistics=statistics)
         self.diagnosis = FieldDiagnosis(query.query, counting)
+        # The topics in which no probe is left.
+        self._probed_topics: set[str] = set()
         self.buckets = TimeBuckets(self._grid.unit_ms, self._grid.tiers(oldest_end_ms), self._plan)
         self.coverage = Coverage()
         # The scans' warnings, each with the time until which it concerns lines.
@@ -68,6 +71,16 @@ class QueryReader:
         self.start_ms = start_ms = self._grid.window_start_ms(oldest_end_ms)
         self.coverage.age(start_ms)
         self._warnings = {text: ms for text, ms in self._warnings.items() if ms >= start_ms}
+
+    def probes_for(self, topic: str) -> ProbeRequest | None:
+        """Return the probes for a scan of a topic, or None once lines have matched them all."""
+        if topic not in self._probed_topics:
+            probes = ProbeRequest()
+            self.diagnosis.ask(topic, probes)
+            if probes.queries:
+                return probes
+            self._probed_topics.add(topic)
+        return None
 
     def add(self, partition: StandingPartition, columns: pb.TallyColumns) -> Iterator[None]:
         """Add the lines that a scan has counted. Yields after each short step."""

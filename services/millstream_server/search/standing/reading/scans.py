@@ -41,7 +41,9 @@ class SharedScan:
         self.readers = readers
         self.kind = kind
         # The probes of each query.
-        self._probes: list[pb.ProbeRequest] = []
+        self._probes: list[pb.ProbeRequest | None] = []
+        #: The survey of the same records, which runs only if this scan cannot show them as timely.
+        self.survey: SharedScan | None = None
         for reader in readers:
             reader.coverage.expect(chunk)
 
@@ -49,19 +51,18 @@ class SharedScan:
         """Return the request, or None if no query needs the chunk any longer."""
         chunk = self.chunk
         place = self.chunk.partition.place
-        for reader in self.readers:
-            if not _needs(reader, chunk):
-                reader.coverage.finish(chunk)
-        self.readers = [reader for reader in self.readers if _needs(reader, chunk)]
+        needing = [reader for reader in self.readers if _needs(reader, chunk)]
+        for reader in set(self.readers).difference(needing):
+            reader.coverage.finish(chunk)
+        self.readers = needing
         if not self.readers:
             return None
-        self._probes = [pb.ProbeRequest() for _ in self.readers]
-        for reader, probes in zip(self.readers, self._probes, strict=True):
-            reader.diagnosis.ask(place.topic, probes)
-        asking = [own for own in self._probes if own.queries]
+        self._probes = [reader.probes_for(place.topic) for reader in self.readers]
+        asking = [own for own in self._probes if own is not None]
         standing = chunk.selection.message()
         standing.queries.extend(reader.request for reader in self.readers)
         standing.is_backlog = self.kind in ("preferred", "stored")
+        standing.checks_arrivals = has_survey = self.survey is not None
         since_ms = min(reader.since_ms for reader in self.readers) - chunk.selection.shift_max_ms
         return pb.SearchSpanRequest(
             topic_id=place.topic_id,
@@ -70,12 +71,13 @@ class SharedScan:
             start_offset=chunk.offsets.start,
             end_offset=chunk.offsets.stop,
             is_archived=chunk.is_archived,
-            since_ms=max(chunk.times_ms.start, since_ms),
-            until_ms=chunk.times_ms.stop,
+            since_ms=None if has_survey else max(chunk.times_ms.start, since_ms),
+            until_ms=None if has_survey else chunk.times_ms.stop,
             newest_first=True,
             probes=pb.ProbeRequest(
                 queries=sorted({probe for own in asking for probe in own.queries}),
-                hits_only=all(own.hits_only for own in asking),
+                # Every line is a hit of this scan, so only a sample needs a further pass.
+                hits_only=all(own.hits_only or own.without_sample for own in asking),
                 without_sample=all(own.without_sample for own in asking),
             ),
             standing=standing,
@@ -99,6 +101,7 @@ class SharedScan:
         is_deleted = response.error == errors_pb2.ERROR_REASON_OFFSET_OUT_OF_RANGE
         loss = "" if is_deleted and not chunk.is_new else response.message
         results = response.standing.results
+        is_older = has_older_fields(response)
         for index, reader in enumerate(self.readers):
             result = results[index] if results else None
             message = (result and result.loss) or loss
@@ -106,8 +109,9 @@ class SharedScan:
                 reader.coverage.lose(chunk.after_ms, last_ms, f"{chunk.partition.name}: {message}")
             if result is None:
                 continue
-            reader.diagnosis.take(chunk.partition.place.topic, self._probes[index], response)
-            if has_older_fields(response) and reader.diagnosis.reads_fields:
+            if (probes := self._probes[index]) is not None:
+                reader.diagnosis.take(chunk.partition.place.topic, probes, response)
+            if is_older and reader.diagnosis.reads_fields:
                 reader.warn(OLDER_FIELDS_WARNING, last_ms)
             for warning in result.warnings:
                 reader.warn(warning, last_ms)
@@ -188,7 +192,8 @@ def next_scans(
     for reader in readers:
         cursor = reader.coverage.cursors.get(partition)
         if cursor is not None and cursor.new_chunks < _NEW_CHUNKS_MAX * len(stored):
-            alike[cursor.offset, cursor.covered_ms].append(reader)
+            if cursor.offset != offsets.stop:
+                alike[cursor.offset, cursor.covered_ms].append(reader)
             cursor.offset = offsets.stop
             cursor.covered_ms = partition.visible_ms
     scans = []

@@ -2,9 +2,12 @@
 
 A *survey* reads only the times of records, so it keeps up with an import, and no window waits for
 it. A partition has one survey at a time, which proceeds from the newest record backwards.
+
+Most lines are timely. The survey of a few records therefore waits for the scan that counts them,
+and is omitted if that scan finds no untimely line.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
@@ -14,6 +17,9 @@ from millstream_server.search.standing.arrivals.ranges import FAR_MS, LineSelect
 from millstream_server.search.standing.reading.coverage import StandingChunk
 from millstream_server.search.standing.reading.partitions import StandingPartition
 from millstream_server.search.standing.reading.scans import SharedScan, whole_chunk
+
+# A count that checks arrivals cannot skip old lines, so a large import has a survey of its own.
+_CHECKED_RECORDS_MAX = 2000
 
 
 class SurveyScan(SharedScan):
@@ -66,8 +72,11 @@ class SurveyScan(SharedScan):
         return []
 
 
-def next_survey(partition: StandingPartition, since_ms: int) -> list[SharedScan]:
-    """Begin to survey the new records of a partition that arrived from ``since_ms`` on."""
+def next_survey(
+    partition: StandingPartition, since_ms: int, counts: Sequence[SharedScan]
+) -> list[SharedScan]:
+    """Begin to survey the new records of a partition that arrived from ``since_ms`` on. If one
+    of the partition's new ``counts`` takes the survey, it is not returned."""
     log = partition.log
     if log is None or partition.is_surveying:
         return []
@@ -79,4 +88,22 @@ def next_survey(partition: StandingPartition, since_ms: int) -> list[SharedScan]
     partition.is_surveying = True
     whole = whole_chunk(partition, log, FAR_MS, LineSelection())
     chunk = replace(whole, offsets=offsets, after_ms=partition.polled_ms)
-    return [SurveyScan(chunk, offsets.start, since_ms)]
+    survey = SurveyScan(chunk, offsets.start, since_ms)
+    for count in counts if len(offsets) <= _CHECKED_RECORDS_MAX else ():
+        if count.kind == "new" and count.chunk.offsets == offsets:
+            count.survey = survey
+            return []
+    return [survey]
+
+
+def survey_after(
+    count: SharedScan, response: pb.SearchSpanResponse | None, now_ms: int
+) -> list[SharedScan]:
+    """Return the survey that has waited for a count, unless the response makes it unnecessary."""
+    survey = count.survey
+    count.survey = None
+    if survey is None:
+        return []
+    if response is not None and response.standing.is_timely and not response.remaining:
+        return survey.finish(response, now_ms)
+    return [survey]

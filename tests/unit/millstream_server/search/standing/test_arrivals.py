@@ -1,9 +1,12 @@
 """Wrong clocks count on arrival, backlogs are handed to the rules, and imports only warn."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from millstream_metadata.clock.state import ClockState
 from millstream_metadata.clock.timeline import ClockJump
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.standing_scan_pb2 import UntimelyRun
 from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.search.scan.batches import source as batch_source
@@ -12,6 +15,7 @@ from millstream_server.search.standing.arrivals.topic import (
     TopicArrivals,
     TopicArrivalState,
 )
+from millstream_server.search.standing.reading import surveys
 from millstream_server.search.standing.service import StandingQueries
 from tests.fakes.standing_cluster import START_MS, STEP_MS, outcome
 from tests.waiting import LIMIT_S, until
@@ -199,3 +203,34 @@ def test_an_unaccepted_jump_does_not_make_a_later_import_count_on_arrival():
     for previous in (arrivals, None):
         later = arrivals_after_jump(4 * HOUR_MS, previous)
         assert not counts_unjumped_sender(later, START_MS + 4 * HOUR_MS)
+
+
+@pytest.mark.parametrize(
+    ("lags_ms", "survey_count"), [([0, 0], 0), ([0, YEAR_MS], 1), ([-HOUR_MS], 1), ([0, 0, 0], 1)]
+)
+async def test_only_untimely_or_many_new_lines_need_a_survey(
+    topic, monkeypatch, lags_ms, survey_count
+):
+    monkeypatch.setattr(surveys, "_CHECKED_RECORDS_MAX", 2)
+    await topic.tick()
+    topic.log.scan = Mock(wraps=topic.log.scan)
+    await topic.tick(1, *lags_ms)
+    asked = [call.args[0].standing for call in topic.log.scan.call_args_list]
+    assert sum(each.HasField("survey_since_ms") for each in asked) == survey_count
+
+
+@pytest.mark.parametrize("fails", [False, True])
+async def test_a_survey_runs_if_the_count_fails_or_its_leader_checks_no_arrivals(topic, fails):
+    scan = topic.log.scan
+
+    async def older_scan(request, is_late):
+        if fails and request.standing.checks_arrivals:
+            raise ServiceError(Reason.UNAVAILABLE, "a worker exited")
+        request.standing.checks_arrivals = False
+        return await scan(request, is_late)
+
+    await topic.tick()
+    topic.log.scan = older_scan
+    await topic.tick(1, 0, 10 * MINUTE_MS)
+    await topic.tick(3)
+    assert [backlog.lag_max_ms for backlog in topic.backlogs] == [10 * MINUTE_MS]

@@ -5,12 +5,13 @@ from random import Random
 
 import pytest
 
+from millstream.record import parse_header
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.runtime.system.worker_pool import WorkerPool
 from millstream_server.search import tasks
-from millstream_server.search.results.standing import collector, joint_filter
+from millstream_server.search.results.standing import collector, joint_count
 from millstream_server.search.results.standing.query_count import QueryCount
 from millstream_server.search.scan import record_block
 from millstream_server.search.standing.reading.reader import _identified
@@ -20,6 +21,7 @@ from millstream_server.search.standing.windows.tally_columns import (
 )
 from millstream_server.search.tasks import run_task
 from millstream_server.search.workers import Workers
+from millstream_server.storage.batches.compacted_batches import placed_like
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.parsed_lines import rule
 from tests.fakes.stored_batches import covered, framed, records_in, stored_batch
@@ -37,7 +39,7 @@ TIERS = [{"start_ms": 0, "width_ms": 1 << 50}]
 def _nothing_is_late(monkeypatch):
     monkeypatch.setattr(QueryCount, "_is_late", lambda _: False)
     monkeypatch.setattr(collector, "_STEP_S", 1e9)
-    monkeypatch.setattr(joint_filter, "_FILTERING_S", 1e9)
+    monkeypatch.setattr(joint_count, "_COUNTING_S", 1e9)
     monkeypatch.setattr(tasks, "_SCAN_S", 1e9)
     monkeypatch.setattr(tasks, "_BUNDLE_S", 1e9)
 
@@ -138,6 +140,41 @@ def test_a_bundle_extracts_its_fields_once(monkeypatch):
     results = run_task(pb.ScanTask(bundled=[errors(110), errors(120), errors(5)])).bundled
     assert list(map(counts, results)) == [[110, 0], [120, 0], [5, 0]]
     assert parsed == [235]
+
+
+def lines_task(topic, *values, lag_ms=0, first_offset=0):
+    records = [(at, NOW_MS - lag_ms, None, one, []) for at, one in enumerate(values, first_offset)]
+    batch = stored_batch(records)
+    batch = placed_like(batch, parse_header(batch)._replace(append_timestamp_ms=NOW_MS))
+    rules = [{"query": "disk", "by_signature": True}, {"statistic": "distinct(n)", "fields": ["host"]}]
+    task = task_of(topic, [batch], [*rules, rules[0], {"query": "n=2"}])
+    task.request.standing.checks_arrivals = True
+    return task
+
+
+@pytest.mark.parametrize("count", [1, 60])
+def test_usual_chunks_need_no_scan_of_their_own(monkeypatch, count):
+    bundled = [
+        lines_task("a", *[b"disk n=1 host=x"] * count),
+        lines_task("b", *[b"disk n=2 host=x"] * count),
+        lines_task("c", b"other n=3", lag_ms=100_000, first_offset=70),
+    ]
+    alone = [run_task(task).response.standing for task in bundled]
+    monkeypatch.delattr(joint_count, "scan")
+    results = run_task(pb.ScanTask(bundled=bundled)).bundled
+    assert [result.response.standing for result in results] == alone
+    assert [each.is_timely for each in alone] == [True, True, False]
+
+
+@pytest.mark.parametrize("counting_s", [-1, 1e9])
+def test_a_warning_in_a_bundle_concerns_only_its_own_chunk(monkeypatch, counting_s):
+    monkeypatch.setattr(joint_count, "_COUNTING_S", counting_s)
+    bundled = [lines_task("new", b"disk n=2"), lines_task("old", b"2001-01-01T00:00:00Z disk n=1")]
+    new, old = run_task(pb.ScanTask(bundled=bundled)).bundled
+    assert (counts(new), counts(old)) == ([1, 1, 1, 1], [0, 0, 0, 0])
+    assert (new.response.standing.is_timely, old.response.standing.is_timely) == (True, False)
+    assert not new.response.standing.results[0].warnings
+    assert "Some lines of old do not count" in old.response.standing.results[0].warnings[0]
 
 
 def test_each_chunk_of_a_bundle_is_read_with_its_own_parsers():

@@ -31,7 +31,7 @@ def use_small_limits(random, monkeypatch):
     monkeypatch.setattr(grid, "_WINDOW_BUCKETS", random.choice((4, 64)))
     monkeypatch.setattr(grid, "_LOOKBACK_BUCKETS", 4)
     monkeypatch.setattr(batch_source, "_STRETCH_BYTES", random.choice((16_000, 1 << 20)))
-    monkeypatch.setattr(collector, "_RESPONSE_BYTES", random.choice((300, 1 << 20)))
+    monkeypatch.setattr(collector, "RESPONSE_BYTES", random.choice((300, 1 << 20)))
     monkeypatch.setattr(query_count, "_LABELS_MAX", random.choice((24, 4000)))
     monkeypatch.setattr(query_count.QueryCount, "_is_late", lambda *_: random.random() < 0.03)
     # The samples of the log formats have fixed dates, which a search ignores.
