@@ -19,7 +19,7 @@ from millstream_server.search.standing.reading.partitions import ReadFailure, St
 from millstream_server.search.standing.reading.progress import StandingProgress
 from millstream_server.search.standing.reading.scan_queue import ScanQueue
 from millstream_server.search.standing.reading.scans import SharedScan, regrouped
-from millstream_server.search.standing.reading.surveys import survey_after
+from millstream_server.search.standing.reading.surveys import finish_check
 
 # The pause before a retry grows with the age of the failure, unless the metadata changes.
 _RETRY_MS_MIN = 100
@@ -187,7 +187,7 @@ class StandingCalls:
             chunk.failure = ReadFailure(error.message, self._now_ms(), chunk.failure)
             self._failed.append(scan)
         queue.finish(scan)
-        following += survey_after(scan, response, progress.round_ms)
+        finish_check(scan, response)
         self._enqueue(following + progress.extend(chunk.partition))
 
     async def _add(self, scan: SharedScan, response: pb.SearchSpanResponse) -> None:

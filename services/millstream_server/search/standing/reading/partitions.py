@@ -35,6 +35,9 @@ class StandingPartition:
         #: The time of the last round whose records have all been surveyed.
         self.surveyed_ms = NEVER_MS
         self.is_surveying = False
+        #: The offsets whose arrivals a count is checking, and the latest that need no survey.
+        self.checking: range | None = None
+        self.timely = range(0)
         #: The parsers with which all queries have read the partition.
         self.parsers = NO_PARSERS
         self.place = PartitionRange(topic, topic_id, number)
@@ -58,6 +61,12 @@ class StandingPartition:
         if later and len(later) == len(log.epoch_starts):  # Earlier epochs may have been omitted.
             later.append(log.start_offset)
         return min([log.end_offset, *later]) < end_offset
+
+    def forget_surveys(self) -> None:
+        """Abandon the current survey and check, and forget which records they have covered."""
+        self.surveyed_offset = None
+        self.checking = None
+        self.timely = range(0)
 
     def update(self, log: pb.LogRange, round_ms: int) -> None:
         """Take a report. A partition with transactional producers has an open transaction most of

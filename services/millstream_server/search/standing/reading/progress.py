@@ -25,7 +25,7 @@ from millstream_server.search.standing.reading.scans import (
     whole_chunk,
 )
 from millstream_server.search.standing.reading.series import StandingSeries
-from millstream_server.search.standing.reading.surveys import next_survey
+from millstream_server.search.standing.reading.surveys import ask_for_check, next_survey
 from millstream_server.search.standing.reading.topics import (
     TopicSelection,
     retention_warnings,
@@ -118,7 +118,7 @@ class StandingProgress:
         """Take a leader's report, and return the scans of the new records."""
         if partition.was_truncated(log):
             self._reset_readers_of(partition)
-            partition.surveyed_offset = None
+            partition.forget_surveys()
         partition.update(log, round_ms)
         if log.has_open_transaction and not self.is_live:  # One round cannot tell if it is stuck.
             partition.visible_ms = round_ms
@@ -141,7 +141,8 @@ class StandingProgress:
             self.partitions.get((partition.place.topic_id, partition.place.number)) is partition
         )
         if self._may_survey and is_read:
-            scans += next_survey(partition, self._oldest_end_ms - _RESURVEYED_MS, scans)
+            ask_for_check(scans)
+            scans += next_survey(partition, self._oldest_end_ms - _RESURVEYED_MS)
         return scans
 
     def take_backlogs(self) -> list[tuple[bytes, ArrivalRange]]:
@@ -183,7 +184,7 @@ class StandingProgress:
     def _keep_partitions(self, kept: set[StandingPartition]) -> None:
         for key, partition in list(self.partitions.items()):
             if partition not in kept:
-                partition.surveyed_offset = None
+                partition.forget_surveys()
                 del self.partitions[key]
 
     def _reset(self, name: str) -> None:

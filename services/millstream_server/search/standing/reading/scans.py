@@ -42,8 +42,8 @@ class SharedScan:
         self.kind = kind
         # The probes of each query.
         self._probes: list[pb.ProbeRequest | None] = []
-        #: The survey of the same records, which runs only if this scan cannot show them as timely.
-        self.survey: SharedScan | None = None
+        #: The scan also finds out whether its records need a survey, whatever their times are.
+        self.checks_arrivals = False
         for reader in readers:
             reader.coverage.expect(chunk)
 
@@ -62,7 +62,7 @@ class SharedScan:
         standing = chunk.selection.message()
         standing.queries.extend(reader.request for reader in self.readers)
         standing.is_backlog = self.kind in ("preferred", "stored")
-        standing.checks_arrivals = has_survey = self.survey is not None
+        standing.checks_arrivals = self.checks_arrivals
         since_ms = min(reader.since_ms for reader in self.readers) - chunk.selection.shift_max_ms
         return pb.SearchSpanRequest(
             topic_id=place.topic_id,
@@ -71,8 +71,8 @@ class SharedScan:
             start_offset=chunk.offsets.start,
             end_offset=chunk.offsets.stop,
             is_archived=chunk.is_archived,
-            since_ms=None if has_survey else max(chunk.times_ms.start, since_ms),
-            until_ms=None if has_survey else chunk.times_ms.stop,
+            since_ms=None if self.checks_arrivals else max(chunk.times_ms.start, since_ms),
+            until_ms=None if self.checks_arrivals else chunk.times_ms.stop,
             newest_first=True,
             probes=pb.ProbeRequest(
                 queries=sorted({probe for own in asking for probe in own.queries}),

@@ -72,15 +72,37 @@ class SurveyScan(SharedScan):
         return []
 
 
-def next_survey(
-    partition: StandingPartition, since_ms: int, counts: Sequence[SharedScan]
-) -> list[SharedScan]:
-    """Begin to survey the new records of a partition that arrived from ``since_ms`` on. If one
-    of the partition's new ``counts`` takes the survey, it is not returned."""
+def ask_for_check(counts: Sequence[SharedScan]) -> None:
+    """Let one of the new counts of a partition check the arrivals of its records."""
+    for count in counts:
+        if count.kind == "new" and len(count.chunk.offsets) <= _CHECKED_RECORDS_MAX:
+            count.checks_arrivals = True
+            count.chunk.partition.checking = count.chunk.offsets
+            return
+
+
+def finish_check(count: SharedScan, response: pb.SearchSpanResponse | None) -> None:
+    """Take the outcome of a count's call. No survey waits for the retry of a failed call."""
+    partition = count.chunk.partition
+    offsets = count.chunk.offsets
+    if not count.checks_arrivals or partition.checking is not offsets:  # The check is outdated.
+        return
+    partition.checking = None
+    if response is not None and response.standing.is_timely and not response.remaining:
+        earlier = partition.timely
+        start = earlier.start if earlier.stop == offsets.start else offsets.start
+        partition.timely = range(start, offsets.stop)
+
+
+def next_survey(partition: StandingPartition, since_ms: int) -> list[SharedScan]:
+    """Begin to survey the new records of a partition that arrived from ``since_ms`` on."""
     log = partition.log
     if log is None or partition.is_surveying:
         return []
-    offsets = range(max(log.start_offset, partition.surveyed_offset or 0), log.end_offset)
+    start = max(log.start_offset, partition.surveyed_offset or 0)
+    offsets = range(partition.timely.stop if start in partition.timely else start, log.end_offset)
+    if offsets == partition.checking:
+        return []
     partition.surveyed_offset = log.end_offset
     if not offsets:
         partition.surveyed_ms = partition.polled_ms
@@ -88,22 +110,4 @@ def next_survey(
     partition.is_surveying = True
     whole = whole_chunk(partition, log, FAR_MS, LineSelection())
     chunk = replace(whole, offsets=offsets, after_ms=partition.polled_ms)
-    survey = SurveyScan(chunk, offsets.start, since_ms)
-    for count in counts if len(offsets) <= _CHECKED_RECORDS_MAX else ():
-        if count.kind == "new" and count.chunk.offsets == offsets:
-            count.survey = survey
-            return []
-    return [survey]
-
-
-def survey_after(
-    count: SharedScan, response: pb.SearchSpanResponse | None, now_ms: int
-) -> list[SharedScan]:
-    """Return the survey that has waited for a count, unless the response makes it unnecessary."""
-    survey = count.survey
-    count.survey = None
-    if survey is None:
-        return []
-    if response is not None and response.standing.is_timely and not response.remaining:
-        return survey.finish(response, now_ms)
-    return [survey]
+    return [SurveyScan(chunk, offsets.start, since_ms)]

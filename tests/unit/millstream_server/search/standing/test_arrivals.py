@@ -1,5 +1,6 @@
 """Wrong clocks count on arrival, backlogs are handed to the rules, and imports only warn."""
 
+import asyncio
 from unittest.mock import Mock
 
 import pytest
@@ -232,5 +233,33 @@ async def test_a_survey_runs_if_the_count_fails_or_its_leader_checks_no_arrivals
     await topic.tick()
     topic.log.scan = older_scan
     await topic.tick(1, 0, 10 * MINUTE_MS)
+    await topic.tick(3)
+    assert [backlog.lag_max_ms for backlog in topic.backlogs] == [10 * MINUTE_MS]
+
+
+@pytest.mark.parametrize(("lag_ms", "surveyed"), [(0, [(0, 1)]), (YEAR_MS, [(0, 1), (1, 4)])])
+async def test_timely_lines_need_no_survey_after_a_slow_one(topic, leaders, lag_ms, surveyed):
+    scan, is_released, asked = topic.log.scan, asyncio.Event(), []
+
+    async def slow_scan(request, is_late):
+        if request.standing.HasField("survey_since_ms"):
+            asked.append((request.start_offset, request.end_offset))
+            await is_released.wait()
+        return await scan(request, is_late)
+
+    topic.log.scan = slow_scan
+    for each_ms in (0, 0, lag_ms, 0):
+        topic.send(each_ms)
+        await leaders.tick()
+    is_released.set()
+    await topic.tick()
+    assert asked == surveyed
+
+
+async def test_the_lines_that_replace_truncated_timely_ones_are_surveyed(topic):
+    await topic.tick()
+    await topic.tick(1, 0, 0)
+    topic.log.batches.clear()
+    await topic.tick(1, 10 * MINUTE_MS)
     await topic.tick(3)
     assert [backlog.lag_max_ms for backlog in topic.backlogs] == [10 * MINUTE_MS]
