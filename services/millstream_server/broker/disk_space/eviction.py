@@ -8,6 +8,7 @@ from functools import partial
 
 import structlog
 
+from millstream_metadata.clock.timeline import Timeline
 from millstream_server.broker.disk_space import limit_plan
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
@@ -39,7 +40,8 @@ class Eviction:
         archived = [replica for key, replica in self._replicas.by_key.items() if key in pointers]
         for replica in archived:
             await self._follow_start(replica)
-        await asyncio.gather(*map(self._retain, filter(self._may_be_due, archived)))
+        may_be_due = partial(self._may_be_due, context.clock.timeline())
+        await asyncio.gather(*map(self._retain, filter(may_be_due, archived)))
         excess_bytes = self._bytes_above_limit()
         if not is_freeing:
             wanted_bytes = round(_FREE_FACTOR * tight_below_bytes(context.disk.total_bytes))
@@ -56,8 +58,7 @@ class Eviction:
             await try_on_writer(self._replicas, log, partial(log.delete_before, start))
             replica.deliver([])
 
-    def _may_be_due(self, replica: Replica) -> bool:
-        now = self._context.clock.timeline()
+    def _may_be_due(self, now: Timeline, replica: Replica) -> bool:
         return self._can_evict(replica) and replica.log.retention.may_exceed_locally(now)
 
     def _can_evict(self, replica: Replica) -> bool:

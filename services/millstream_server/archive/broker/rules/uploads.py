@@ -1,6 +1,7 @@
 """Decides which part of a sealed segment is uploaded, and measures how long records have waited."""
 
 from collections.abc import Sequence
+from operator import sub
 from typing import NamedTuple
 
 _ARRIVALS_MAX = 64
@@ -50,9 +51,9 @@ class ArrivalTimes:
     def _join_closest(self) -> None:
         """Join two neighbours, which overestimates the age of the later records slightly."""
         arrivals = self._arrivals
-        index = min(
-            range(len(arrivals) - 2), key=lambda at: arrivals[at + 2].time_ms - arrivals[at].time_ms
-        )
+        times_ms = [arrival.time_ms for arrival in arrivals]
+        spans_ms = list(map(sub, times_ms[2:], times_ms))
+        index = spans_ms.index(min(spans_ms))
         joined = _Arrival(arrivals[index + 1].end_offset, arrivals[index].time_ms)
         arrivals[index : index + 2] = [joined]
 
