@@ -13,6 +13,8 @@ NUMBER_SIGNS = "0123456789.eE+-"
 
 def group_texts(texts: Sequence[str]) -> list[str]:
     """Return ``in_group_notation(fold(text))`` for each text."""
+    if all(map(str.isdecimal, texts)):
+        return list(texts)
     folded = list(map(str.lower, texts) if all(map(str.isascii, texts)) else fold_all(texts))
     for index in compress(count(), map(not_, map(str.lstrip, folded, repeat(NUMBER_SIGNS)))):
         text = folded[index]

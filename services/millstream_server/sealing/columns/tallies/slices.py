@@ -20,6 +20,8 @@ _SERVICES_MAX = 16
 # Fewer rows are parsed in about the time that the bulk parser needs to start.
 _SERVICE_ROWS_MIN = 250
 _DIVIDED_ROWS_MIN = 128
+# Most borders should divide the rows evenly. The exact value is arbitrary.
+_ROWS_WEIGHT = 3
 
 
 class SlicePlan(msgspec.Struct, frozen=True, array_like=True):
@@ -71,12 +73,21 @@ def _borders(times_ms: Sequence[Integers]) -> list[list[int]]:
     """Choose the borders for the sorted timestamps of each service.
 
     A search parses the slice in which its time range begins. The expected cost of a slice is thus
-    its rows times its duration, and each border lowers the sum of these costs as far as it can.
+    its rows times its width, and each border lowers the sum of these costs as far as it can. The
+    *width* is a share of the row group's duration plus a share of its rows, because a search may
+    begin at any time, but people also zoom in on a burst.
     """
+    all_ms = np.sort(np.concatenate(times_ms))
+    duration_ms = max(1.0, float(all_ms[-1]) - float(all_ms[0]))
+    positions = [
+        (own - float(all_ms[0])) / duration_ms
+        + _ROWS_WEIGHT * all_ms.searchsorted(own) / len(all_ms)
+        for own in times_ms
+    ]
     candidates: list[tuple[float, int, int, int, int]] = []
 
     def offer(service: int, start: int, end: int) -> None:
-        own = times_ms[service][start:end].astype(float)
+        own = positions[service][start:end]
         if len(own) >= _DIVIDED_ROWS_MIN and own[0] < own[-1]:
             cuts = np.flatnonzero(np.diff(own)) + 1
             costs = cuts * (own[cuts - 1] - own[0]) + (len(own) - cuts) * (own[-1] - own[cuts])

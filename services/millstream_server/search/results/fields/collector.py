@@ -193,14 +193,15 @@ class FieldCollector(PortionCollector):
             field = result.fields.add(
                 name=name, lines=tally.lines, types=tally.types, is_duplicate=tally.is_duplicate
             )
-            self._write_values(field, self._labels(tally.values), values_max)
-            field.distinct_values += tally.omitted_ids
+            if tally.values:
+                field.distinct_values = tally.omitted_ids
+                self._write_values(field, self._labels(tally.values), values_max)
             for stored in tally.partial:
                 counts: dict[str, int] = {}
                 add_counts(counts, stored.texts, stored.counts)
                 field = result.fields.add(name=name, is_duplicate=tally.is_duplicate)
+                field.distinct_values = stored.omitted_values
                 self._write_values(field, self._labels(counts), values_max)
-                field.distinct_values += stored.omitted_values
                 field.dropped_value_lines = max(field.dropped_value_lines, stored.omitted_lines_max)
 
     def _suffices(self, tallied: TalliedRows) -> bool:
@@ -278,8 +279,14 @@ class FieldCollector(PortionCollector):
         return counts
 
     def _write_values(self, field: pb.ScannedField, labels: dict[str, int], limit: int) -> None:
+        """``field.distinct_values`` has the number of values that ``labels`` omits. If no value is
+        missing in the response, the broker groups and counts them."""
+        if len(labels) <= limit and not field.distinct_values:
+            field.spellings.extend(labels)
+            field.counts.extend(labels.values())
+            return
         totals, variants = _by_value(labels)
-        field.distinct_values = len(totals)
+        field.distinct_values += len(totals)
         if len(totals) <= limit:
             kept = list(totals)
         else:

@@ -7,12 +7,14 @@ the loss minus what it was spared, so an entry that is frequent in every chunk s
 
 import heapq
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from itertools import repeat
 
 from millstream.v1 import search_fields_pb2 as fields_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.line_field import cached_field
 from millstream_server.logs.fields.listed_names import OPTIONAL_PREFIXES
+from millstream_server.search.results.fields import pruning
 from millstream_server.search.results.fields.pruning import (
     SPELLINGS_MAX,
     identities,
@@ -20,28 +22,18 @@ from millstream_server.search.results.fields.pruning import (
     surplus_fields,
     values_per_field,
 )
+from millstream_server.search.scan.counting.bulk import add_counts
 from millstream_server.search.terms.groups import condition_for, may_find_numbers, name_for
 from millstream_server.search.terms.values import quoted_name
 
 _TOP_DEFAULT = 5
+# Merging this many values blocks the event loop for about a millisecond.
+_VALUES_PER_STEP = 500
 # Values are pruned to these numbers once there are twice as many.
 _VALUES_KEPT = 15_000
 _VALUES_KEPT_PER_FIELD = 2500
 # A list must fit into the 4 MiB that gRPC clients accept by default.
 _LISTED_BYTES_MAX = 2 << 20
-
-
-class _Value:
-    __slots__ = ("count", "spared", "spellings")
-
-    def __init__(self) -> None:
-        self.count = 0
-        self.spared = 0
-        self.spellings: dict[str, int] = {}
-
-    @property
-    def label(self) -> str:
-        return min(self.spellings, key=lambda spelling: (-self.spellings[spelling], spelling))
 
 
 class _Field:
@@ -50,42 +42,56 @@ class _Field:
         self.spared = 0
         self.types: Counter[str] = Counter()
         self.is_duplicate = True
-        self.values: dict[str, _Value] = {}
+        #: The count of each value, and the amount that it was spared, by its identity.
+        self.values: dict[str, int] = {}
+        self.spared_values: dict[str, int] = {}
         self.loss = 0
         self.distinct_values = 0
+        self._spellings: dict[str, int] = {}
 
     def add(self, scanned: pb.ScannedField) -> None:
         self.lines += scanned.lines
-        self.types.update(scanned.types)
+        for kind, count in scanned.types.items():
+            self.types[kind] += count
         self.is_duplicate &= scanned.is_duplicate
-        values = self.values
-        present = set()
-        labels = list(scanned.spellings)
-        for key, spelling, count in zip(identities(labels), labels, scanned.counts, strict=True):
-            value = values.get(key) or values.setdefault(key, _Value())
-            value.count += count
-            spellings = value.spellings
-            spellings[spelling] = spellings.get(spelling, 0) + count
-            if len(spellings) > SPELLINGS_MAX:
-                del spellings[min(spellings, key=spellings.__getitem__)]
-            present.add(value)
-        dropped = scanned.dropped_value_lines
-        self.loss += dropped
-        for value in present if dropped else ():
-            value.spared += dropped
-        self.distinct_values = max(self.distinct_values, scanned.distinct_values, len(values))
+        spellings = scanned.spellings[:]
+        counts = scanned.counts[:]
+        keys = identities(spellings)
+        add_counts(self.values, keys, counts)
+        add_counts(self._spellings, spellings, counts)
+        self._lose(scanned.dropped_value_lines, keys)
+        self.distinct_values = max(self.distinct_values, scanned.distinct_values, len(self.values))
+        if len(self._spellings) > 2 * SPELLINGS_MAX * len(self.values):
+            self._prune_spellings()
 
     def has_group(self, label: str) -> bool:
         return identity(label) in self.values
 
+    def spellings_of(self, keys: Iterable[str]) -> dict[str, list[str]]:
+        """Return the spellings of some values, the most frequent first."""
+        found: dict[str, list[str]] = {key: [] for key in keys}
+        pairs = zip(identities(self._spellings), self._spellings.items(), strict=True)
+        ranked = sorted((-count, spelling, key) for key, (spelling, count) in pairs if key in found)
+        for _, spelling, key in ranked:
+            found[key].append(spelling)
+        return found
+
     def prune(self, limit: int) -> None:
-        ranked = sorted(self.values.items(), key=lambda item: -item[1].count)
+        ranked = sorted(self.values.items(), key=lambda item: -item[1])
         # The true count of a dropped value is at most `count + loss - spared`.
-        dropped = max(0, *(value.count - value.spared for _, value in ranked[limit:]))
+        dropped = max(0, *(count - self.spared_values.pop(key, 0) for key, count in ranked[limit:]))
         self.values = dict(ranked[:limit])
-        self.loss += dropped
-        for value in self.values.values():
-            value.spared += dropped
+        self._lose(dropped, self.values)
+        self._prune_spellings()
+
+    def _lose(self, lines: int, spared_keys: Iterable[str]) -> None:
+        if lines:
+            self.loss += lines
+            add_counts(self.spared_values, list(set(spared_keys)), repeat(lines))
+
+    def _prune_spellings(self) -> None:
+        kept = (own[:SPELLINGS_MAX] for own in self.spellings_of(self.values).values())
+        self._spellings = {spelling: self._spellings[spelling] for own in kept for spelling in own}
 
 
 class FieldTotals:
@@ -131,10 +137,14 @@ class FieldTotals:
         self.total_lines += result.total_lines
         self._unnamed_lines += result.unnamed_lines
         self._loss += result.dropped_field_lines
+        work = 0
         for scanned in result.fields:
             field = fields.get(scanned.name) or fields.setdefault(scanned.name, _Field())
             field.add(scanned)
-            yield
+            work += 1 + len(scanned.counts)
+            if work >= _VALUES_PER_STEP:
+                work = 0
+                yield
         for name in {scanned.name for scanned in result.fields}:  # A name may repeat.
             fields[name].spared += result.dropped_field_lines
         self._prune_fields()
@@ -171,17 +181,17 @@ class FieldTotals:
     def _write_values(self, summary: fields_pb.FieldSummary, field: _Field, bytes_max: int) -> int:
         """Add the most frequent values, and return their size."""
         values = field.values
-        named = LineField(summary.name)
+        named = cached_field(summary.name)
         has_group = None if summary.count_error or self._asked.value_contains else field.has_group
         size_bytes = 0
-        for key in heapq.nsmallest(self._asked.top, values, lambda key: (-values[key].count, key)):
-            value = values[key]
+        top = heapq.nsmallest(self._asked.top, values, lambda key: (-values[key], key))
+        for key, (label, *_) in field.spellings_of(top).items():
             name = summary.query_name
-            condition = condition_for(named, value.label, may_find_numbers(value.label, has_group))
+            condition = condition_for(named, label, may_find_numbers(label, has_group))
             entry = fields_pb.FieldValue(
-                value=name_for(value.label, field.has_group),
-                count=value.count,
-                count_error=summary.count_error - value.spared,
+                value=name_for(label, field.has_group),
+                count=values[key],
+                count_error=summary.count_error - field.spared_values.get(key, 0),
                 # The empty group of a count also has the lines without the field.
                 condition=condition if key else f'({name}="" {name}==="")',
             )
@@ -193,10 +203,10 @@ class FieldTotals:
 
     def _prune_fields(self) -> None:
         fields = self._fields
+        if len(fields) <= pruning.FIELDS_MAX:
+            return
         lines = {name: min(field.types.total(), self.total_lines) for name, field in fields.items()}
-        surplus = surplus_fields(lines)
-        if surplus:
-            dropped = max(0, *(lines[name] - fields.pop(name).spared for name in surplus))
-            self._loss += dropped
-            for field in fields.values():
-                field.spared += dropped
+        dropped = max(0, *(lines[name] - fields.pop(name).spared for name in surplus_fields(lines)))
+        self._loss += dropped
+        for field in fields.values():
+            field.spared += dropped

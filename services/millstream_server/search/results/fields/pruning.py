@@ -3,8 +3,6 @@
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from itertools import compress, count, repeat
-from operator import contains
 
 from millstream_server.logs.fields.numbers import in_group_notation
 from millstream_server.logs.fields.value_groups import group_texts
@@ -62,6 +60,6 @@ def identities(labels: Iterable[str]) -> list[str]:
     """Return ``identity`` for each label."""
     texts = list(labels)
     found = group_texts(texts)
-    for index in compress(count(), map(contains, texts, repeat("…"))):
-        found[index] = identity(texts[index])
-    return found
+    if "…" not in "".join(texts):
+        return found
+    return [identity(text) if "…" in text else key for text, key in zip(texts, found, strict=True)]

@@ -150,8 +150,8 @@ class SearchedSegment:
         with self._reading(groups, names):
             return self._file.read_groups(groups, names)
 
-    def read_pages(self, group: int, pages: Sequence[int]) -> pa.Array:
-        """Return the values in some pages of a row group."""
+    def read_pages(self, group: int, pages: Sequence[int]) -> list[bytes]:
+        """Verify and return some pages of the values of a row group."""
         with self._reading([group], [schema.VALUE]):
             return self._file.read_pages(group, pages)
 
