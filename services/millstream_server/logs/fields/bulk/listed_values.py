@@ -56,6 +56,7 @@ class SoleValues:
         self.is_alone = is_alone
         self.is_in_headers = is_in_headers
         self.counts_line = True
+        self.is_original = True
         self.rows_without_value = rows[:0]
 
     @property
@@ -64,10 +65,6 @@ class SoleValues:
         codes, distinct = self.numbered
         texts: list[str] = objects_of(distinct, len(distinct)).take(codes).tolist()
         return texts
-
-    def in_original_sets(self, sets: Integers) -> bool:
-        """Return True, because no other field shows these values."""
-        return True
 
 
 #: In place of an array, ``SoleValues`` may have one element that applies to all values.

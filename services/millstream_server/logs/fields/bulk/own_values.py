@@ -154,46 +154,35 @@ class OwnValues:
         rows = self._column.rows
         return rows[:0] if len(rows) == len(self.rows) else np.setdiff1d(rows, self.rows)
 
-    def in_original_sets(self, sets: Integers) -> Mask:
-        """Given a number for each line's set, return the values in those sets of lines in which
-        the field has a value that no other field shows."""
+    @property
+    def is_original(self) -> Mask:
+        """Marks the values that no other field shows."""
         is_left = np.ones(len(self.rows), bool)
         standard = self._standard
-        candidates = [place for place in self._column.places if _may_be_moved(place)]
-        if standard is None and not candidates:
-            return is_left
         if standard is not None:
             is_left = self._where(_is_scalar)
             texts = objects_of(self.texts, len(self.rows))
             shown = standard._row_texts[self.rows]
             is_left[is_left] = texts[is_left] != shown[is_left]
             is_left[is_left] = ~mask_of(map(standard._includes, shown[is_left], texts[is_left]))
-        is_original = np.zeros(sets.max() + 1, bool)
-        is_original[sets[self.rows[is_left & ~self._where(candidates.__contains__)]]] = True
-        for place in candidates:
-            rows = self.rows[is_left & self._where(place.__eq__)]
-            rows = rows[~self._moved_in_bulk(place)[rows]] if len(rows) else rows
-            for number in np.unique(sets[rows]).tolist():
-                if not is_original[number]:
-                    is_original[number] = not self._are_moved(place, rows[sets[rows] == number])
-        return is_original[sets[self.rows]]
+        for place in filter(_may_be_moved, self._column.places):
+            is_open = is_left & self._where(place.__eq__)
+            if is_open.any():
+                is_left[is_open] = ~self._are_moved(place, self.rows[is_open])
+        return is_left
 
-    def _moved_in_bulk(self, place: Place) -> Mask:
-        """Return the lines for which ``_are_moved`` holds without the line parser."""
+    def _are_moved(self, place: Place, rows: Integers) -> Mask:
+        """Return in which rows the value at a place is the inner text of its layer, or lifted."""
         is_moved = np.zeros(len(self._lines), bool)
         depths = self._lines.layers.depths
         key = place.path[0]
         lifting = _lifting_keys(place.path)
         for group in depths[place.depth] if place.depth < len(depths) else ():
             is_moved[group.rows] = group.lifted_keys in lifting or group.values(key) == group.inner
-        return is_moved
-
-    def _are_moved(self, place: Place, rows: Integers) -> bool:
-        """True if the values at a place are the inner texts of their layers, or were lifted."""
-        key = place.path[0]
-        lifting = _lifting_keys(place.path)
-        layers = (self._lines.line(row).layers[place.depth] for row in rows.tolist())
-        return all(layer.lifted_keys in lifting or layer.inner_key == key for layer in layers)
+        for row in rows[self._lines.layers.is_unsure[rows]].tolist():
+            layer = self._lines.line(row).layers[place.depth]
+            is_moved[row] = layer.lifted_keys in lifting or layer.inner_key == key
+        return is_moved[rows]
 
     @cached_property
     def _row_texts(self) -> Objects:

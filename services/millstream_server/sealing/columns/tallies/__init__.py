@@ -9,4 +9,7 @@ two ways, and neither affects the number of lines or the types of a field:
 
 A list of fields adds up the slices whose rows all match, and parses the other matching rows.
 Filters and counts take the cells of a rare field from the block.
+
+Parsing even a few rows has a fixed cost, which a list would pay for each quiet topic. A small row
+group therefore has the rows of all its values, and needs no slices.
 """

@@ -15,12 +15,12 @@ TOP_MAX = 10
 # A field within these limits keeps all its values, unless they are IDs.
 _VALUES_MAX = 256
 _LENGTH_MAX = 32_768
-# Values with fewer lines than this on average are IDs, if they are long or many. A small row group
+# Values with fewer lines than this on average are IDs, if they are long or many. A tiny row group
 # keeps them, so that the list of a small log is exact.
 _LINES_PER_ID_MAX = 3
 _ID_LENGTH_MIN = 8
 _SHORT_IDS_MIN = 100
-_SMALL_GROUP_ROWS = 1024
+_TINY_GROUP_ROWS = 1024
 # The number of values that a field keeps even if they are no more frequent than the omitted ones.
 _EXAMPLES = 5
 # A value is also kept if it has this share of the field's values in one service.
@@ -45,7 +45,7 @@ def kept_values(
     if len(texts) <= _VALUES_MAX and (length := sum(map(len, texts))) <= _LENGTH_MAX:
         is_large = len(texts) > _SHORT_IDS_MIN or length >= _ID_LENGTH_MIN * len(texts)
         are_ids = is_large and len(codes) < _LINES_PER_ID_MAX * len(texts)
-        if len(texts) <= TOP_MAX or row_count <= _SMALL_GROUP_ROWS or not are_ids:
+        if len(texts) <= TOP_MAX or row_count <= _TINY_GROUP_ROWS or not are_ids:
             return None
     groups: Integers = np.arange(len(texts))
     keys = group_texts(texts)
@@ -55,7 +55,9 @@ def kept_values(
     counts = np.bincount(codes)
     order = np.argsort(-counts, kind="stable")
     is_kept = counts > counts[order[: TOP_MAX + 1][-1]]
-    is_kept[order[:_EXAMPLES]] = True
+    # Most time ranges include the last rows, so these supply the examples.
+    tied = np.flatnonzero(counts == counts[order[: TOP_MAX + 1][-1]])
+    is_kept[tied[::-1][: max(0, _EXAMPLES - is_kept.sum())]] = True
     if len(codes) > _VALUES_MAX:
         for service in np.flatnonzero(np.bincount(services)).tolist():
             own = np.bincount(codes[services == service], minlength=len(counts))

@@ -17,7 +17,7 @@ from millstream_server.sealing.columns.tallies.slices import SlicePlan
 
 #: The name among the cell blocks. Change its number whenever the format changes, or the same lines
 #: get another list of fields. Searches then ignore the earlier blocks.
-TALLY_BLOCK = "tallies 1"
+TALLY_BLOCK = "tallies 2"
 
 #: These bits have the result of ``OwnValues.type_codes``.
 TYPE_BITS = 7
@@ -25,14 +25,14 @@ TYPE_BITS = 7
 IS_VALUE = 8
 #: Exactly one symbol has this flag in each line that counts for the field's coverage.
 COUNTS_LINE = 16
-#: In this slice, the field does more than to repeat another field.
+#: No other field shows the value, as ``message`` does for ``msg``.
 IS_ORIGINAL = 32
 #: The text is the line's cell, if it fits one. Only rare fields use this flag.
 IS_ALONE = 64
 
 
 class FieldDirectory(msgspec.Struct, frozen=True, array_like=True):
-    """Each list has an element for each field, except for the last."""
+    """Each list has an element for each field, except for ``entry_counts``."""
 
     names: list[str]
     symbol_counts: list[int]
@@ -40,8 +40,10 @@ class FieldDirectory(msgspec.Struct, frozen=True, array_like=True):
     omitted_lines_max: list[int]
     #: The number of distinct omitted values.
     omitted_values: list[int]
-    #: For each rare field, the number of its *entries*. An entry is a symbol in a row.
+    #: The number of *entries* of the first fields: of the rare ones, or in a small row group of
+    #: all. An entry is a symbol in a row.
     entry_counts: list[int]
+    rare_count: int
 
 
 class StoredTallies(msgspec.Struct, frozen=True, array_like=True):
@@ -60,12 +62,12 @@ class StoredTallies(msgspec.Struct, frozen=True, array_like=True):
     #: and 0 stands for an omitted value, or for none.
     symbol_texts: PackedNumbers
     flags: PackedNumbers
-    #: For each slice, the count of each symbol of the frequent fields.
+    #: For each slice, the count of each symbol of the fields without entries.
     counts: PackedNumbers
     #: The *carriers* are the rows with an entry, sorted by service. This is the distance of each
     #: from the one before, modulo the number of rows.
     carrier_steps: PackedNumbers
-    #: For each rare field, a run with the carrier of each entry.
+    #: For each field, a run with the carrier of each entry.
     entry_carriers: PackedNumbers
     #: For each entry, the index of its symbol within the field.
     entry_symbols: PackedNumbers

@@ -22,6 +22,8 @@ from millstream_server.sealing.columns.tallies.layout import (
     StoredTallies,
 )
 
+# The frequent values of fewer rows may be quite different from those of their row group.
+_TYPICAL_SHARE_MIN = 0.25
 _decode_block = msgpack.Decoder(StoredTallies).decode
 _decode_directory = msgpack.Decoder(FieldDirectory).decode
 
@@ -60,7 +62,7 @@ class TallyBlock:
     def cells(self, name: str) -> Cells | None:
         """Return the cells of a field, if it is a rare one."""
         directory = self._directory
-        if name not in directory.names[: len(directory.entry_counts)]:
+        if name not in directory.names[: directory.rare_count]:
             return None
         field = directory.names.index(name)
         symbols = _range_of(directory.symbol_counts, field)
@@ -87,6 +89,8 @@ class TallyBlock:
         is_covered = np.ones(self._row_count, bool)
         is_covered[stored.skipped_rows.numbers()] = False
         rows = rows[is_covered[rows]]
+        if len(self._directory.entry_counts) == len(self._directory.names):
+            return self._tallied_by_row(rows)
         is_whole = sizes > 0
         if len(rows) < sizes.sum():
             slices = stored.plan.slices_of(*read_columns())
@@ -98,12 +102,23 @@ class TallyBlock:
         if not is_whole.any():
             return None
         frequent = stored.counts.numbers().reshape(len(sizes), -1)[is_whole].sum(axis=0)
-        counts = np.append(self._rare_counts(is_covered), frequent)
+        counts = np.append(self._entry_counts(is_covered), frequent)
         fields = self._fields(counts, has_all_rows=bool(is_covered.all()))
         return TalliedRows(np.flatnonzero(is_covered), list(fields))
 
-    def _rare_counts(self, is_covered: Mask) -> Integers:
-        """Return the count of each symbol of the rare fields in some rows."""
+    def _tallied_by_row(self, rows: Integers) -> TalliedRows | None:
+        """Return None if the block names too few of the values in these rows."""
+        is_covered = np.zeros(self._row_count, bool)
+        is_covered[rows] = True
+        counts = self._entry_counts(is_covered)
+        fields = list(self._fields(counts, has_all_rows=len(rows) == self._row_count))
+        is_typical = len(rows) >= _TYPICAL_SHARE_MIN * self._row_count
+        if any(each.omitted_lines_max and not (is_typical and each.texts) for each in fields):
+            return None
+        return TalliedRows(rows, fields) if len(rows) else None
+
+    def _entry_counts(self, is_covered: Mask) -> Integers:
+        """Return the count of each symbol that has entries, in some rows."""
         sizes = np.array(self._directory.entry_counts, np.intp)
         first_symbols = np.cumsum([0, *self._directory.symbol_counts[: len(sizes)]])
         symbols = self._stored.entry_symbols.numbers() + first_symbols[:-1].repeat(sizes)

@@ -38,8 +38,11 @@ _NAMES_MAX = 600
 # A field is rare if it has this few values, or is in this share of the rows of its services.
 _RARE_VALUES_MAX = 32
 _RARE_SHARE_MAX = 0.05
+# The entries of such a row group take about as much space as the block of a full one.
+_SMALL_GROUP_ROWS = 4096
+_SMALL_GROUP_ENTRIES = 80_000
 _LINE_BYTES_PER_BLOCK_BYTE = 20
-_SMALL_BLOCK_BYTES = 32_768
+_SMALL_BLOCK_BYTES = 65_536
 # MessagePack cannot hold a surrogate, and an abbreviation counts as the value that it stands for.
 _UNSTORABLE = re.compile("[\ud800-\udfff]|]…")
 
@@ -104,7 +107,7 @@ class _BlockBuilder:
         flags = (
             IS_VALUE
             + found.type_codes
-            + IS_ORIGINAL * found.in_original_sets(self._slices)
+            + IS_ORIGINAL * found.is_original
             + COUNTS_LINE * found.counts_line
             + IS_ALONE * (is_rare and found.is_alone)
         )
@@ -132,14 +135,17 @@ class _BlockBuilder:
 
     def finish(self) -> StoredTallies:
         rare = [field for field in self._fields if field.is_rare]
-        frequent = [field for field in self._fields if not field.is_rare]
-        fields = rare + frequent
+        fields = rare + [field for field in self._fields if not field.is_rare]
+        is_small = len(self._slices) <= _SMALL_GROUP_ROWS
+        is_small &= sum(len(field.rows) for field in fields) <= _SMALL_GROUP_ENTRIES
+        by_row = fields if is_small else rare
         directory = FieldDirectory(
             [field.name for field in fields],
             [len(field.texts) for field in fields],
             [field.omitted_lines_max for field in fields],
             [field.omitted_values for field in fields],
-            [len(field.rows) for field in rare],
+            [len(field.rows) for field in by_row],
+            len(rare),
         )
         owners = np.arange(len(fields)).repeat(directory.symbol_counts)
         numbers, texts = _sorted_texts([*chain.from_iterable(field.texts for field in fields)])
@@ -152,7 +158,7 @@ class _BlockBuilder:
         slice_count = len(self._plan.slice_services)
         slices = np.where(self._is_skipped, slice_count, self._slices)
         counts = [np.zeros((slice_count + 1, 0), np.intp)]
-        for field, own in zip(frequent, symbols[len(rare) :], strict=True):
+        for field, own in zip(fields[len(by_row) :], symbols[len(by_row) :], strict=True):
             width = len(field.texts)
             places = slices.take(field.rows) * width + own
             counts.append(np.bincount(places, None, (slice_count + 1) * width).reshape(-1, width))
@@ -165,7 +171,7 @@ class _BlockBuilder:
             PackedNumbers.of_runs(numbers[order], directory.symbol_counts),
             PackedNumbers.of(_joined([field.flags for field in fields])[order]),
             PackedNumbers.of(np.hstack(counts)[:slice_count].ravel()),
-            *self._entries([field.rows for field in rare], _joined(symbols[: len(rare)])),
+            *self._entries([field.rows for field in by_row], _joined(symbols[: len(by_row)])),
         )
 
     def _is_rare(self, found: ListedValues, services: Integers) -> bool:
@@ -191,7 +197,8 @@ class _BlockBuilder:
         rows = _joined(field_rows)
         sizes = list(map(len, field_rows))
         carriers, examples = group_rows(len(rows), [self._services.take(rows), rows])
-        order = np.lexsort((carriers, np.arange(len(sizes)).repeat(sizes)))
+        owners = np.arange(len(sizes)).repeat(sizes)
+        order = (owners * len(examples) + carriers).argsort(kind="stable")
         return (
             PackedNumbers.of(np.diff(rows[examples], prepend=0) % len(self._slices)),
             PackedNumbers.of_runs(carriers[order], sizes),

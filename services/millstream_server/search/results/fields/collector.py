@@ -162,13 +162,12 @@ class FieldCollector(PortionCollector):
             codes = spelled_type_codes(list(counts)).repeat(list(counts.values()))
             types = named_types(np.bincount(codes).tolist())
             self._tallies[name].add_computed(counts, types, with_values=with_values)
-        one_set = np.zeros(len(lines), np.uint8)
         own_names = names - {TOPIC, *self._derived}
         for found in listed_values(lines, own_names, listed, lambda: portion.keys, identities):
             tally = self._tallies[found.name]
             tally.add(found, with_values=with_values)
             if tally.is_duplicate and found.name in spelled:
-                is_original = self._asked.fields or np.any(found.in_original_sets(one_set))
+                is_original = self._asked.fields or np.any(found.is_original)
                 tally.is_duplicate = not is_original
         self._check_limits()
         return len(lines)

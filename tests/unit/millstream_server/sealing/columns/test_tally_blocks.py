@@ -43,6 +43,7 @@ VALUES = ["1", '"1"', "2.10", "2.1", "true", '"a"', '"A"', '""', '"é\\n"', "nul
 def small_slices(monkeypatch):
     monkeypatch.setattr(slices, "_SERVICE_ROWS_MIN", 10)
     monkeypatch.setattr(slices, "_DIVIDED_ROWS_MIN", 20)
+    monkeypatch.setattr(writer, "_SMALL_GROUP_ROWS", 0)
 
 
 def varied_lines(random):
@@ -101,6 +102,7 @@ async def check_equal_lists(sealed, query="", **options):
 
 @pytest.mark.parametrize("seed", range(4))
 async def test_lists_equal_those_of_unsealed_lines(seed, tmp_path, monkeypatch):
+    monkeypatch.setattr(writer, "_SMALL_GROUP_ROWS", (4096, 0, 0)[seed % 3])
     monkeypatch.setattr(screened_steps, "_BYTES_PER_FEW_ROWS", (1, 1024)[seed // 2 % 2])
     random = Random(seed)
     kind = (SealedLog, ArchivedLog)[seed % 2]
@@ -146,6 +148,7 @@ def test_the_cells_of_rare_fields_equal_those_of_the_line_parser(seed):
 async def test_omitted_values_and_dropped_fields_stay_within_the_errors(
     seed, tmp_path, monkeypatch
 ):
+    monkeypatch.setattr(writer, "_SMALL_GROUP_ROWS", (4096, 0, 0)[seed % 3])
     monkeypatch.setattr(kept_values, "_VALUES_MAX", 12)
     monkeypatch.setattr(pruning, "FIELDS_MAX", 12)
     monkeypatch.setattr(collector, "_COUNTED_FIELDS_MAX", (20, 3000)[seed % 2])
@@ -201,6 +204,16 @@ async def test_a_count_by_a_rare_key_parses_no_line(kind, tmp_path, monkeypatch)
     assert {each.values[0]: each.count for each in found.counts} == {"0": 2, "1": 2, "2": 2}
 
 
+async def test_a_small_row_group_is_parsed_only_for_the_ids_of_a_few_rows(tmp_path, monkeypatch):
+    monkeypatch.setattr(writer, "_SMALL_GROUP_ROWS", 4096)
+    batches = batches_of(encoded({"id": row} for row in range(400)))
+    log = SealedLog(tmp_path, batches, group_bytes=100_000)
+    parsed = calls_of(collector, "LineNames", monkeypatch)
+    assert len((await listing(log, since=str(NOW_MS + 131))).fields[1].values) == 5
+    assert not parsed
+    await check_equal_lists(log, since=str(NOW_MS + 380))
+
+
 async def test_only_the_odd_lines_of_a_row_group_are_parsed(tmp_path, monkeypatch):
     monkeypatch.setattr(writer, "_NAMES_MAX", 60)
     odd = [
@@ -250,18 +263,17 @@ async def test_lists_follow_a_changed_table_of_formats(seed, tmp_path, monkeypat
     await check_equal_lists(SealedLog(tmp_path, batches, group_bytes=15_000))
 
 
+def corrupt_tally_block(path):
+    """The block has the names of its services without compression."""
+    path.write_bytes(b"\xa4ship".join(path.read_bytes().rsplit(b"\xa4shop", 1)))
+
+
 async def test_a_corrupt_block_is_ignored_and_reported(tmp_path):
     log = SealedLog(tmp_path, batches_of(orders()), group_bytes=100_000)
     [paths] = log.segments.values()
-    flip(paths)
+    corrupt_tally_block(Path(paths.index))
     await check_equal_lists(log)
     assert log.needs_refresh
-
-
-def flip(paths):
-    data = Path(paths.index).read_bytes()
-    # The plan has the names of the services without compression.
-    Path(paths.index).write_bytes(b"\xa4ship".join(data.rsplit(b"\xa4shop", 1)))
 
 
 def index_of(disk, source):
