@@ -59,7 +59,9 @@ type SearchRequest struct {
 	Offsets *SearchOffsets `protobuf:"bytes,13,opt,name=offsets,proto3" json:"offsets,omitempty"`
 	// Up to 100 fields for `SearchHit.fields`, named as in a query. `*` stands for all fields of the line and of the query's extractions.
 	// Check `SearchProgress.supports_derived_fields`.
-	Fields        []string `protobuf:"bytes,14,rep,name=fields,proto3" json:"fields,omitempty"`
+	Fields []string `protobuf:"bytes,14,rep,name=fields,proto3" json:"fields,omitempty"`
+	// With `count`, set `SearchResponse.provisional_counts` while a long scan runs. Brokers up to version 0.5.0 ignore it.
+	Provisional   bool `protobuf:"varint,15,opt,name=provisional,proto3" json:"provisional,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -190,6 +192,13 @@ func (x *SearchRequest) GetFields() []string {
 		return x.Fields
 	}
 	return nil
+}
+
+func (x *SearchRequest) GetProvisional() bool {
+	if x != nil {
+		return x.Provisional
+	}
+	return false
 }
 
 // A range of offsets in one partition. Offsets and partitions that do not exist have no hits.
@@ -369,9 +378,12 @@ type SearchResponse struct {
 	// The state of the search. Always set.
 	Progress *SearchProgress `protobuf:"bytes,3,opt,name=progress,proto3" json:"progress,omitempty"`
 	// An opaque value for `SearchRequest.cursor`, which continues after the hits of this response. Empty when counting.
-	Cursor        []byte `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Cursor []byte `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// With `SearchRequest.provisional`, about once a second: all groups of the lines that have been searched so far, unless there are
+	// more than 2,000. They are unsorted, have only their values, bucket and count, and replace the previous provisional counts.
+	ProvisionalCounts []*SearchCount `protobuf:"bytes,5,rep,name=provisional_counts,json=provisionalCounts,proto3" json:"provisional_counts,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *SearchResponse) Reset() {
@@ -428,6 +440,13 @@ func (x *SearchResponse) GetProgress() *SearchProgress {
 func (x *SearchResponse) GetCursor() []byte {
 	if x != nil {
 		return x.Cursor
+	}
+	return nil
+}
+
+func (x *SearchResponse) GetProvisionalCounts() []*SearchCount {
+	if x != nil {
+		return x.ProvisionalCounts
 	}
 	return nil
 }
@@ -1163,8 +1182,10 @@ type SearchProgress struct {
 	RemovingPolicies []*RemovingPolicy `protobuf:"bytes,18,rep,name=removing_policies,json=removingPolicies,proto3" json:"removing_policies,omitempty"`
 	// True in every response, except from brokers up to version 0.5.0, which take `@duration_ms` for a field that no line has.
 	SupportsDuration bool `protobuf:"varint,19,opt,name=supports_duration,json=supportsDuration,proto3" json:"supports_duration,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// With `SearchRequest.count`, the number of hits that have been counted so far. Zero from brokers up to version 0.5.0.
+	CountedHits   uint64 `protobuf:"varint,20,opt,name=counted_hits,json=countedHits,proto3" json:"counted_hits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SearchProgress) Reset() {
@@ -1330,6 +1351,13 @@ func (x *SearchProgress) GetSupportsDuration() bool {
 	return false
 }
 
+func (x *SearchProgress) GetCountedHits() uint64 {
+	if x != nil {
+		return x.CountedHits
+	}
+	return 0
+}
+
 // A policy because of which a search may lack lines.
 type RemovingPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1471,7 +1499,7 @@ var File_millstream_v1_search_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\n" +
-	"\"millstream/v1/search_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\x1a!millstream/v1/search_fields.proto\x1a#millstream/v1/search_patterns.proto\"\xb6\x03\n" +
+	"\"millstream/v1/search_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\x1a!millstream/v1/search_fields.proto\x1a#millstream/v1/search_patterns.proto\"\xd8\x03\n" +
 	"\rSearchRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x14\n" +
 	"\x05query\x18\x02 \x01(\tR\x05query\x12\x14\n" +
@@ -1487,7 +1515,8 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\x05count\x18\v \x01(\v2\x1d.millstream.v1.SearchCountingR\x05count\x12\x1c\n" +
 	"\tinterpret\x18\f \x01(\bR\tinterpret\x126\n" +
 	"\aoffsets\x18\r \x01(\v2\x1c.millstream.v1.SearchOffsetsR\aoffsets\x12\x16\n" +
-	"\x06fields\x18\x0e \x03(\tR\x06fieldsB\b\n" +
+	"\x06fields\x18\x0e \x03(\tR\x06fields\x12 \n" +
+	"\vprovisional\x18\x0f \x01(\bR\vprovisionalB\b\n" +
 	"\x06_limit\"o\n" +
 	"\rSearchOffsets\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12!\n" +
@@ -1504,12 +1533,13 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"statistics\x12\x10\n" +
 	"\x03top\x18\x05 \x01(\rR\x03top\x12\x15\n" +
 	"\x06top_by\x18\x06 \x01(\tR\x05topBy\x12\x1b\n" +
-	"\tallow_cut\x18\a \x01(\bR\ballowCut\"\xc5\x01\n" +
+	"\tallow_cut\x18\a \x01(\bR\ballowCut\"\x90\x02\n" +
 	"\x0eSearchResponse\x12,\n" +
 	"\x04hits\x18\x01 \x03(\v2\x18.millstream.v1.SearchHitR\x04hits\x122\n" +
 	"\x06counts\x18\x02 \x03(\v2\x1a.millstream.v1.SearchCountR\x06counts\x129\n" +
 	"\bprogress\x18\x03 \x01(\v2\x1d.millstream.v1.SearchProgressR\bprogress\x12\x16\n" +
-	"\x06cursor\x18\x04 \x01(\fR\x06cursor\"}\n" +
+	"\x06cursor\x18\x04 \x01(\fR\x06cursor\x12I\n" +
+	"\x12provisional_counts\x18\x05 \x03(\v2\x1a.millstream.v1.SearchCountR\x11provisionalCounts\"}\n" +
 	"\x12ListFieldsResponse\x12,\n" +
 	"\x04list\x18\x01 \x01(\v2\x18.millstream.v1.FieldListR\x04list\x129\n" +
 	"\bprogress\x18\x02 \x01(\v2\x1d.millstream.v1.SearchProgressR\bprogress\"\xc1\x01\n" +
@@ -1602,7 +1632,7 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"omittedMax\x88\x01\x01\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessageB\x0f\n" +
 	"\r_total_seriesB\x0e\n" +
-	"\f_omitted_max\"\xd0\x06\n" +
+	"\f_omitted_max\"\xf3\x06\n" +
 	"\x0eSearchProgress\x12)\n" +
 	"\x10partitions_total\x18\x01 \x01(\rR\x0fpartitionsTotal\x12'\n" +
 	"\x0fpartitions_done\x18\x02 \x01(\rR\x0epartitionsDone\x12%\n" +
@@ -1624,7 +1654,8 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\x13supports_statistics\x18\x10 \x01(\bR\x12supportsStatistics\x126\n" +
 	"\x17supports_derived_fields\x18\x11 \x01(\bR\x15supportsDerivedFields\x12J\n" +
 	"\x11removing_policies\x18\x12 \x03(\v2\x1d.millstream.v1.RemovingPolicyR\x10removingPolicies\x12+\n" +
-	"\x11supports_duration\x18\x13 \x01(\bR\x10supportsDurationB\r\n" +
+	"\x11supports_duration\x18\x13 \x01(\bR\x10supportsDuration\x12!\n" +
+	"\fcounted_hits\x18\x14 \x01(\x04R\vcountedHitsB\r\n" +
 	"\v_reached_msB\v\n" +
 	"\t_since_msB\v\n" +
 	"\t_until_ms\"F\n" +
@@ -1687,30 +1718,31 @@ var file_millstream_v1_search_service_proto_depIdxs = []int32{
 	6,  // 2: millstream.v1.SearchResponse.hits:type_name -> millstream.v1.SearchHit
 	8,  // 3: millstream.v1.SearchResponse.counts:type_name -> millstream.v1.SearchCount
 	11, // 4: millstream.v1.SearchResponse.progress:type_name -> millstream.v1.SearchProgress
-	15, // 5: millstream.v1.ListFieldsResponse.list:type_name -> millstream.v1.FieldList
-	11, // 6: millstream.v1.ListFieldsResponse.progress:type_name -> millstream.v1.SearchProgress
-	16, // 7: millstream.v1.ListPatternsResponse.patterns:type_name -> millstream.v1.LogPattern
-	11, // 8: millstream.v1.ListPatternsResponse.progress:type_name -> millstream.v1.SearchProgress
-	17, // 9: millstream.v1.ListPatternsResponse.summary:type_name -> millstream.v1.PatternSummary
-	18, // 10: millstream.v1.SearchHit.record:type_name -> millstream.v1.SubscribedRecord
-	7,  // 11: millstream.v1.SearchHit.line:type_name -> millstream.v1.LogLine
-	14, // 12: millstream.v1.SearchHit.fields:type_name -> millstream.v1.SearchHit.FieldsEntry
-	9,  // 13: millstream.v1.SearchCount.statistics:type_name -> millstream.v1.SearchStatistic
-	13, // 14: millstream.v1.SearchProgress.failures:type_name -> millstream.v1.SearchFailure
-	10, // 15: millstream.v1.SearchProgress.cut:type_name -> millstream.v1.SearchCut
-	12, // 16: millstream.v1.SearchProgress.removing_policies:type_name -> millstream.v1.RemovingPolicy
-	19, // 17: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
-	0,  // 18: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
-	20, // 19: millstream.v1.SearchService.ListFields:input_type -> millstream.v1.ListFieldsRequest
-	21, // 20: millstream.v1.SearchService.ListPatterns:input_type -> millstream.v1.ListPatternsRequest
-	3,  // 21: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
-	4,  // 22: millstream.v1.SearchService.ListFields:output_type -> millstream.v1.ListFieldsResponse
-	5,  // 23: millstream.v1.SearchService.ListPatterns:output_type -> millstream.v1.ListPatternsResponse
-	21, // [21:24] is the sub-list for method output_type
-	18, // [18:21] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	8,  // 5: millstream.v1.SearchResponse.provisional_counts:type_name -> millstream.v1.SearchCount
+	15, // 6: millstream.v1.ListFieldsResponse.list:type_name -> millstream.v1.FieldList
+	11, // 7: millstream.v1.ListFieldsResponse.progress:type_name -> millstream.v1.SearchProgress
+	16, // 8: millstream.v1.ListPatternsResponse.patterns:type_name -> millstream.v1.LogPattern
+	11, // 9: millstream.v1.ListPatternsResponse.progress:type_name -> millstream.v1.SearchProgress
+	17, // 10: millstream.v1.ListPatternsResponse.summary:type_name -> millstream.v1.PatternSummary
+	18, // 11: millstream.v1.SearchHit.record:type_name -> millstream.v1.SubscribedRecord
+	7,  // 12: millstream.v1.SearchHit.line:type_name -> millstream.v1.LogLine
+	14, // 13: millstream.v1.SearchHit.fields:type_name -> millstream.v1.SearchHit.FieldsEntry
+	9,  // 14: millstream.v1.SearchCount.statistics:type_name -> millstream.v1.SearchStatistic
+	13, // 15: millstream.v1.SearchProgress.failures:type_name -> millstream.v1.SearchFailure
+	10, // 16: millstream.v1.SearchProgress.cut:type_name -> millstream.v1.SearchCut
+	12, // 17: millstream.v1.SearchProgress.removing_policies:type_name -> millstream.v1.RemovingPolicy
+	19, // 18: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
+	0,  // 19: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
+	20, // 20: millstream.v1.SearchService.ListFields:input_type -> millstream.v1.ListFieldsRequest
+	21, // 21: millstream.v1.SearchService.ListPatterns:input_type -> millstream.v1.ListPatternsRequest
+	3,  // 22: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
+	4,  // 23: millstream.v1.SearchService.ListFields:output_type -> millstream.v1.ListFieldsResponse
+	5,  // 24: millstream.v1.SearchService.ListPatterns:output_type -> millstream.v1.ListPatternsResponse
+	22, // [22:25] is the sub-list for method output_type
+	19, // [19:22] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_search_service_proto_init() }

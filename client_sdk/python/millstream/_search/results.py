@@ -123,6 +123,8 @@ class SearchProgress:
     # A sentence about each policy that may have dropped or sampled matching lines, by its name. The
     # empty name stands for former policies that the cluster no longer remembers.
     removing_policies: dict[str, str] = field(default_factory=dict, hash=False)
+    # The number of hits that a count has found so far.
+    counted_hits: int = 0
 
 
 class SearchPage(NamedTuple):
@@ -226,6 +228,7 @@ def progress_from_proto(progress: pb.SearchProgress) -> SearchProgress:
         tuple(progress.transaction_hints),
         tuple(progress.warnings),
         policies_from_proto(progress),
+        progress.counted_hits,
     )
 
 

@@ -42,6 +42,7 @@ class SearchRequest(_message.Message):
     INTERPRET_FIELD_NUMBER: _builtins.int
     OFFSETS_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
+    PROVISIONAL_FIELD_NUMBER: _builtins.int
     query: _builtins.str
     """The query, such as `service=shop level>=error "timed out"`. Empty: every record matches."""
     since: _builtins.str
@@ -68,6 +69,8 @@ class SearchRequest(_message.Message):
     """Set `SearchHit.matches`."""
     interpret: _builtins.bool
     """Set `SearchHit.line`. Leave it off if you need only the records, because it makes each hit larger and slower to return."""
+    provisional: _builtins.bool
+    """With `count`, set `SearchResponse.provisional_counts` while a long scan runs. Brokers up to version 0.5.0 ignore it."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Topic names, or glob patterns with `*`, `?` and `[a-z]`. At least one is required. Patterns do not match internal topics.
@@ -107,10 +110,11 @@ class SearchRequest(_message.Message):
         interpret: _builtins.bool = ...,
         offsets: Global___SearchOffsets | None = ...,
         fields: _abc.Iterable[_builtins.str] | None = ...,
+        provisional: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_limit", b"_limit", "count", b"count", "limit", b"limit", "offsets", b"offsets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_limit", b"_limit", "count", b"count", "cursor", b"cursor", "fields", b"fields", "follow", b"follow", "highlight", b"highlight", "interpret", b"interpret", "limit", b"limit", "newest_first", b"newest_first", "offsets", b"offsets", "query", b"query", "since", b"since", "text", b"text", "topics", b"topics", "until", b"until"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_limit", b"_limit", "count", b"count", "cursor", b"cursor", "fields", b"fields", "follow", b"follow", "highlight", b"highlight", "interpret", b"interpret", "limit", b"limit", "newest_first", b"newest_first", "offsets", b"offsets", "provisional", b"provisional", "query", b"query", "since", b"since", "text", b"text", "topics", b"topics", "until", b"until"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__limit: _TypeAlias = _typing.Literal["limit"]  # noqa: Y015
     _WhichOneofArgType__limit: _TypeAlias = _typing.Literal["_limit", b"_limit"]  # noqa: Y015
@@ -214,6 +218,7 @@ class SearchResponse(_message.Message):
     COUNTS_FIELD_NUMBER: _builtins.int
     PROGRESS_FIELD_NUMBER: _builtins.int
     CURSOR_FIELD_NUMBER: _builtins.int
+    PROVISIONAL_COUNTS_FIELD_NUMBER: _builtins.int
     cursor: _builtins.bytes
     """An opaque value for `SearchRequest.cursor`, which continues after the hits of this response. Empty when counting."""
     @_builtins.property
@@ -228,6 +233,12 @@ class SearchResponse(_message.Message):
     def progress(self) -> Global___SearchProgress:
         """The state of the search. Always set."""
 
+    @_builtins.property
+    def provisional_counts(self) -> _containers.RepeatedCompositeFieldContainer[Global___SearchCount]:
+        """With `SearchRequest.provisional`, about once a second: all groups of the lines that have been searched so far, unless there are
+        more than 2,000. They are unsorted, have only their values, bucket and count, and replace the previous provisional counts.
+        """
+
     def __init__(
         self,
         *,
@@ -235,10 +246,11 @@ class SearchResponse(_message.Message):
         counts: _abc.Iterable[Global___SearchCount] | None = ...,
         progress: Global___SearchProgress | None = ...,
         cursor: _builtins.bytes = ...,
+        provisional_counts: _abc.Iterable[Global___SearchCount] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["progress", b"progress"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "cursor", b"cursor", "hits", b"hits", "progress", b"progress"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "cursor", b"cursor", "hits", b"hits", "progress", b"progress", "provisional_counts", b"provisional_counts"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -726,6 +738,7 @@ class SearchProgress(_message.Message):
     SUPPORTS_DERIVED_FIELDS_FIELD_NUMBER: _builtins.int
     REMOVING_POLICIES_FIELD_NUMBER: _builtins.int
     SUPPORTS_DURATION_FIELD_NUMBER: _builtins.int
+    COUNTED_HITS_FIELD_NUMBER: _builtins.int
     partitions_total: _builtins.int
     """The number of partitions in the scope of the search."""
     partitions_done: _builtins.int
@@ -756,6 +769,8 @@ class SearchProgress(_message.Message):
     """
     supports_duration: _builtins.bool
     """True in every response, except from brokers up to version 0.5.0, which take `@duration_ms` for a field that no line has."""
+    counted_hits: _builtins.int
+    """With `SearchRequest.count`, the number of hits that have been counted so far. Zero from brokers up to version 0.5.0."""
     @_builtins.property
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[Global___SearchFailure]:
         """The partitions that could not be searched completely. While `following`, a partition is listed until it can be read again, and
@@ -810,10 +825,11 @@ class SearchProgress(_message.Message):
         supports_derived_fields: _builtins.bool = ...,
         removing_policies: _abc.Iterable[Global___RemovingPolicy] | None = ...,
         supports_duration: _builtins.bool = ...,
+        counted_hits: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "cut", b"cut", "reached_ms", b"reached_ms", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "bytes_remaining", b"bytes_remaining", "bytes_searched", b"bytes_searched", "cut", b"cut", "failures", b"failures", "following", b"following", "hints", b"hints", "limit_reached", b"limit_reached", "negated_hints", b"negated_hints", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reached_ms", b"reached_ms", "removing_policies", b"removing_policies", "since_ms", b"since_ms", "supports_derived_fields", b"supports_derived_fields", "supports_duration", b"supports_duration", "supports_statistics", b"supports_statistics", "transaction_hints", b"transaction_hints", "until_ms", b"until_ms", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "bytes_remaining", b"bytes_remaining", "bytes_searched", b"bytes_searched", "counted_hits", b"counted_hits", "cut", b"cut", "failures", b"failures", "following", b"following", "hints", b"hints", "limit_reached", b"limit_reached", "negated_hints", b"negated_hints", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reached_ms", b"reached_ms", "removing_policies", b"removing_policies", "since_ms", b"since_ms", "supports_derived_fields", b"supports_derived_fields", "supports_duration", b"supports_duration", "supports_statistics", b"supports_statistics", "transaction_hints", b"transaction_hints", "until_ms", b"until_ms", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__reached_ms: _TypeAlias = _typing.Literal["reached_ms"]  # noqa: Y015
     _WhichOneofArgType__reached_ms: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms"]  # noqa: Y015

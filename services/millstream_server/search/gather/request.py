@@ -31,6 +31,8 @@ def starting_position(request: pb.SearchRequest, now_ms: int) -> SearchPosition:
     INVALID_REQUEST if a field other than the topics and the query is invalid."""
     if request.HasField("count"):
         _check_counting(request)
+    elif request.provisional:
+        raise _invalid("provisional: needs count, because hits are returned as they are found")
     if request.fields:
         _check_hit_fields(request)
     if request.follow and request.HasField("offsets"):

@@ -30,10 +30,10 @@ class ScanWindow:
         if worker_us:
             self._load += _SMOOTHING * (min(1, worker_us / _SLICE_US) - self._load)
 
-    def has_space(self, scans: Collection[QueuedChunk], leaders: int, needed_hits: int) -> bool:
-        """True if another scan may start. Any scan may supply a hit, so a search for a few hits
-        does not start many."""
+    def has_space(self, scans: Collection[QueuedChunk], leaders: int, useful_scans: int) -> bool:
+        """True if another scan may start. Beyond one scan for each time slice, no more start than
+        ``useful_scans``."""
         slices = min(_SLICES_MAX, _SLICES_PER_LEADER * max(1, leaders))
-        local_load = max(_LOAD_MIN, self._load, min(1, slices / needed_hits))
+        local_load = max(_LOAD_MIN, self._load, min(1, slices / useful_scans))
         archived = sum(chunk.is_archived for chunk in scans)
         return archived * _ARCHIVED_LOAD + (len(scans) - archived) * local_load < slices

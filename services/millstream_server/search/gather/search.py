@@ -48,6 +48,7 @@ _HITS_MAX = 1000
 _CHOSEN_BY_TIME_MAX = 10_000
 _PAGE_BYTES_MAX = 256 * 1024
 _PROGRESS_MS = 200
+_PROVISIONAL_MS = 1000
 # Every response has a cursor with all partitions. Hits are therefore gathered for one millisecond
 # per this many partitions, and for at most _PROGRESS_MS, instead of being sent one by one.
 _PARTITIONS_PER_GATHER_MS = 10
@@ -112,6 +113,7 @@ class Search:
         self._in_stored = True
         self._merge = HitMerge([], newest_first=False, memory_bytes=0)
         self._earlier_bytes = 0
+        self._provisional_due_ms = self._now_ms()
         self._responded_ms = self._now_ms()
 
     async def responses(self) -> _Responses:
@@ -250,9 +252,11 @@ class Search:
                 merge.take(page)
                 needed_hits = self._hits_left - len(page.hits)
                 few_hits = needed_hits if needed_hits <= _HITS_MAX else None
+                # Upper bounds are tight, so each of the nearest chunks probably supplies a hit.
+                useful_scans = needed_hits if self._is_backwards else _NO_LIMIT
                 while (
                     needed_hits > 0
-                    and self._window.has_space(scans.values(), leader_count, needed_hits)
+                    and self._window.has_space(scans.values(), leader_count, useful_scans)
                     and (chunk := merge.next_chunk(few_hits=few_hits))
                 ):
                     scans[start_subtask(self._scan(chunk))] = chunk
@@ -260,7 +264,9 @@ class Search:
                 wait_ms = due_ms - self._now_ms()
                 if page.is_full or wait_ms <= 0 or (page.hits and merge.is_done):
                     self._hits_left -= len(page.hits)
-                    yield self._response(hits=page.hits)
+                    response = self._response(hits=page.hits)
+                    self._add_provisional_counts(response)
+                    yield response
                     page = self._new_page()
                     await asyncio.sleep(0)
                 elif scans:
@@ -271,6 +277,12 @@ class Search:
             for scan in scans:
                 scan.cancel()
             await asyncio.gather(*scans, return_exceptions=True)
+
+    def _add_provisional_counts(self, response: search_pb.SearchResponse) -> None:
+        if self._request.provisional and self._now_ms() >= self._provisional_due_ms:
+            response.provisional_counts.extend(self._totals.provisional_groups())
+            if response.provisional_counts:
+                self._provisional_due_ms = self._now_ms() + _PROVISIONAL_MS
 
     def _current_parsers(self) -> Callable[[str], ParserSet]:
         """Fix the parsers of each topic, so that one result never mixes two versions of them."""
@@ -397,6 +409,7 @@ class Search:
             until_ms=position.until_ms,
             hints=[*(hint.text for hint in self._hints), *self._no_hits.hints, *warnings],
             warnings=warnings,
+            counted_hits=self._totals.counted_hits,
             cut=self._totals.cut,
             supports_statistics=True,
             supports_derived_fields=True,

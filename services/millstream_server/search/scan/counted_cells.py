@@ -22,7 +22,10 @@ def counted_table(
 ) -> FieldTable:
     """Like ``SelectedRows.table``, but with the values of ``counted_cell``."""
     own_names = set(filter(has_occurrences, names))
-    unstored = own_names.difference(rows.stored_table(names, as_numbers).columns)
+    stored = rows.stored_table(names, as_numbers)
+    if not any(needs_occurrences(name, stored.cells(name), as_numbers).any() for name in names):
+        return stored
+    unstored = own_names.difference(stored.columns)
     from_headers = {name: known for name in unstored if (known := header_cells(rows, name))}
     table = rows.table([name for name in names if name not in from_headers], as_numbers)
     columns = dict(table.columns)

@@ -5,7 +5,7 @@ Each stage is more expensive than the one before, and sees only the rows that ar
 
 1. ``screen`` takes the verdict of the stored column ``service``, which leaves 4,000 rows open. The
    prefilter finds the bytes of ``timeout`` in 300 of them. Before that, stored labels decide the
-   filters after LogQL's ``| json``.
+   filters after LogQL's ``| json``, and stored patterns decide ``@pattern=``.
 2. ``decide`` passes these rows to the bulk parser, which accepts 290 and rejects 9.
 3. ``verify`` asks the line parser about the last row, which may be a huge one.
 
@@ -25,6 +25,7 @@ from millstream_server.search.scan.literal_rows import rows_with_literals
 from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.scan.record_block import RecordBlock, fields_named_by
 from millstream_server.search.scan.selected_rows import SelectedRows
+from millstream_server.search.scan.stored_patterns import decide_by_stored_patterns
 from millstream_server.search.terms.term import Term
 
 # The line parser reads such rows in less time than the prefilter needs to start.
@@ -63,7 +64,9 @@ class RowFilter:
         """Return the rows that neither the stored fields nor the prefilter exclude."""
         if self._term is None or not len(rows):
             return rows
-        decide_by_stored_json(self._term, rows.take(self.is_open(rows)))
+        undecided = rows.take(self.is_open(rows))
+        decide_by_stored_json(self._term, undecided)
+        decide_by_stored_patterns(self._term, undecided)
         possible = rows.block.verdict(self._term).possible
         open_rows = rows.rows[self.is_open(rows)]
         if self._prefilter.sets and not _are_tiny(rows.block, open_rows):

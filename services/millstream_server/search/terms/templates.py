@@ -2,8 +2,10 @@
 
 import re
 from collections.abc import Iterator
+from functools import lru_cache
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
+from millstream_server.logs.derived_fields.fields import PATTERN, field_for
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.patterns.novelty import without_names
@@ -12,6 +14,8 @@ from millstream_server.logs.patterns.words import Phrase
 from millstream_server.search.terms.term import FieldCondition, Term
 from millstream_server.search.terms.values import quoted_value
 
+#: The internal name under which a table may have the text of each line's signature.
+PATTERN_CELLS = field_for(PATTERN, ()).name
 _SPELLED = re.compile(r"[^\W\d_]{3,}")
 _REQUIRED_WORDS_MAX = 3
 
@@ -52,7 +56,8 @@ class HasTemplate:
         return self.accepts(signature_of(line)) or self.on_field.matches(line)
 
     def decide(self, table: CellTable) -> MatchVerdict:
-        return table.undecided()
+        stored = table.test(PATTERN_CELLS, lambda cell: _accepts_text(self, cell.value or ""))
+        return stored._replace(possible=stored.possible | self.on_field.decide(table).possible)
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
         return self.on_field.matched_texts(line)
@@ -65,3 +70,8 @@ class HasTemplate:
 
     def conditions(self) -> Iterator[FieldCondition]:
         return iter(())
+
+
+@lru_cache(maxsize=4096)  # Most patterns occur in every row group.
+def _accepts_text(term: HasTemplate, text: str) -> bool:
+    return term.accepts(Signature("", text))

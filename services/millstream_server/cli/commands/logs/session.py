@@ -142,7 +142,7 @@ class SearchSession:
         if progress.following:
             self.screen.erase_progress()
         else:
-            self.screen.show_progress(progress, self.hits)
+            self.screen.show_progress(progress, self.hits or progress.counted_hits)
 
     def _settings(self) -> dict[str, Any]:
         return {"allow_partial": True, **self.invocation.client_options()}

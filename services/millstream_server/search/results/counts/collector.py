@@ -1,6 +1,9 @@
 """Counts the lines that match in one scan. No I/O."""
 
+from functools import lru_cache
+
 from millstream.v1 import errors_pb2
+from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.derived_fields.fields import field_named
 from millstream_server.logs.fields.parsed_line import ParsedLine
@@ -27,12 +30,23 @@ _PARTIAL_BYTES_MAX = 8 << 20
 _SMALL_GROUPS_FACTOR = 10
 
 
+# All scans of a search have the same count. The sizes of these caches are arbitrary.
+_cached_field = lru_cache(maxsize=64)(field_named)
+
+
+@lru_cache(maxsize=64)
+def _counting_of(encoded: bytes, query: str) -> SearchCounting:
+    return with_internal_names(SearchCounting.FromString(encoded), query)
+
+
 class CountCollector(GroupCollector):
     """Fills a ``GroupCounter`` until its groups or their statistics reach a limit."""
 
     def __init__(self, request: pb.SearchSpanRequest, term: Term | None) -> None:
         super().__init__(term)
-        self.counting = counting = with_internal_names(request.counts.counting, request.query)
+        self.counting = counting = _counting_of(
+            request.counts.counting.SerializeToString(), request.query
+        )
         self._interval_ms = counting.interval_ms
         self._origin_ms = counting.origin_ms
         # Only a count that may be cut can have more groups than the broker's table holds.
@@ -44,7 +58,7 @@ class CountCollector(GroupCollector):
         self._label_length_max = (
             ABBREVIATION_LENGTH * request.counts.groups_max * max(1, len(counting.fields))
         )
-        fields = [field_named(name) for name in counting.fields]
+        fields = list(map(_cached_field, counting.fields))
         plan = plan_for(*counting.statistics)
         width = len(fields) + len(plan.inputs)
         limits = LineLimits(_VALUES_PER_LINE_MAX // max(1, width), _ADDITIONS_PER_LINE_MAX)

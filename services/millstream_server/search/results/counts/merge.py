@@ -39,6 +39,7 @@ from millstream_server.search.terms.groups import condition_for, may_find_number
 
 _GROUPS_MAX = 50_000
 _GROUPS_PER_RESPONSE = 1000
+_PROVISIONAL_GROUPS_MAX = 2000
 _RESPONSE_BYTES_MAX = 1 << 20
 _LABELS_PER_SCAN = 4000
 _BUCKETS_PER_SCAN = 1000
@@ -63,7 +64,7 @@ class CountTotals:
         self._scoring = SeriesScorer(counting)
         self._memory_bytes = memory_bytes * (_STATISTICS_MEMORY_FACTOR if self._plan.inputs else 1)
         self._table = GroupTable(len(self._fields), self._plan)
-        # The same values recur in every time bucket.
+        # The same values recur in many series.
         self._condition_for = lru_cache(_CACHED_VALUES)(condition_for)
         self._bucket_totals: Counter[int] = Counter()
         self._usages = [ValueUsage() for _ in self._plan.inputs]
@@ -75,6 +76,8 @@ class CountTotals:
         self._has_padded_numbers = False
         self._omitted_max = NO_SCORE
         self._total_series: int | None = None
+        #: The lines that the first scan has counted so far.
+        self.counted_hits = 0
         #: Set by ``pieces`` if the result omits series.
         self.cut: pb.SearchCut | None = None
 
@@ -103,6 +106,8 @@ class CountTotals:
             yield from self._add_groups(groups)
             yield
             yield from self._limit_memory()
+        if not self._candidates:
+            self.counted_hits -= sum(result.overlaps.values())
         if self._has_table and (result.groups or result.excluded):
             self._bucket_totals.update(result.excluded)
             self._bucket_totals.subtract(result.overlaps)
@@ -114,7 +119,9 @@ class CountTotals:
         return self._ranking is None or bool(self._favourites)
 
     def _add_groups(self, groups: ScannedGroups) -> Steps[None]:
-        self._has_padded_numbers |= any(map(padded_numbers, groups.spellings))
+        self._has_padded_numbers |= any(padded_numbers(list(set(own))) for own in groups.spellings)
+        if not self._candidates:
+            self.counted_hits += sum(groups.counts)
         if self._ranking is not None:
             yield from self._ranking.add(groups.series, groups.counts, groups.partials)
         if not self._has_table:
@@ -155,6 +162,23 @@ class CountTotals:
         if self._scoring.is_count:
             self._usages = [ValueUsage() for _ in self._usages]
 
+    def provisional_groups(self) -> list[pb.SearchCount]:
+        """Return ``SearchResponse.provisional_counts``."""
+        table = self._table
+        is_ranked = self._ranking is not None or self._candidates
+        if is_ranked or table.exceeds(_PROVISIONAL_GROUPS_MAX, self._memory_bytes):
+            return []
+        list(table.choose_labels())  # So few groups take a single step.
+        tests = table.group_tests()
+        return [
+            pb.SearchCount(
+                values=list(map(name_for, table.labels(series), tests)),
+                bucket_start_ms=bucket_ms if self._counting.interval_ms else None,
+                count=count,
+            )
+            for (bucket_ms, series), count in table.counts.items()
+        ]
+
     def pieces(self) -> Iterator[list[pb.SearchCount] | None]:
         """Yield the sorted groups in lists that each fit into a response, and None after a step."""
         is_ranked = self._candidates or self._favourites
@@ -167,23 +191,32 @@ class CountTotals:
         pace = Pace()
         groups = []
         yield from table.choose_labels()
+
+        @lru_cache(_CACHED_VALUES)  # The same series recur in every time bucket.
+        def names_and_labels(series: str) -> tuple[list[str], tuple[str, ...]]:
+            labels = table.labels(series)
+            return list(map(name_for, labels, group_tests)), tuple(labels)
+
+        @lru_cache(_CACHED_VALUES)
+        def condition_of(labels: tuple[str, ...]) -> str:
+            ambiguous = map(may_find_numbers, labels, complete_tests)
+            return " ".join(map(self._condition_for, self._fields, labels, ambiguous))
+
         for key, count in table.counts.items():
             partial = table.partials.get(key, b"")
             score = scoring.score(count, scoring.reduced(partial)) if partial else count
-            labels = table.labels(key[1])
-            names = list(map(name_for, labels, group_tests))
+            names, labels = names_and_labels(key[1])
             groups.append((key[0], -score, names, labels, count, partial))
             if pace.ends_step(len(partial)):
                 yield None
         piece = []
         size_bytes = 0
         for bucket_ms, _, names, labels, count, partial in (yield from sorted_in_steps(groups)):
-            ambiguous = map(may_find_numbers, labels, complete_tests)
             group = pb.SearchCount(
                 values=names,
                 bucket_start_ms=bucket_ms if self._counting.interval_ms else None,
                 count=count,
-                condition=" ".join(map(self._condition_for, self._fields, labels, ambiguous)),
+                condition=condition_of(labels),
                 bucket_total=self._bucket_totals[bucket_ms],
                 statistics=self._plan.results(self._plan.decode(partial)) if partial else None,
             )

@@ -58,7 +58,7 @@ class GroupTable:
         return merged_bytes
 
     def choose_labels(self) -> Steps[None]:
-        """Prepare ``labels``, after the last addition."""
+        """Prepare ``labels`` for the groups that have been added so far."""
         for column in self._columns:
             yield from column.choose_labels()
 

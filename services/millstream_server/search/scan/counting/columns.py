@@ -27,6 +27,9 @@ from millstream_server.search.statistics.field_values import FieldValues
 from millstream_server.search.statistics.partial import PartialStatistics, plan_for
 from millstream_server.search.terms.term import Term
 
+# From this magnitude on, the difference of two times may not fit into 64 bits.
+_OVERFLOW_MS = 1 << 62
+
 
 class CountedFields(NamedTuple):
     """The fields that a count reads."""
@@ -181,14 +184,12 @@ class GroupedRows:
         if not count.interval_ms or self._sort_ms is None:
             return [None] * self.group_count
         times_ms = self._sort_ms[self._examples]
-        buckets = _buckets(times_ms, count).tolist()
         interval_ms = count.interval_ms
-        origin_ms = count.origin_ms
-        starts_ms = {
-            bucket: bucket_start_ms(time_ms, interval_ms, origin_ms)
-            for bucket, time_ms in dict(zip(buckets, times_ms.tolist(), strict=True)).items()
-        }
-        return [starts_ms[bucket] for bucket in buckets]
+        shift_ms = count.origin_ms % interval_ms
+        if max(interval_ms, -int(times_ms.min(initial=0))) >= _OVERFLOW_MS:
+            return [bucket_start_ms(each, interval_ms, shift_ms) for each in times_ms.tolist()]
+        starts_ms: list[int | None] = (times_ms - (times_ms - shift_ms) % interval_ms).tolist()
+        return starts_ms
 
     def counted(self, weights: Integers | None = None) -> GroupCounts:
         """Return the counts. With ``weights``, each row stands for that many lines."""
@@ -243,7 +244,7 @@ def at_borders(times_ms: Integers, count: SearchCounting) -> Mask:
 
 def _buckets(times_ms: Integers, count: SearchCounting) -> Integers:
     """Return a number for the bucket of each time. Subtracting the origin could overflow."""
-    if count.interval_ms > np.iinfo(np.int64).max:
+    if count.interval_ms >= _OVERFLOW_MS:
         return ((times_ms.astype(object) - count.origin_ms) // count.interval_ms).astype(np.int64)
     buckets = times_ms // count.interval_ms
     shift_ms = count.origin_ms % count.interval_ms
