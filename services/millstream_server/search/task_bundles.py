@@ -62,6 +62,8 @@ class TaskBundles:
             self._lingering[key] = []
             linger_s = _NEW_RECORDS_LINGER_S if has_new_records else _LINGER_S
             loop.call_later(linger_s, self._end_linger, key)
+        elif _is_abandoned(self._lingering[key]):
+            self._lingering[key].clear()
         call = _Call(task, loop.create_future())
         self._lingering[key].append(call)
         return await call.result
