@@ -36,9 +36,14 @@ from millstream_server.search.results.fields.pruning import (
     surplus_fields,
     values_per_field,
 )
-from millstream_server.search.results.portions import Portion, PortionCollector
+from millstream_server.search.results.portions import (
+    COPIED_LINES_MAX,
+    BlockPortion,
+    Portion,
+    PortionCollector,
+)
 from millstream_server.search.scan.counting.bulk import add_counts, labels_for
-from millstream_server.search.scan.selected_rows import SelectedRows
+from millstream_server.search.scan.selected_rows import HANDFUL, SelectedRows
 from millstream_server.search.terms.term import Term
 from millstream_server.search.terms.values import ABBREVIATION_LENGTH
 
@@ -81,7 +86,8 @@ class _Tally:
 
     def add_stored(self, stored: FieldTally, *, with_values: bool) -> None:
         self.lines += stored.lines
-        self.types.update(stored.types)
+        for kind, count in stored.types.items():
+            self.types[kind] += count
         if with_values and stored.omitted_lines_max:
             self.partial.append(stored)
         elif with_values:
@@ -141,6 +147,8 @@ class FieldCollector(PortionCollector):
             self._add_tallied(tallied)
             is_left[tallied.rows] = False
         rest = rows.take(is_left[rows.rows])
+        if HANDFUL < len(rest) <= COPIED_LINES_MAX:  # Few other blocks will have a divided slice.
+            rest = rest.beyond(self.add_portion(BlockPortion(rest)))
         while len(rest):
             rest = rest.beyond(super().add_rows(rest))
         return len(rows)

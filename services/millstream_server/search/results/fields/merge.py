@@ -47,7 +47,8 @@ class _Field:
         self.spared_values: dict[str, int] = {}
         self.loss = 0
         self.distinct_values = 0
-        self._spellings: dict[str, int] = {}
+        # For a value, the count of each spelling other than its identity.
+        self._variants: dict[str, dict[str, int]] = {}
 
     def add(self, scanned: pb.ScannedField) -> None:
         self.lines += scanned.lines
@@ -58,23 +59,21 @@ class _Field:
         counts = scanned.counts[:]
         keys = identities(spellings)
         add_counts(self.values, keys, counts)
-        add_counts(self._spellings, spellings, counts)
+        if keys != spellings:
+            for key, spelling, count in zip(keys, spellings, counts, strict=True):
+                if key != spelling:
+                    self._add_variant(key, spelling, count)
         self._lose(scanned.dropped_value_lines, keys)
         self.distinct_values = max(self.distinct_values, scanned.distinct_values, len(self.values))
-        if len(self._spellings) > 2 * SPELLINGS_MAX * len(self.values):
-            self._prune_spellings()
 
     def has_group(self, label: str) -> bool:
         return identity(label) in self.values
 
-    def spellings_of(self, keys: Iterable[str]) -> dict[str, list[str]]:
-        """Return the spellings of some values, the most frequent first."""
-        found: dict[str, list[str]] = {key: [] for key in keys}
-        pairs = zip(identities(self._spellings), self._spellings.items(), strict=True)
-        ranked = sorted((-count, spelling, key) for key, (spelling, count) in pairs if key in found)
-        for _, spelling, key in ranked:
-            found[key].append(spelling)
-        return found
+    def label(self, key: str) -> str:
+        """Return the most frequent spelling of a value."""
+        variants = self._variants.get(key, {})
+        counts = {**variants, key: self.values[key] - sum(variants.values())}
+        return min(counts, key=lambda spelling: (-counts[spelling], spelling))
 
     def prune(self, limit: int) -> None:
         ranked = sorted(self.values.items(), key=lambda item: -item[1])
@@ -82,16 +81,19 @@ class _Field:
         dropped = max(0, *(count - self.spared_values.pop(key, 0) for key, count in ranked[limit:]))
         self.values = dict(ranked[:limit])
         self._lose(dropped, self.values)
-        self._prune_spellings()
+        self._variants = {key: own for key, own in self._variants.items() if key in self.values}
 
     def _lose(self, lines: int, spared_keys: Iterable[str]) -> None:
         if lines:
             self.loss += lines
             add_counts(self.spared_values, list(set(spared_keys)), repeat(lines))
 
-    def _prune_spellings(self) -> None:
-        kept = (own[:SPELLINGS_MAX] for own in self.spellings_of(self.values).values())
-        self._spellings = {spelling: self._spellings[spelling] for own in kept for spelling in own}
+    def _add_variant(self, key: str, spelling: str, count: int) -> None:
+        variants = self._variants.setdefault(key, {})
+        variants[spelling] = variants.get(spelling, 0) + count
+        if len(variants) > SPELLINGS_MAX:  # The lines must not seem to spell the identity.
+            rarest = variants.pop(min(variants, key=variants.__getitem__))
+            variants[max(variants, key=variants.__getitem__)] += rarest
 
 
 class FieldTotals:
@@ -184,8 +186,8 @@ class FieldTotals:
         named = cached_field(summary.name)
         has_group = None if summary.count_error or self._asked.value_contains else field.has_group
         size_bytes = 0
-        top = heapq.nsmallest(self._asked.top, values, lambda key: (-values[key], key))
-        for key, (label, *_) in field.spellings_of(top).items():
+        for key in heapq.nsmallest(self._asked.top, values, lambda key: (-values[key], key)):
+            label = field.label(key)
             name = summary.query_name
             condition = condition_for(named, label, may_find_numbers(label, has_group))
             entry = fields_pb.FieldValue(
