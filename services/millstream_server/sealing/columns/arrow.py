@@ -6,7 +6,8 @@ field, or null if the row has none.
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
-from itertools import chain, compress, count
+from functools import lru_cache
+from itertools import chain, compress, count, product, starmap
 from typing import cast
 
 import msgspec
@@ -17,6 +18,7 @@ from millstream_server.logs.columns.buffers import (
     Strings,
     binary_array,
     listed,
+    nulls_of,
     number_array,
     numbers_of,
     string_array,
@@ -40,6 +42,8 @@ from millstream_server.sealing.columns.typed_values import joined_cells, split_c
 _TYPES = {"text": pa.string(), "integer": pa.int64(), "float": pa.float64()}
 # Further cells of a field in a row group become irregular, so that notes do not store ids.
 _NOTES_MAX = 256
+# Up to this many combinations of a text and a note are joined faster one by one.
+_COMBINED_CELLS_MAX = 128
 _decode_notes = msgspec.json.Decoder(dict[str, Note]).decode
 
 
@@ -121,7 +125,11 @@ def from_arrow(
                 cells[column.field] = Cells((note_codes + 1) * np.isnan(doubles), distinct)
             continue
         codes, values = _dictionary(stored[column.name])
-        if column.kind == "text":
+        if column.kind == "text" and len(values) * len(notes) <= _COMBINED_CELLS_MAX:
+            if len(notes) > 1:
+                codes = codes + (note_codes * len(values)).take(row_notes)
+            codes, distinct = _few_texts(codes, values, notes)
+        elif column.kind == "text":
             codes, distinct = _noted_texts(codes, values, note_codes.take(row_notes), notes)
         elif notes == [NO_NOTE]:
             distinct = joined_cells(values, np.zeros(len(values), np.intp), notes)
@@ -133,6 +141,22 @@ def from_arrow(
             codes = groups
         cells[column.field] = Cells(codes.astype(np.min_scalar_type(len(distinct))), distinct)
     return FieldTable(stored.num_rows, cells, numbers)
+
+
+def _few_texts(
+    codes: Integers, texts: list[Value], notes: Sequence[Note]
+) -> tuple[Integers, list[Cell]]:
+    """Like ``_noted_texts``, given a code for each row's combination of a note and a text."""
+    is_used = np.bincount(codes) > 0
+    used = compress(product(notes, texts), is_used.tolist())
+    return (is_used.cumsum() - 1).take(codes), list(starmap(_text_cell, used))
+
+
+@lru_cache(maxsize=1024)  # All files have the same few levels and services.
+def _text_cell(note: Note, text: Value) -> Cell:
+    if note == NO_NOTE:
+        return cast(Cell, text)
+    return joined_cells([text], np.zeros(1, np.intp), [note])[0]
 
 
 def _noted_texts(
@@ -221,6 +245,12 @@ def _text_dictionary(chunks: pa.ChunkedArray) -> tuple[Integers, list[Value]]:
     codes = np.zeros(len(chunks), np.int32)
     if chunks.null_count == len(chunks):
         return codes, [None]
+    if len(encoded) == 1:  # Arrow has already united the dictionaries of the row groups.
+        [chunk] = encoded
+        codes = numbers_of(chunk.indices) + 1
+        if (is_null := nulls_of(chunk)) is not None:
+            codes *= ~is_null
+        return codes, [None, *map(bytes.decode, listed(chunk.dictionary, b""))]
     united = pa.concat_arrays([chunk.dictionary for chunk in encoded]).dictionary_encode()
     own_codes = numbers_of(united.indices) + 1
     start = 0

@@ -24,8 +24,10 @@ _VALUES_MAX = 64
 _FIELD_BYTES_MAX = 1024
 _COUNTED_FIELDS = ("level", "service")
 # The first length that gives few enough counts applies.
-_PERIODS_MS = (60_000, 300_000, 900_000, 3_600_000, 86_400_000, 1 << 62)
+_PERIODS_MS = (30_000, 60_000, 300_000, 900_000, 3_600_000, 86_400_000, 1 << 62)
 _COUNTS_MAX = 1024
+# The shortest period serves the histogram of an hour, and must not enlarge that of a month much.
+_FINEST_COUNTS_MAX = 256
 _COUNTS_BYTES_MAX = 8192
 
 
@@ -93,7 +95,7 @@ def _encoded_counts(
 ) -> bytes | None:
     periods, period_rows = group_rows(len(codes), [sort_ms // period_ms])
     groups, rows = group_rows(len(codes), [periods, codes])
-    if len(rows) > _COUNTS_MAX:
+    if len(rows) > _COUNTS_MAX or (period_ms == _PERIODS_MS[0] and len(rows) > _FINEST_COUNTS_MAX):
         return None
     first_ms = sort_ms[period_rows]
     last_ms = sort_ms[period_rows]

@@ -20,7 +20,7 @@ import pyarrow as pa
 from millstream_server.logs.columns.buffers import Numbers, numbers_of
 from millstream_server.logs.columns.cells import IRREGULAR, Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.logs.columns.table import Cells, FieldTable, Floats, Integers
 from millstream_server.logs.derived_fields.derived_cells import (
     has_stored_source,
     stored_sources,
@@ -416,18 +416,23 @@ class SearchedSegment:
     def _stored_table(
         self, groups: Sequence[int], columns: Sequence[FieldColumn], as_numbers: Collection[str]
     ) -> FieldTable:
-        names = stored_names(columns)
+        """Each column is cached by itself, because the panels of a dashboard combine them."""
 
-        def load() -> tuple[FieldTable, int]:
-            arrays = self._file.read_groups(groups, names)
+        def load(column: FieldColumn) -> tuple[FieldTable, int]:
+            arrays = self._file.read_groups(groups, stored_names([column]))
             stored = pa.Table.from_arrays([*arrays.values()], [*arrays])
-            table = from_arrow(columns, stored, as_numbers)
+            table = from_arrow([column], stored, as_numbers)
             return table, table_bytes(table) + _ENTRY_BYTES
 
-        key = self.file_id, tuple(groups), frozenset(names), frozenset(as_numbers)
-        with self._reading(groups, names):
-            table: FieldTable = self._small_columns.get(key, load)
-        return table
+        cells: dict[str, Cells] = {}
+        numbers: dict[str, Floats] = {}
+        with self._reading(groups, stored_names(columns)):
+            for column in columns:
+                key = self.file_id, tuple(groups), column.name, column.field in as_numbers
+                table: FieldTable = self._small_columns.get(key, partial(load, column))
+                cells.update(table.columns)
+                numbers.update(table.numbers)
+        return FieldTable(sum(self.groups[group].row_count for group in groups), cells, numbers)
 
     def _by_parsers(self, wanted: ScanFilter, groups: list[int]) -> dict[ParserSet, list[int]]:
         """Divide row groups by the parsers whose literals the text index must accept in them."""
