@@ -120,7 +120,7 @@ class SealedFile:
     @cached_property
     def stored_schema(self) -> pa.Schema:
         """The columns of the file. Another release may have written other record columns."""
-        return self._footer.parquet.metadata.schema.to_arrow_schema()
+        return _schema_of(self._footer.parquet.metadata)
 
     @cached_property
     def _group_entries(self) -> list[Struct]:
@@ -270,7 +270,7 @@ def _read_footer(file: RangeReader, trailer: Trailer) -> tuple[_Footer, int]:
     texts = []
     count = 0
     record_columns = set(STORED.names)
-    for field in metadata.schema.to_arrow_schema():
+    for field in _schema_of(metadata):
         leaves[field.name] = [*range(count, count + _leaf_count(field.type))]
         count += len(leaves[field.name])
         if pa.types.is_string(field.type) and field.name not in record_columns:
@@ -279,6 +279,11 @@ def _read_footer(file: RangeReader, trailer: Trailer) -> tuple[_Footer, int]:
     parquet = pq.ParquetFile(source, metadata=metadata, read_dictionary=texts, pre_buffer=False)
     size_bytes = _FOOTER_GROWTH * (trailer.file_bytes - trailer.position)
     return _Footer(source, parquet, metadata.metadata, leaves), size_bytes
+
+
+def _schema_of(metadata: pq.FileMetaData) -> pa.Schema:
+    """``metadata.schema`` would create a cycle, which keeps an evicted footer in memory."""
+    return pq.ParquetSchema(metadata).to_arrow_schema()
 
 
 def _leaf_count(kind: pa.DataType) -> int:

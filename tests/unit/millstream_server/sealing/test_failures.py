@@ -1,6 +1,7 @@
 """A job detects corruption, names the right file, and leaves nothing behind when it fails."""
 
 import errno
+import weakref
 from itertools import count
 from random import Random
 
@@ -174,3 +175,13 @@ def test_the_cache_stays_within_its_limits():
         disk.filled(disk.seal(Batches().add([b"%d" % number * 60_000])), cache)
         assert 0 < cache.footers.size_bytes <= 500_000 - cache.rows.size_bytes
         assert 0 < cache.rows.size_bytes < 400_000
+
+
+def test_an_evicted_footer_is_freed_without_the_cycle_collector():
+    disk = Disk()
+    file = disk.files.open(disk.seal(Batches().add([b"line"])).paths.parquet, read_only=True)
+    sealed = SealedFile(file, ReadCache(CacheBudget(0)))
+    assert sealed.stored_schema
+    footer = weakref.ref(sealed._footer.parquet.metadata)
+    del sealed
+    assert footer() is None
