@@ -15,6 +15,7 @@ from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.columns.texts import matching
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.fields.version_1.corrections import (
     Correction,
     any_spelling,
@@ -22,12 +23,15 @@ from millstream_server.logs.fields.version_1.corrections import (
 )
 
 
-def corrected_cells(stored: FieldTable, lines: RawLines, is_changed: Mask) -> dict[str, Mask]:
-    """Return the outdated rows of each column. ``is_changed`` has further candidates. Irregular
-    cells are outdated too, because the summaries may have values for them."""
+def corrected_cells(
+    stored: FieldTable, lines: RawLines, is_changed: Mask, recorded: ParserSet
+) -> dict[str, Mask]:
+    """Return the outdated rows of each column. The corrections apply to the ``recorded``
+    parsers, and ``is_changed`` has the rows that the current table or parsers may read differently.
+    Irregular cells are outdated too, because the summaries may have values for them."""
     is_candidate = is_changed.copy()
     for name, cells in stored.columns.items():
-        is_candidate |= _candidates(corrections_of(name, lines.parsers), cells, lines)
+        is_candidate |= _candidates(corrections_of(name, recorded), cells, lines)
     outdated = {name: cells.irregular() for name, cells in stored.columns.items()}
     rows = np.flatnonzero(is_candidate)
     if len(rows) and outdated:

@@ -11,20 +11,23 @@ parser's layer, its value summary also has a mark, and the values that the condi
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
-from itertools import compress
+from itertools import chain, compress
 from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
 from msgspec import ValidationError
 
+from millstream_server.logs.columns.buffers import headers_of, string_array
 from millstream_server.logs.columns.cells import IRREGULAR, CellReadings, CellTable, Mask
 from millstream_server.logs.columns.table import Cells, FieldTable
+from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
 from millstream_server.logs.fields.parsers.compiled_rule import STATUS_FORMAT
-from millstream_server.logs.fields.parsers.conditions import has_value
+from millstream_server.logs.fields.parsers.conditions import has_value, required_texts
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.fields.version_1.corrections import has_corrections
@@ -172,7 +175,28 @@ def _may_spell(
 def affected_rows(changes: Sequence[RuleChange], lines: RawLines) -> Mask:
     """Return the rows that any of the rules may select and match."""
     changed = ParserSet(change.rule for change in changes)
-    return _may_be_parsed(ParsedLines(lines.with_parsers(changed)).layers)
+    is_affected = _may_contain_any([*chain(*map(required_texts, changed.rules))], lines)
+    rows = np.flatnonzero(is_affected)
+    if len(rows):
+        candidates = lines.take(rows).with_parsers(changed)
+        layers = ParsedLines(candidates).layers
+        is_affected[rows] = _may_be_parsed(layers)
+        for index in np.flatnonzero(layers.is_unsure_so_far & ~candidates.is_huge).tolist():
+            is_affected[rows[index]] = candidates.line(index).parser_depth is not None
+    return is_affected
+
+
+def _may_contain_any(texts: Sequence[str], lines: RawLines) -> Mask:
+    """Return the rows that spell or may hide one of some texts, in their values or headers."""
+    if not all(texts):
+        return np.ones(len(lines), bool)
+    bounds, _, header_values = headers_of(lines.headers.distinct.array)
+    in_values, in_headers = (
+        SpelledTexts(TextColumn.decoded(array)).may_contain_any(texts)
+        for array in (lines.values, string_array(header_values))
+    )
+    in_sets: Mask = np.diff(np.append(0, in_headers.cumsum())[bounds]) > 0
+    return in_values | in_sets.take(lines.headers.codes)
 
 
 def _may_be_parsed(layers: LayerChains) -> Mask:

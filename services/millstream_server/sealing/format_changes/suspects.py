@@ -94,6 +94,7 @@ class SuspectGroups:
 
     def __init__(self, changes: FileChanges, file: SealedFile, index: SearchIndex | None) -> None:
         """Raises NotCachedError for an archived index."""
+        self.file_changes = changes
         # The changes that may apply to each suspect.
         self._changes = dict.fromkeys(range(len(file.groups)), changes)
         # For each examined suspect, a bit for each row.
@@ -213,7 +214,10 @@ class SuspectColumns:
         if fields := [column for column in columns if column]:
             arrays = file.read(group, stored_names(fields))
             stored = from_arrow(fields, pa.Table.from_arrays([*arrays.values()], [*arrays]))
-            outdated = corrected_cells(stored, lines, is_changed)
+            _, rules, recorded = self.groups.file_changes
+            if rules:  # The summaries that have ruled out a rule may be outdated themselves.
+                is_changed = is_changed | affected_rows(rules, lines)
+            outdated = corrected_cells(stored, lines, is_changed, recorded)
             yield from ((column, outdated[column.field]) for column in fields)
 
 

@@ -2,6 +2,7 @@
 
 import shutil
 from pathlib import Path
+from unittest.mock import Mock
 
 import numpy as np
 import pyarrow as pa
@@ -11,13 +12,16 @@ from msgspec.structs import astuple
 from millstream_server.logs.columns.cells import IRREGULAR
 from millstream_server.logs.fields.cells import cell_of
 from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.logs.fields.version_1 import corrections
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names
 from millstream_server.sealing.format.jobs import VerifyJob
+from millstream_server.sealing.format_changes import corrected_cells
 from millstream_server.sealing.parquet.derived import stored_columns
 from tests.fakes.corrected_lines import CORRECTED, GROUP_BYTES, HEADERS, TIME_MS, USUAL, VALUES
 from tests.fakes.odd_lines import Records
+from tests.fakes.parsed_lines import rule
 from tests.fakes.sealed_files import Batches, Disk
 from tests.fakes.sealed_search import ArchivedLog, UnsealedLog
 from tests.fakes.stored_segments import GOLDEN, Work, check_segment, golden, opened
@@ -104,3 +108,20 @@ def test_a_later_version_does_not_rely_on_the_corrections(monkeypatch):
     monkeypatch.setattr(corrections, "PARSER_VERSION", PARSER_VERSION + 1)
     disk = Disk()
     assert not opened(disk, golden(disk, "parser-1", len(VALUES))).columns_for(["level"])
+
+
+@pytest.mark.parametrize("service", ["pay", "mail", "shop"])
+async def test_a_new_parser_makes_a_count_parse_only_its_own_service(
+    service, tmp_path, monkeypatch
+):
+    log = archived(tmp_path, 1)
+    unsealed = UnsealedLog(BATCHES)
+    added = rule(where=f"service={service}", format="<level> <message>", levels={"paid": "error"})
+    log.parsers = unsealed.parsers = ParserSet([added])
+    count = {"fields": ["level", "service"]}
+    expected = (await unsealed.search(count=count)).counts
+    parse = Mock(wraps=corrected_cells.ParsedLines)
+    monkeypatch.setattr(corrected_cells, "ParsedLines", parse)
+    assert (await log.search(count=count)).counts == expected
+    parsed = {value for call in parse.call_args_list for value in call.args[0].values.to_pylist()}
+    assert (USUAL[0] in parsed) == (service == "shop")

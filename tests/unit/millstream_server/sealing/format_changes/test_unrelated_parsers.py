@@ -2,6 +2,7 @@
 
 import json
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 
@@ -183,3 +184,16 @@ async def test_searches_of_one_service_agree_with_the_line_parser_after_any_chan
             count = {"fields": ["level", "service"]}
             expected = (await unsealed.search(start, count=count)).counts
             assert (await log.search(start, count=count)).counts == expected
+
+
+def test_only_the_rows_that_name_a_new_parsers_service_are_examined(monkeypatch):
+    coloured = json.dumps({"message": "ERROR pay\x1b\x1b[0m[0m"}).encode()
+    escaped = rb'{"service":"P\u0061y","message":"E|7|declined"}'
+    values = [b"E|7|declined", b"E|7|declined", b"x" * 300_000, coloured, escaped]
+    headers = [[("service", name)] for name in (b"PAY", b"shop", b"shop", b"shop")]
+    lines = Records(values, [*headers, ()]).parsed().raw
+    parse = Mock(wraps=parser_changes.ParsedLines)
+    monkeypatch.setattr(parser_changes, "ParsedLines", parse)
+    change = parser_changes.RuleChange(PAY.rules[0], is_recorded=False)
+    assert parser_changes.affected_rows([change], lines).nonzero()[0].tolist() == [0, 4]
+    assert len(parse.call_args.args[0]) == 3
