@@ -117,6 +117,17 @@ def items_of(strings: Strings, start: int, end: int, null: _Null) -> list[bytes 
     return items
 
 
+def items_at(strings: Strings, indexes: Numbers) -> list[bytes | None]:
+    """Return some items, with None for each null."""
+    bounds, data, is_null = strings
+    ranges = zip(bounds[indexes].tolist(), bounds[indexes + 1].tolist(), strict=True)
+    items: list[bytes | None] = [data[start:end].tobytes() for start, end in ranges]
+    if is_null is not None:
+        for index in np.flatnonzero(is_null[indexes]).tolist():
+            items[index] = None
+    return items
+
+
 def taken(array: pa.Array, indexes: Numbers) -> pa.Array:
     """Return a copy of some items."""
     return array.take(number_array(indexes, pa.int64()))

@@ -17,14 +17,14 @@ import pyarrow as pa
 from millstream_server.logs.columns import buffers
 from millstream_server.logs.columns.buffers import Strings, binary_array, listed, slice_codes
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.lists import integers_of, lengths_of
+from millstream_server.logs.columns.lists import integers_of, lengths_of, mask_of
 from millstream_server.logs.columns.table import Integers, group_rows, occurrence_numbers
 from millstream_server.logs.formats.headers import STREAM_HEADER, Headers
 
 HEADERS_TYPE = pa.list_(
     pa.field("element", pa.struct([("name", pa.binary()), ("value", pa.binary())]))
 )
-_RESERVED_NAME = np.frombuffer(STREAM_HEADER.encode(), np.uint8)
+_RESERVED_NAME = STREAM_HEADER.encode()
 _DIGITS_MAX = 6
 _NULL_LENGTH = -1
 _POWERS_OF_TEN = 10 ** np.arange(1, _DIGITS_MAX)
@@ -71,7 +71,7 @@ class DistinctHeaders:
         groups, examples = group_rows(len(items), [occurrence_numbers(sets), codes[items]])
         for group, example in enumerate(examples.tolist()):
             own = groups == group
-            values = listed(buffers.taken(self.array.values.field(1), items[own]), None)
+            values = buffers.items_at(self._values, items[own])
             yield NamedHeaders(names[codes[items[example]]], sets[own], values)
 
     @cached_property
@@ -241,29 +241,28 @@ def _final_numbers(bounds: Integers, names: Strings, values: Strings) -> tuple[I
     is_reserved = _is_reserved(names, items) & (values.bounds[items + 1] > values.bounds[items])
     rows = rows[is_reserved]
     items = items[is_reserved]
-    # The last bytes of each value, from its end. Its first byte fills the places before its start.
-    positions = values.bounds[items + 1, np.newaxis] - 1 - np.arange(_DIGITS_MAX + 1)
-    tails = np.frombuffer(values.data, np.uint8)[
-        np.maximum(positions, values.bounds[items, np.newaxis])
-    ]
-    digits = tails - np.uint8(ord("0"))
-    is_digit = np.logical_and.accumulate(digits < 10, axis=1)
-    counts = is_digit[:, :_DIGITS_MAX].sum(axis=1)
-    indexes = np.arange(len(rows))
-    is_usual = (counts == 1) | (digits[indexes, counts - 1] != 0)
-    is_usual &= (counts > 0) & (tails[indexes, counts] == ord(","))
+    data = np.frombuffer(values.data, np.uint8)
+    starts = values.bounds[items]
+    lasts = values.bounds[items + 1] - 1
+    counts = np.zeros(len(rows), np.int32)
+    numbers = np.zeros(len(rows), np.int32)
+    is_digit = np.ones(len(rows), bool)
+    # Values are read from their ends. A value's first byte fills the places before its start.
+    for place in range(_DIGITS_MAX):
+        digits = data.take(np.maximum(lasts - place, starts)) - np.uint8(ord("0"))
+        is_digit &= digits < 10
+        counts += is_digit
+        numbers += digits * is_digit * np.int32(10**place)
+    is_usual = counts == 1 + _POWERS_OF_TEN.searchsorted(numbers, "right")
+    is_usual &= data.take(np.maximum(lasts - counts, starts)) == ord(",")
     digit_counts[rows] = counts * is_usual
-    nanos[rows] = (digits * is_digit) @ 10 ** np.arange(_DIGITS_MAX + 1) * is_usual
+    nanos[rows] = numbers * is_usual
     return digit_counts, nanos
 
 
 def _is_reserved(names: Strings, items: Integers) -> Mask:
-    starts = names.bounds[items]
-    is_reserved: Mask = names.bounds[items + 1] - starts == len(_RESERVED_NAME)
-    positions = starts[is_reserved, np.newaxis] + np.arange(len(_RESERVED_NAME))
-    spelled = np.frombuffer(names.data, np.uint8)[positions]
-    is_reserved[is_reserved] = (spelled == _RESERVED_NAME).all(axis=1)
-    return is_reserved
+    codes, distinct = slice_codes(names.data, names.bounds[items], names.bounds[items + 1])
+    return mask_of(map(_RESERVED_NAME.__eq__, listed(distinct, b""))).take(codes)
 
 
 def _with_zero_nanos(sets: pa.Array, digit_counts: Integers) -> pa.Array:

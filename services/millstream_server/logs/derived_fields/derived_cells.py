@@ -30,6 +30,7 @@ from millstream_server.logs.derived_fields.fields import (
     DerivedField,
     DurationField,
     ExtractedField,
+    OwnLevelField,
     RequestField,
     RouteField,
     ServerField,
@@ -39,6 +40,7 @@ from millstream_server.logs.derived_fields.fields import (
 from millstream_server.logs.derived_fields.routes import PATH
 from millstream_server.logs.fields.bulk.messages import RowTexts
 from millstream_server.logs.fields.bulk.names import LineNames
+from millstream_server.logs.fields.bulk.own_levels import own_levels
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.levels import usual_name
 from millstream_server.logs.fields.line_field import LineField
@@ -100,6 +102,8 @@ class _Derivation:
             return Cells.of(self._routes[field.name].tolist())
         if isinstance(field, DurationField):
             return Cells.of(self._durations(field).tolist())
+        if isinstance(field, OwnLevelField):
+            return own_levels(self._lines)
         assert not isinstance(field, SizeField), "a block has the sizes of its lines"
         return self._pattern()
 

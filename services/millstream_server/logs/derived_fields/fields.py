@@ -27,6 +27,7 @@ from millstream_server.logs.derived_fields.routes import (
     ROUTE_SOURCES,
     routes_in,
 )
+from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.members import as_text
 from millstream_server.logs.fields.parsed_line import ParsedLine
@@ -201,7 +202,18 @@ class SizeField(DerivedField):
         return ""
 
 
+class OwnLevelField(DerivedField):
+    """The level without its mentions, which is all that a count needs, and is cheaper to find."""
+
+    def first_text(self, line: ParsedLine) -> str | None:
+        return LEVEL.read(line).main_text or None
+
+    def spelled_part(self, text: str) -> str:
+        return ""
+
+
 SIZE_FIELD = SizeField(BYTES)
+OWN_LEVEL = OwnLevelField(LEVEL.name)
 
 
 @lru_cache(maxsize=2048)
@@ -233,6 +245,8 @@ def derived_field(name: str) -> DerivedField | None:
     """Return the field with an internal name, or None for any other name."""
     if not name.startswith(INTERNAL_PREFIX):
         return None
+    if name == OWN_LEVEL.name:
+        return OWN_LEVEL
     shown_name, *definitions = name.removeprefix(INTERNAL_PREFIX).split(_SEPARATOR)
     parts = (definition.partition("=") for definition in definitions[:EXTRACTIONS_MAX])
     try:

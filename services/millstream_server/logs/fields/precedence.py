@@ -82,6 +82,12 @@ def least_role(name: str, place: Place) -> Role | None:
     return Role.MENTION if may_yield else Role.OWN
 
 
+def is_final_level(place: Place) -> bool:
+    """Given the outermost level that a layer other than a wrapper states, return True if no other
+    part of the line can override it."""
+    return not place.is_implied
+
+
 def without_copies(own: Iterable[Occurrence]) -> list[Occurrence]:
     """Omit the own values that only repeat an earlier one, so that a sum has them once. The equal
     elements of an array remain. A collector may copy 0.250 into a header as 0.25. The JSON numbers
@@ -285,7 +291,7 @@ def _level_place(name: str, shape: LineShape, places: Sequence[Place]) -> Place 
         if place.source in PAIR_SOURCES
         and not any(_overrules_level_pair(shape, other, place) for other in places)
     ]
-    if programs and programs[0].is_implied:
+    if programs and not is_final_level(programs[0]):
         # The status 200 must not hide a stated error, nor a collector's info the status 502.
         return max([*programs, *pairs[:1], *headers[:1]], key=lambda place: place.rank or 0)
     return next(iter([*programs, *pairs, *wrappers, *headers]), None)

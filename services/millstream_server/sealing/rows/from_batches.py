@@ -98,17 +98,22 @@ def rows_from(batches: Sequence[DecodedBatch], *, log_append_time: bool) -> Rows
 
 def _strings(columns: Sequence[PackedStrings]) -> Strings:
     counts, ends, data, nulls = zip(*columns, strict=True)
+    bounds = _bounds(ends, counts, [*map(len, data)])
+    joined = memoryview(b"".join(data))
+    if all(ends) and not any(nulls):
+        return Strings(bounds, joined, None)
     is_null = np.repeat([not part for part in ends], counts)
     if any(nulls):
         starts = np.repeat(_starts(counts), [len(part) // 4 for part in nulls])
         is_null[starts + np.frombuffer(b"".join(nulls), np.uint32)] = True
-    bounds = _bounds(ends, counts, [*map(len, data)])
-    return Strings(bounds, memoryview(b"".join(data)), is_null if is_null.any() else None)
+    return Strings(bounds, joined, is_null if is_null.any() else None)
 
 
 def _bounds(ends: Sequence[bytes], counts: Sequence[int], sizes: Sequence[int]) -> Numbers:
     """Turn end positions within each batch into bounds within their concatenated buffers."""
-    return np.append(0, _joined(ends, counts, "u4") + np.repeat(_starts(sizes), counts))
+    bounds = np.repeat(np.append(0, _starts(sizes)), [1, *counts])
+    bounds[1:] += _joined(ends, counts, "u4")
+    return bounds
 
 
 def _joined(parts: Sequence[bytes], counts: Sequence[int], kind: str) -> Numbers:

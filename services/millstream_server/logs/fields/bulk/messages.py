@@ -14,7 +14,6 @@ from millstream_server.logs.columns.lists import (
     objects_of,
 )
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.columns.texts import visible_texts
 from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.layers.groups import is_json, rows_in
 from millstream_server.logs.fields.layers import JSON
@@ -37,6 +36,7 @@ class LineMessages:
     """``ParsedLine.messages`` of each line, and the stack traces in them."""
 
     def __init__(self, layers: LayerChains, free_texts: Objects) -> None:
+        self._layers = layers
         self._free_texts = free_texts
         is_text = ~layers.is_unsure
         self._has_own_fields = np.zeros(len(free_texts), bool)
@@ -52,7 +52,10 @@ class LineMessages:
     def depths(self) -> list[RowTexts]:
         """The visible texts within no layer, within one layer, and so on."""
         whole, *inner = self._written
-        return [whole, *(RowTexts(rows, visible_texts(texts)[0]) for rows, texts in inner)]
+        return [whole] + [
+            RowTexts(rows, self._layers.visible_within(depth, rows, texts))
+            for depth, (rows, texts) in enumerate(inner)
+        ]
 
     @cached_property
     def innermost(self) -> RowTexts:

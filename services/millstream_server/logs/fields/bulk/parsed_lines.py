@@ -95,6 +95,10 @@ class ParsedLines:
             self._columns[name] = self._extract(cached_field(name), self.pairs)
         return self._columns[name]
 
+    def has_column(self, name: str) -> bool:
+        """True if the occurrences of a field have been extracted already."""
+        return name in self._columns
+
     def key_column(self, keys: pa.Array) -> FieldOccurrences:
         """Return the occurrences of ``key``, given the keys as a binary array with nulls."""
         return self._extract(LineField(KEY), self.pairs, [in_keys(keys)])

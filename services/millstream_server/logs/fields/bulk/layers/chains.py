@@ -22,7 +22,7 @@ from millstream_server.logs.columns.lists import (
     objects_of,
 )
 from millstream_server.logs.columns.table import Cells, Integers
-from millstream_server.logs.columns.texts import CharacterClass, Texts, visible
+from millstream_server.logs.columns.texts import CharacterClass, Texts, visible, visible_texts
 from millstream_server.logs.fields.bulk.layers.groups import (
     LayerGroup,
     rows_in,
@@ -65,6 +65,8 @@ class LayerChains:
         #: ``ParsedLine.text``. It may be empty instead for a JSON object or an unsure line.
         self.texts: Objects = np.full(len(lines), "", object)
         self._starts: set[bytes] = set()
+        # For each depth, the visible inner text of each row in which a format was sought.
+        self._visible_texts: list[Objects] = []
         # The lines whose built-in format is needed only if no user's parser matches them.
         self._deferred_rows: Integers = np.zeros(0, np.intp)
         #: The JSON objects that were decoded from the stored bytes, and their rows.
@@ -133,6 +135,16 @@ class LayerChains:
         _ = self.depths
         return self._starts
 
+    def visible_within(self, depth: int, rows: Integers, inner: Objects) -> Objects:
+        """Return ``visible_text`` for the inner texts that some rows have at a depth."""
+        if depth >= len(self._visible_texts):
+            return visible_texts(inner)[0]
+        texts = self._visible_texts[depth][rows]
+        unknown = np.flatnonzero(texts == "")
+        if len(unknown):
+            texts[unknown], _ = visible_texts(inner[unknown])
+        return texts
+
     def _outermost(self, lines: RawLines) -> list[LayerGroup]:
         values = objects_of(listed(lines.values, b""), len(lines))
         is_left = ~self._is_unsure
@@ -176,6 +188,7 @@ class LayerChains:
         rows, own = self._inner_texts(outer, outer_texts)
         texts: Objects = np.full(self._row_count, "", object)
         texts[rows] = own.objects
+        self._visible_texts.append(texts.copy())
         groups = self._recognized(rows, own)
         has_no_format = self._mask(rows) & ~self._mask(rows_in(groups))
         groups = [*map(_HeldWrappers(outer, self._row_count).among, groups)]

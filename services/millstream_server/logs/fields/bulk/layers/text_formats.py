@@ -73,10 +73,11 @@ def text_groups(rows: Integers, texts: Texts, is_wanted: Mask) -> Iterator[Layer
     starts = TextStarts(texts) if is_wanted.sum() >= _RE2_TEXTS_MIN else None
     is_unusual = is_wanted & have_no_break_spaces(texts)
     unusual = np.flatnonzero(is_unusual)
-    yield from groups_of(rows[unusual], list(map(_parse, texts.take(unusual).items)))
+    if len(unusual):
+        yield from groups_of(rows[unusual], list(map(_parse, texts.take(unusual).items)))
     is_remaining = is_wanted & ~is_unusual
     formats = compiled_formats(only_wrappers=False)
-    for number in starts.format_numbers() if starts else range(len(formats)):
+    for number in starts.format_numbers() if starts else _matching_formats(texts, is_remaining):
         compiled = formats[number]
         indexes: Integers = np.flatnonzero(
             is_remaining & starts.may_have(number) if starts else is_remaining
@@ -89,6 +90,16 @@ def text_groups(rows: Integers, texts: Texts, is_wanted: Mask) -> Iterator[Layer
         if len(indexes):
             is_remaining[indexes] = False
             yield from _groups(compiled, rows[indexes], list(filter(None, results)))
+
+
+def _matching_formats(texts: Texts, is_remaining: Mask) -> Iterator[int]:
+    """Yield the numbers of the formats that any of a few texts has. The caller removes the texts
+    that match from ``is_remaining``."""
+    items = list(compress(texts.items, is_remaining.tobytes()))
+    for number, compiled in enumerate(compiled_formats(only_wrappers=False)):
+        if any(map(compiled.pattern.match, items)):
+            yield number
+            items = list(compress(texts.items, is_remaining.tobytes()))
 
 
 @cache
@@ -192,4 +203,6 @@ class _MatchedGroups(TextMembers):
             return
         for group, name in self._compiled.groups:
             if name == key:
-                yield map(itemgetter(self._compiled.pattern.groupindex[group]), self._matches)
+                text_in = itemgetter(self._compiled.pattern.groupindex[group])
+                if any(map(text_in, self._matches)):
+                    yield map(text_in, self._matches)
