@@ -1,21 +1,22 @@
 """The own values of a field in many lines, with their types, for a list of fields."""
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property, lru_cache, partial
-from itertools import compress, repeat
+from itertools import compress
 from operator import eq, le
 from types import NoneType
+from typing import Any
 
 import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.coded_values import CodedValues
 from millstream_server.logs.columns.lists import (
     Objects,
     integers_of,
     mask_of,
     numbered,
-    objects_of,
 )
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.text_column import accepted_texts
@@ -32,7 +33,7 @@ from millstream_server.logs.fields.members import Path, as_text
 from millstream_server.logs.fields.names import EXCEPTION
 from millstream_server.logs.fields.numbers import number_in
 from millstream_server.logs.fields.places import Kind, Place, Position, Role, Source
-from millstream_server.logs.fields.value_groups import NUMBER_SIGNS
+from millstream_server.logs.fields.value_groups import have_only_number_signs
 from millstream_server.logs.formats.level_names import standard_name
 
 # Sealed files store the codes. The elements of an array have the four codes after these.
@@ -73,34 +74,36 @@ class OwnValues:
         self._standard = standard
         self._chosen: Integers = column.where(_is_own_value).nonzero()[0]
         self.rows = column.rows
-        self._values = column.values
+        values = column.coded
         if len(self._chosen) < len(column.rows):
             self.rows = column.rows[self._chosen]
-            self._values = column.values[self._chosen]
-        if ranks := {place.rank for place in column.places if place.rank is not None}:
-            self._values = self._values.copy()
-            for rank in ranks:
-                self._values[self._where(partial(_has_rank, rank))] = standard_name(rank)
-        listed = self._values.tolist()
-        self._classes = set(map(type, listed))
-        #: ``counted_text`` for each value.
-        self.texts: list[str] = listed
-        if self._classes == {str, int}:
-            self.texts = list(map(str, listed))
-        elif len(self._classes) > 1:
-            self.texts = list(map(counted_text, listed))
-        elif str not in self._classes:
-            convert = str if int in self._classes else counted_text
-            texts = {value: convert(value) for value in set(listed)}
-            self.texts = list(map(texts.__getitem__, listed))
+            values = values[self._chosen]
+        for rank in {place.rank for place in column.places if place.rank is not None}:
+            has_rank = self._where(partial(_has_rank, rank))
+            values = values.converted(has_rank, partial(_level_names, rank))
+        self._values = values.compacted()
+        self._classes = values.types
+        if len(values.types) > 1:
+            self._classes = set(map(type, self._values.items.tolist()))
+        #: The index of each value's ``counted_text`` among the distinct texts, and those texts.
+        self.numbered = self._values.numbered(self._counted_texts)
         self._has_several = np.count_nonzero(column.rows_with(self._chosen)) < len(self.rows)
         if self._has_several:
             self._keep_distinct(identities)
 
-    @cached_property
-    def numbered(self) -> tuple[Integers, list[str]]:
-        """The index of each text among the distinct texts, and those texts."""
-        return numbered(self.texts, len(self.texts))
+    def _counted_texts(self, values: list[Any]) -> Iterable[str]:
+        if self._classes <= {str, int}:
+            return map(str, values) if int in self._classes else values
+        return map(counted_text, values)
+
+    @property
+    def texts(self) -> list[str]:
+        """``counted_text`` for each value."""
+        texts: list[str] = self._text_objects().tolist()
+        return texts
+
+    def _text_objects(self) -> Objects:
+        return CodedValues.of_texts(*self.numbered).objects()
 
     @property
     def counts_line(self) -> Mask:
@@ -126,8 +129,9 @@ class OwnValues:
         if len(self._classes) == 1:
             types: Integers = np.full(len(self.rows), TYPE_CODES[next(iter(self._classes))])
         else:
-            classes = map(type, self._values.tolist())
-            types = integers_of(map(TYPE_CODES.__getitem__, classes), len(self.rows))
+            classes = map(type, self._values.items.tolist())
+            types = integers_of(map(TYPE_CODES.__getitem__, classes), len(self._values.items))
+            types = types.take(self._values.codes)
         if str in self._classes and self.name not in (MESSAGE, LEVEL.name):
             is_untyped = ~self._in_json() & (types == TYPE_CODES[str])
             if is_untyped.any():
@@ -145,14 +149,16 @@ class OwnValues:
         if self._has_several or len(self.rows) < len(column.rows):
             is_alone &= np.bincount(column.rows)[self.rows] == 1
         if JsonNumber in self._classes:
-            is_alone &= mask_of(map(eq, self.texts, map(as_text, self._values.tolist())))
+            is_alone &= mask_of(map(eq, self.texts, map(as_text, self._values.objects())))
         return is_alone
 
     @property
     def rows_without_value(self) -> Integers:
         """The lines in which the field occurs, but has no own value."""
         rows = self._column.rows
-        return rows[:0] if len(rows) == len(self.rows) else np.setdiff1d(rows, self.rows)
+        if len(rows) == len(self.rows):
+            return rows[:0]
+        return np.unique(rows[~self._column.rows_with(self._chosen)[rows]])
 
     @property
     def is_original(self) -> Mask:
@@ -161,7 +167,7 @@ class OwnValues:
         standard = self._standard
         if standard is not None:
             is_left = self._where(_is_scalar)
-            texts = objects_of(self.texts, len(self.rows))
+            texts = self._text_objects()
             shown = standard._row_texts[self.rows]
             is_left[is_left] = texts[is_left] != shown[is_left]
             is_left[is_left] = ~mask_of(map(standard._includes, shown[is_left], texts[is_left]))
@@ -187,7 +193,7 @@ class OwnValues:
     @cached_property
     def _row_texts(self) -> Objects:
         texts: Objects = np.full(len(self._lines), None, object)
-        texts[self.rows] = objects_of(self.texts, len(self.rows))
+        texts[self.rows] = self._text_objects()
         return texts
 
     def _includes(self, shown: str | None, text: str) -> bool:
@@ -208,7 +214,7 @@ class OwnValues:
 
     def _keep_distinct(self, identities: Identities) -> None:
         several = np.flatnonzero(np.bincount(self.rows)[self.rows] > 1)
-        codes, texts = numbered((self.texts[index] for index in several.tolist()), len(several))
+        codes, texts = CodedValues.of_texts(*self.numbered)[several].numbered(list[str])
         codes = numbered(identities(texts), len(texts))[0][codes]
         firsts = several[np.unique(self.rows[several] * len(texts) + codes, return_index=True)[1]]
         is_kept = np.ones(len(self.rows), bool)
@@ -220,12 +226,12 @@ class OwnValues:
         rows = np.unique(self.rows[doubtful])
         values = zip(rows.tolist(), self._column.values_of(rows), strict=True)
         own = {row: set(counted_texts(each)) for row, each in values}
-        for index in doubtful.tolist():
-            is_kept[index] = self.texts[index] in own[self.rows.item(index)]
+        for index, text in zip(doubtful.tolist(), self._text_objects()[doubtful], strict=True):
+            is_kept[index] = text in own[self.rows.item(index)]
         self._chosen = self._chosen[is_kept]
         self._values = self._values[is_kept]
         self.rows = self.rows[is_kept]
-        self.texts = list(compress(self.texts, is_kept.tolist()))
+        self.numbered = self._values.numbered(self._counted_texts)
 
     def _where(self, accepts: Callable[[Place], bool]) -> Mask:
         return self._column.where(lambda place, _: accepts(place))[self._chosen]
@@ -234,7 +240,7 @@ class OwnValues:
 def spelled_type_codes(distinct: list[str]) -> Integers:
     """Return the type that each of some distinct texts spells."""
     types = np.full(len(distinct), TYPE_CODES[str])
-    is_number = ~mask_of(map(str.lstrip, distinct, repeat(NUMBER_SIGNS)))
+    is_number = mask_of(have_only_number_signs(distinct))
     if numbers := list(compress(distinct, is_number.tobytes())):
         if not all(map(str.isdigit, numbers)):
             is_number[is_number] = accepted_texts(_ANY_NUMBER, numbers)
@@ -294,6 +300,10 @@ def _is_plain(place: Place) -> bool:
 
 def _is_element(place: Place) -> bool:
     return place.position is Position.ELEMENT
+
+
+def _level_names(rank: int, values: list[Any]) -> list[str]:
+    return [standard_name(rank)] * len(values)
 
 
 def _has_rank(rank: int, place: Place) -> bool:

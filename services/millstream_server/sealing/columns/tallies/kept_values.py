@@ -1,6 +1,6 @@
 """Chooses the values of a field that a tally block names. No I/O."""
 
-from itertools import compress
+from itertools import compress, pairwise
 from typing import NamedTuple
 
 import numpy as np
@@ -53,18 +53,29 @@ def kept_values(
         groups, _ = numbered(keys, len(keys))
     codes = groups.take(codes)
     counts = np.bincount(codes)
-    order = np.argsort(-counts, kind="stable")
+    # NumPy sorts short integers in linear time.
+    order = (counts.max() - counts).astype(np.min_scalar_type(counts.max())).argsort(kind="stable")
     is_kept = counts > counts[order[: TOP_MAX + 1][-1]]
     # Most time ranges include the last rows, so these supply the examples.
     tied = np.flatnonzero(counts == counts[order[: TOP_MAX + 1][-1]])
     is_kept[tied[::-1][: max(0, _EXAMPLES - is_kept.sum())]] = True
     if len(codes) > _VALUES_MAX:
-        for service in np.flatnonzero(np.bincount(services)).tolist():
-            own = np.bincount(codes[services == service], minlength=len(counts))
-            is_kept |= own >= max(_LINES_MIN, _SHARE_MIN * own.sum())
-            is_kept[own.argmax()] = True
+        is_kept[_frequent_in_a_service(codes, services, len(counts))] = True
     kept = is_kept.take(groups)
     lengths = np.bincount(groups[kept], lengths_of([*compress(texts, kept.tobytes())]), len(counts))
     is_kept[order[lengths[order].cumsum() > _LENGTH_MAX]] = False
     omitted = counts[~is_kept]
     return KeptValues(is_kept.take(groups), int(omitted.max(initial=0)), len(omitted))
+
+
+def _frequent_in_a_service(codes: Integers, services: Integers, value_count: int) -> Integers:
+    """Return the most frequent value of each service, and those that have a large share of one."""
+    pairs, counts = np.unique(services.astype(np.intp) * value_count + codes, return_counts=True)
+    sizes = np.bincount(services)
+    bounds = pairs.searchsorted(np.arange(len(sizes) + 1) * value_count)
+    is_frequent = counts >= np.maximum(_LINES_MIN, _SHARE_MIN * sizes).repeat(np.diff(bounds))
+    for start, end in pairwise(bounds.tolist()):
+        if start < end:
+            is_frequent[start + counts[start:end].argmax()] = True
+    frequent: Integers = pairs[is_frequent] % value_count
+    return frequent
