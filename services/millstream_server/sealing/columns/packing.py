@@ -43,11 +43,14 @@ class PackedNumbers(msgspec.Struct, frozen=True, array_like=True):
         large = numbers[small == 255].astype("<u4")
         return cls(Packed.of(small.tobytes()), Packed.of(large.tobytes()))
 
-    def numbers(self) -> Integers:
-        """Reverse ``of``."""
-        small = np.frombuffer(self.small.content(), np.uint8)
+    def numbers(self, start: int = 0, end: int | None = None) -> Integers:
+        """Reverse ``of``, for all numbers or for a range of them."""
+        content = self.small.content()
+        small = np.frombuffer(content, np.uint8)[start:end]
         numbers = small.astype(np.intp)
-        numbers[small == 255] = np.frombuffer(self.large.content(), "<u4")
+        if large_count := content.count(255, start, end):
+            large = np.frombuffer(self.large.content(), "<u4")
+            numbers[small == 255] = large[content.count(255, 0, start) :][:large_count]
         return numbers
 
     @classmethod

@@ -2,13 +2,12 @@
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 from msgspec import msgpack
 
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, Mask, fits_cell
-from millstream_server.logs.columns.lists import Objects, identical_to, objects_of
 from millstream_server.logs.columns.table import Cells, Integers
 from millstream_server.logs.fields.bulk.own_values import named_types
 from millstream_server.sealing.columns.cell_blocks import joined_columns
@@ -67,15 +66,17 @@ class TallyBlock:
         field = directory.names.index(name)
         symbols = _range_of(directory.symbol_counts, field)
         entries = _range_of(directory.entry_counts, field)
+        stored = self._stored
+        texts = [self._texts[number] for number in stored.symbol_texts.numbers(*symbols).cumsum()]
         cells: list[Cell] = [
             text if flags & IS_ALONE and text is not None and fits_cell(text) else IRREGULAR
-            for text, flags in zip(self._texts[symbols], self._flags[symbols].tolist(), strict=True)
+            for text, flags in zip(texts, stored.flags.numbers(*symbols).tolist(), strict=True)
         ]
-        skipped_rows = self._stored.skipped_rows.numbers()
+        skipped_rows = stored.skipped_rows.numbers()
         numbers, distinct = Cells.of([None, *cells, *[IRREGULAR][: len(skipped_rows)]])
         codes = np.zeros(self._row_count, np.min_scalar_type(len(distinct)))
-        rows = self._entry_rows[entries]
-        codes[rows] = numbers[1:].take(self._stored.entry_symbols.numbers()[entries])
+        rows = self._carriers[stored.entry_carriers.numbers(*entries).cumsum()]
+        codes[rows] = numbers[1:].take(stored.entry_symbols.numbers(*entries))
         codes[skipped_rows] = numbers[-1]
         return Cells(codes, distinct)
 
@@ -122,11 +123,14 @@ class TallyBlock:
         sizes = np.array(self._directory.entry_counts, np.intp)
         first_symbols = np.cumsum([0, *self._directory.symbol_counts[: len(sizes)]])
         symbols = self._stored.entry_symbols.numbers() + first_symbols[:-1].repeat(sizes)
-        return np.bincount(symbols[is_covered[self._entry_rows]], minlength=first_symbols[-1])
+        if not is_covered.all():
+            carriers = self._stored.entry_carriers.runs(self._directory.entry_counts)
+            symbols = symbols[is_covered[self._carriers].take(carriers)]
+        return np.bincount(symbols, minlength=first_symbols[-1])
 
     def _fields(self, counts: Integers, *, has_all_rows: bool) -> Iterator[FieldTally]:
         directory = self._directory
-        flags = self._flags
+        flags = self._stored.flags.numbers()
         field_count = len(directory.names)
         owners = np.arange(field_count).repeat(directory.symbol_counts)
         counts = counts * (flags & IS_VALUE > 0)
@@ -135,14 +139,15 @@ class TallyBlock:
             sums: list[int] = np.bincount(owners, counts * is_counted).astype(int).tolist()
             return sums
 
-        is_omitted = identical_to(self._texts, None)
+        text_numbers = self._stored.symbol_texts.runs(directory.symbol_counts)
+        is_omitted = text_numbers == 0
         omitted = totals(is_omitted)
         lines = totals(flags & COUNTS_LINE > 0)
         original = totals(flags & IS_ORIGINAL > 0)
         types = np.zeros((field_count, TYPE_BITS + 1), np.intp)
         np.add.at(types, (owners, flags & TYPE_BITS), counts)
         is_named = (counts > 0) & ~is_omitted
-        texts = self._texts[is_named].tolist()
+        texts = list(map(self._texts.__getitem__, text_numbers[is_named].tolist()))
         named_counts = counts[is_named].tolist()
         bounds = owners[is_named].searchsorted(np.arange(field_count + 1)).tolist()
         for field in np.flatnonzero(types.any(axis=1)).tolist():
@@ -161,19 +166,12 @@ class TallyBlock:
             )
 
     @cached_property
-    def _texts(self) -> Objects:
-        texts = [None, *msgpack.decode(self._stored.texts.content())]
-        numbers = self._stored.symbol_texts.runs(self._directory.symbol_counts)
-        return objects_of(texts, len(texts)).take(numbers)
+    def _texts(self) -> list[Any]:
+        return [None, *msgpack.decode(self._stored.texts.content())]
 
     @cached_property
-    def _flags(self) -> Integers:
-        return self._stored.flags.numbers()
-
-    @cached_property
-    def _entry_rows(self) -> Integers:
-        carriers: Integers = self._stored.carrier_steps.numbers().cumsum() % self._row_count
-        return carriers.take(self._stored.entry_carriers.runs(self._directory.entry_counts))
+    def _carriers(self) -> Integers:
+        return self._stored.carrier_steps.numbers().cumsum() % self._row_count
 
 
 def rare_cells(
@@ -189,6 +187,6 @@ def rare_cells(
     return {name: joined_columns(own, row_counts) for name, own in found.items() if any(own)}
 
 
-def _range_of(sizes: list[int], index: int) -> slice:
+def _range_of(sizes: list[int], index: int) -> tuple[int, int]:
     start = sum(sizes[:index])
-    return slice(start, start + sizes[index])
+    return start, start + sizes[index]

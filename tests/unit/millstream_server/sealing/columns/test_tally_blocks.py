@@ -2,6 +2,7 @@
 
 import json
 from collections import Counter
+from itertools import combinations
 from pathlib import Path
 from random import Random
 
@@ -18,6 +19,7 @@ from millstream_server.logs.fields.cells import cell_of
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.sealing.broker.rules import sealed_format_for
+from millstream_server.sealing.columns.packing import PackedNumbers
 from millstream_server.sealing.columns.tallies import kept_values, slices, writer
 from millstream_server.sealing.columns.tallies.layout import TALLY_BLOCK
 from millstream_server.sealing.columns.tallies.reader import TallyBlock
@@ -233,6 +235,13 @@ async def test_only_the_odd_lines_of_a_row_group_are_parsed(tmp_path, monkeypatc
 @pytest.mark.parametrize("value", [b"", b"{}", None])
 async def test_lines_without_fields_are_counted(value, tmp_path):
     await check_equal_lists(SealedLog(tmp_path, Batches().add([value] * 100)))
+
+
+def test_any_range_of_packed_numbers_can_be_read():
+    numbers = [0, 255, 254, 70_000, 3, 256]
+    packed = PackedNumbers.of(np.array(numbers))
+    for start, end in combinations(range(len(numbers) + 1), 2):
+        assert packed.numbers(start, end).tolist() == numbers[start:end]
 
 
 def test_lines_with_ids_as_their_names_get_no_block():
