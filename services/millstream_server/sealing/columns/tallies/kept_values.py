@@ -13,15 +13,17 @@ from millstream_server.logs.fields.value_groups import group_texts
 #: A list with up to this many values for each field can do without the omitted values.
 TOP_MAX = 10
 # A field within these limits keeps all its values, unless they are IDs.
-_VALUES_MAX = 256
+_VALUES_MAX = 1000
 _LENGTH_MAX = 32_768
-# Values with fewer lines than this on average are IDs, if they are long or many. A tiny row group
-# keeps them, so that the list of a small log is exact.
+# More values than this are IDs if they have fewer lines on average.
+_FEW_VALUES = 256
 _LINES_PER_ID_MAX = 3
+# Fewer values are IDs only if they are long and hardly repeat. A tiny row group keeps even those,
+# so that the list of a small log is exact.
 _ID_LENGTH_MIN = 8
-_SHORT_IDS_MIN = 100
+_LINES_PER_RARE_ID_MAX = 1.05
 _TINY_GROUP_ROWS = 1024
-# The number of values that a field keeps even if they are no more frequent than the omitted ones.
+# Values with a single line fill a field's list only up to this size.
 _EXAMPLES = 5
 # A value is also kept if it has this share of the field's values in one service.
 _SHARE_MIN = 0.01
@@ -42,11 +44,8 @@ def kept_values(
 ) -> KeptValues | None:
     """Return None if all texts are kept. Each occurrence has a code, which is an index in the
     distinct ``texts``, and the number of its service."""
-    if len(texts) <= _VALUES_MAX and (length := sum(map(len, texts))) <= _LENGTH_MAX:
-        is_large = len(texts) > _SHORT_IDS_MIN or length >= _ID_LENGTH_MIN * len(texts)
-        are_ids = is_large and len(codes) < _LINES_PER_ID_MAX * len(texts)
-        if len(texts) <= TOP_MAX or row_count <= _TINY_GROUP_ROWS or not are_ids:
-            return None
+    if _keeps_all(texts, len(codes), row_count):
+        return None
     groups: Integers = np.arange(len(texts))
     keys = group_texts(texts)
     if keys != texts and len(set(keys)) < len(keys):
@@ -58,8 +57,9 @@ def kept_values(
     is_kept = counts > counts[order[: TOP_MAX + 1][-1]]
     # Most time ranges include the last rows, so these supply the examples.
     tied = np.flatnonzero(counts == counts[order[: TOP_MAX + 1][-1]])
-    is_kept[tied[::-1][: max(0, _EXAMPLES - is_kept.sum())]] = True
-    if len(codes) > _VALUES_MAX:
+    wanted = TOP_MAX if counts[tied[0]] > 1 else _EXAMPLES
+    is_kept[tied[::-1][: max(0, wanted - is_kept.sum())]] = True
+    if len(codes) > _FEW_VALUES:
         is_kept[_frequent_in_a_service(codes, services, len(counts))] = True
     kept = is_kept.take(groups)
     lengths = np.bincount(groups[kept], lengths_of([*compress(texts, kept.tobytes())]), len(counts))
@@ -79,3 +79,16 @@ def _frequent_in_a_service(codes: Integers, services: Integers, value_count: int
             is_frequent[start + counts[start:end].argmax()] = True
     frequent: Integers = pairs[is_frequent] % value_count
     return frequent
+
+
+def _keeps_all(texts: list[str], line_count: int, row_count: int) -> bool:
+    if len(texts) > _VALUES_MAX or (length := sum(map(len, texts))) > _LENGTH_MAX:
+        return False
+    if len(texts) > _FEW_VALUES:
+        return line_count >= _LINES_PER_ID_MAX * len(texts)
+    return (
+        len(texts) <= TOP_MAX
+        or row_count <= _TINY_GROUP_ROWS
+        or length < _ID_LENGTH_MIN * len(texts)
+        or line_count >= _LINES_PER_RARE_ID_MAX * len(texts)
+    )

@@ -45,7 +45,7 @@ REQUESTS = [b"GET /orders/%d took %d ms" % (row, row % 7) for row in range(1000,
 # The modules with the rules of each field, and the digest of their constants.
 RULES = {
     "@route": (["logs.derived_fields.routes"], "d52cb201ebbbb9d2"),
-    "@duration_ms": (["logs.derived_fields.durations"], "505b7816fcfc859c"),
+    "@duration_ms": (["logs.derived_fields.durations"], "30a1b177766800b3"),
     "@pattern": (
         [
             "logs.formats.stack_traces",

@@ -216,6 +216,14 @@ async def test_a_small_row_group_is_parsed_only_for_the_ids_of_a_few_rows(tmp_pa
     await check_equal_lists(log, since=str(NOW_MS + 380))
 
 
+async def test_sparse_fields_and_hundreds_of_values_are_counted_exactly(tmp_path):
+    random = Random(1)
+    lines = [{"pod": f"pod-{random.randrange(300)}"} for _ in range(1500)]
+    for line in random.sample(lines, 30):
+        line["err"] = f"failure-{random.randrange(20)}"
+    await check_equal_lists(SealedLog(tmp_path, batches_of(encoded(lines)), group_bytes=1 << 20))
+
+
 async def test_only_the_odd_lines_of_a_row_group_are_parsed(tmp_path, monkeypatch):
     monkeypatch.setattr(writer, "_NAMES_MAX", 60)
     odd = [

@@ -18,6 +18,8 @@ from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.spelling.requirements import FormatLiteral
 from millstream_server.sealing.rows.decoding import decode_batch
 from millstream_server.sealing.rows.from_batches import rows_from
+from millstream_server.sealing.worker import row_output
+from millstream_server.search import warm_up
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.scan import screened_steps, selected_rows
 from millstream_server.search.scan.batches import payload_layout
@@ -142,7 +144,10 @@ async def test_joined_blocks_give_the_results_of_the_line_parser(seed, tmp_path,
             assert (await log.search(query, count=count)).counts == counts, query
 
 
-async def test_the_candidates_of_several_row_groups_are_parsed_together(tmp_path, parsed):
+async def test_the_candidates_of_several_row_groups_are_parsed_together(
+    tmp_path, parsed, monkeypatch
+):
+    monkeypatch.setattr(row_output, "tally_block", lambda *_: b"")  # It would have the rare field.
     values = [b"retry job_id=%d" % n if n % 20 == 0 else b"paid " * 40 for n in range(1200)]
     records = [(offset, NOW_MS, None, value, []) for offset, value in enumerate(values)]
     log = SealedLog(tmp_path, batches_of(records, 100), group_bytes=42_000)
@@ -219,6 +224,5 @@ def test_re2_finds_the_same_format_patterns_as_python(monkeypatch):
 
 
 def test_the_warm_up_of_a_worker_runs_the_bulk_parser(parsed):
-    for _ in warm_up_steps():
-        assert parsed
-        parsed.clear()
+    calls_so_far = [len(parsed) for _ in warm_up_steps()]
+    assert len(set(calls_so_far) - {0}) == len(list(warm_up._requests()))
