@@ -23,8 +23,8 @@ from millstream_server.logs.fields.bulk.hidden_texts import (
     decoded_texts,
 )
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
-from millstream_server.logs.formats.folding import FOLDS_TO_ASCII, fold
-from millstream_server.sealing.index.windows import folded
+from millstream_server.logs.formats.folding import fold
+from millstream_server.sealing.index.windows import folded, may_fold_to_ascii
 
 SERVICE = "service"
 # No column can have such a name.
@@ -33,6 +33,7 @@ _MARK_PREFIX = "\0spelling:"
 MARKED_NAME = re.compile(r"[a-z][a-z0-9._/-]{0,63}")
 # Each name costs a pass over the lines. The rows of any further services count as one unknown one.
 _SERVICES_MAX = 48
+_LOWER_CASE = bytes(range(256)).lower()
 
 
 def spelling_mark(text: str) -> str:
@@ -79,8 +80,5 @@ def _names_in(data: bytes, names: Sequence[str]) -> Sequence[str]:
         data = BOUNDARY.join([data, *decoded_texts(data)])
     except UncertainTextError:
         return names
-    needs_folding = not data.isascii() and any(
-        stringzilla.contains(data, each.encode()) for each in FOLDS_TO_ASCII
-    )
-    data = folded(data) if needs_folding else data.lower()
+    data = folded(data) if may_fold_to_ascii(data) else stringzilla.translate(data, _LOWER_CASE)
     return [name for name in names if stringzilla.contains(data, name.encode())]

@@ -13,7 +13,6 @@ from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
-import stringzilla
 
 from millstream_server.logs.columns.buffers import listed, slice_codes
 from millstream_server.logs.fields.bulk.hidden_texts import (
@@ -21,7 +20,6 @@ from millstream_server.logs.fields.bulk.hidden_texts import (
     UncertainTextError,
     decoded_texts,
 )
-from millstream_server.logs.formats.folding import FOLDS_TO_ASCII
 from millstream_server.sealing.index.layout import STRIPES, Bitmap
 from millstream_server.sealing.index.places import ENVELOPES, Zones
 from millstream_server.sealing.index.vocabulary import build_vocabulary
@@ -33,6 +31,7 @@ from millstream_server.sealing.index.windows import (
     count_hashes,
     distinct_windows,
     folded,
+    may_fold_to_ascii,
     thinned_hashes,
 )
 
@@ -120,7 +119,7 @@ def _place_text(texts: Iterable[bytes | None]) -> _PlaceText:
         # Folding is slow, so it is limited to the texts that need it.
         non_ascii: Iterable[bytes] = filterfalse(bytes.isascii, present)
         others = BOUNDARY.join(non_ascii)
-        has_escapes |= any(stringzilla.contains(others, each.encode()) for each in FOLDS_TO_ASCII)
+        has_escapes |= may_fold_to_ascii(others)
         data = BOUNDARY.join([*filter(bytes.isascii, present), folded(others)])
     return _PlaceText(BOUNDARY.join([data, *map(folded, decoded)]), raw_bytes, has_escapes)
 

@@ -18,7 +18,7 @@ import numpy as np
 import stringzilla
 from numpy.typing import NDArray
 
-from millstream_server.logs.formats.folding import fold
+from millstream_server.logs.formats.folding import FOLDS_TO_ASCII, fold
 from millstream_server.sealing.index.layout import STRIPES
 
 #: A fingerprint of each window. Its lowest bit is set if the window has no digit.
@@ -111,6 +111,12 @@ class Hashes(NamedTuple):
 def folded(data: bytes) -> bytes:
     """Return data that may not be ASCII or even UTF-8 without its letter case."""
     return fold(data.decode("utf-8", "replace")).replace("\ufffd", "?").encode()
+
+
+def may_fold_to_ascii(data: bytes) -> bool:
+    """True if folding may give ASCII letters that the data does not spell in any letter case."""
+    spellings = map(str.encode, FOLDS_TO_ASCII)
+    return not data.isascii() and any(stringzilla.contains(data, each) for each in spellings)
 
 
 def windows_in(data: bytes) -> Windows:
