@@ -35,9 +35,9 @@ if sys.version_info >= (3, 14):
 else:
     from backports import zstd
 
-# Each page is compressed on its own. For the lines of 30 services, eight pages in a row group cost
-# 0.9 % of the raw size, 13 pages 1.5 %, and 16 pages 2.7 %.
-_PAGE_BYTES = 480 * 1024
+# Each page is compressed on its own. For the lines of 30 services, seven pages in a row group cost
+# 0.7 % of the raw size, 13 pages 1.5 %, and 16 pages 2.7 %.
+_PAGE_BYTES = 540 * 1024
 _LENGTH_BYTES = 4
 # Decompressing only the start of a page is a fifth slower for each byte.
 _PARTIAL_SHARE_MAX = 0.75
