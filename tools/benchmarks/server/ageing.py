@@ -106,6 +106,7 @@ def _new_store(folder: Path, traffic: Traffic, peer_binary: str | None) -> AgedS
                 post_all(peer.address, PEER_LOKI_PATH, map(Push.without_tenant, pushes))
             _wait_for_backlog(servers, "seal")
             clock.set(step.period_ms.stop)
+            servers.accept_clock()
             post_all(node.address, LOKI_PATH, pushes)
             time.sleep(_POLL_S)
         _wait_for_backlog(servers, "seal")

@@ -19,6 +19,7 @@ from tools.benchmarks.server.load import Load
 from tools.benchmarks.server.searches import searches_of
 from tools.benchmarks.server.servers import Servers
 from tools.benchmarks.server.traffic import FLEET
+from tools.figures import progress
 
 _MEMORY_MB_MAX = 600
 # These rules are evaluated, but the traffic has no lines for them.
@@ -92,6 +93,8 @@ class Measurements:
         """Count the alert rules in each state. Every rule must have been evaluated."""
         with Admin(bootstrap_servers=self._servers.node.address) as admin:
             rules = admin.list_alerts()
+            for finding in admin.describe_health().findings:
+                progress(f"health: {finding.text}")
         for state, count in sorted(Counter(rule.state for rule in rules).items()):
             self._add(f"rules that are {state}", count)
         self._failures.extend(

@@ -31,8 +31,8 @@ class _View(NamedTuple):
 
 def _views(hours: int) -> list[_View]:
     overview = {_COMPLETE: [".panel canvas", _SETTLED]}
-    logs = {"lines": [LINES], "histogram": [HISTOGRAM], _COMPLETE: [".fields-scope", _SETTLED]}
-    patterns = {_COMPLETE: [".patterns tbody tr", HISTOGRAM]}
+    logs = {"lines": [LINES], "first bars": [HISTOGRAM], _COMPLETE: [".fields-scope", _SETTLED]}
+    patterns = {_COMPLETE: [".patterns tbody tr", HISTOGRAM, _SETTLED]}
     pages = [
         ("Overview", "dashboards/Overview?", overview),
         ("Logs", "logs?topics=@logs&", logs),

@@ -5,11 +5,17 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import grpc
+
+from millstream import Admin
+from millstream.v1.search_service_pb2 import SearchRequest
+from millstream.v1.search_service_pb2_grpc import SearchServiceStub
 from millstream_server.runtime.network.ports import ReservedPorts
 from tests.cluster.embedded_node import EmbeddedNode
+from tests.waiting import wait_until
 from tools.benchmarks.search.stores import MILLSTREAM, VICTORIA_LOGS
 from tools.benchmarks.search.victoria_logs import VictoriaLogs
-from tools.benchmarks.server.clock import DAY_MS, ShiftedClock
+from tools.benchmarks.server.clock import DAY_MS, MINUTE_MS, ShiftedClock
 
 RETENTION_MS = 30 * DAY_MS
 
@@ -25,6 +31,20 @@ class Servers(NamedTuple):
     def pids(self) -> dict[str, int]:
         """The main process of each server, by its column in the report."""
         return {MILLSTREAM: self.node.pid} | ({VICTORIA_LOGS: self.peer.pid} if self.peer else {})
+
+    def accept_clock(self, *, keep_ages: bool = False) -> None:
+        """Wait until the cluster follows its clock, and confirm the jump. Otherwise, retention and
+        eviction would ignore it."""
+        wait_until(self._follows_clock, "the cluster's new time", 0.3)
+        with Admin(bootstrap_servers=self.node.address) as admin:
+            while admin.accept_clock(keep_ages=keep_ages):
+                pass
+
+    def _follows_clock(self) -> bool:
+        request = SearchRequest(topics=["@logs"], since="1s", limit=0)
+        with grpc.insecure_channel(self.node.address) as channel:
+            *_, response = SearchServiceStub(channel).Search(request)
+        return abs(response.progress.since_ms - self.clock.now_ms()) < MINUTE_MS
 
 
 @contextmanager
@@ -54,4 +74,6 @@ def running_servers(
             peer = VictoriaLogs(peer_binary, port, folder / "peer", "-retentionPeriod=10y")
             stack.callback(peer.stop)
             peer.start()
-        yield Servers(node, peer, clock)
+        servers = Servers(node, peer, clock)
+        servers.accept_clock(keep_ages=True)  # The time of a kept store has stood still.
+        yield servers
