@@ -89,3 +89,18 @@ test("the histogram of a search with one page needs no second scan", async () =>
   expect(counter.state.get().picture?.series).toMatchObject([{ name: "error", total: 2 }]);
   expect(requests).toHaveLength(1);
 });
+
+test("each provisional histogram replaces the last, and none adds to the result", async () => {
+  const bars = (count: bigint) => [{ values: ["ERROR"], bucketStartMs: 8n, count }];
+  const { call } = broker(
+    [response([9, 8], 1, { limitReached: true, sinceMs: 0n, untilMs: 100n })],
+    [{ provisionalCounts: bars(3n) }, { provisionalCounts: bars(5n) }, { counts: bars(7n) }].map(
+      (counts) => create(SearchResponseSchema, counts),
+    ),
+  );
+  const feed = new Feed(call, SPEC);
+  const counter = new Counter(call, async () => undefined, SPEC, feed);
+  await feed.start(false);
+  await vi.advanceTimersByTimeAsync(10);
+  expect(counter.state.get()).toMatchObject({ provisional: { total: 5 }, picture: { total: 7 } });
+});

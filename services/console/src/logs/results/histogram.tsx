@@ -23,7 +23,8 @@ export function Histogram({
   onZoom: (changes: Params) => void;
 }) {
   const { filter } = use(LineActionsContext);
-  const { picture, activity } = search.counts;
+  const { picture: complete, provisional, activity } = search.counts;
+  const picture = complete ?? (activity === "counting" ? provisional : undefined);
   const { fromMs, toMs } = search.period;
   const height = useIsNarrow(PHONE_WIDTH) ? PHONE_HEIGHT : HEIGHT;
 
@@ -37,7 +38,7 @@ export function Histogram({
   return (
     <section className="histogram" aria-label="Hits over time">
       <header>
-        <h2>{picture ? counted(picture.total, "hit") : "Hits"}</h2>
+        <h2>{picture ? counted(picture.total, "hit") + (complete ? "" : " so far") : "Hits"}</h2>
         <div className="legend">
           {picture?.series.map(({ name, color, total }) => (
             <button

@@ -1,6 +1,6 @@
 /** Counts the hits of a feed for its histogram. */
 
-import type { SearchFailure, SearchProgress } from "@millstream/v1/search_service_pb";
+import type { SearchCount, SearchFailure, SearchProgress } from "@millstream/v1/search_service_pb";
 import { type Failure, failureOf } from "../../api/failure";
 import { Store } from "../../store";
 import { Buckets, type Picture } from "../model/buckets";
@@ -13,6 +13,8 @@ import { responses, type Search } from "./responses";
 export interface CounterState {
   activity: "waiting" | "counting" | "idle" | "stopped";
   picture?: Picture;
+  /** The hits that a long count has found so far. */
+  provisional?: Picture;
   progress?: SearchProgress;
   /** The partitions whose hits may be missing. */
   gaps: readonly SearchFailure[];
@@ -87,7 +89,8 @@ export class Counter {
     try {
       const oldestMs =
         fromMs ?? (await this.#findOldest(this.#spec.topics, signal)) ?? oldestLoadedMs;
-      const buckets = new Buckets(Math.min(oldestMs, oldestLoadedMs, toMs - 1), toMs);
+      const firstMs = Math.min(oldestMs, oldestLoadedMs, toMs - 1);
+      const buckets = new Buckets(firstMs, toMs);
       this.#buckets = buckets;
       this.#countedUntilMs = toMs;
       for (const early of this.#early.splice(0)) this.#addLive(early);
@@ -95,13 +98,14 @@ export class Counter {
         ...this.#spec,
         since: fromMs === undefined ? "" : new Date(fromMs).toISOString(),
         until: activity === "live" ? new Date(toMs).toISOString() : this.#spec.until,
+        provisional: true,
         count: {
           fields: ["level"],
           intervalMs: BigInt(buckets.intervalMs),
           originMs: BigInt(buckets.originMs),
         },
       };
-      let counts: { values: string[]; bucketStartMs?: bigint; count: bigint }[] = [];
+      let counts: SearchCount[] = [];
       const restart = (failure: Failure) => {
         counts = [];
         this.#update({ failure });
@@ -113,13 +117,14 @@ export class Counter {
         restart,
       )) {
         counts.push(...response.counts);
+        if (response.provisionalCounts.length) {
+          const provisional = pictureWith(new Buckets(firstMs, toMs), response.provisionalCounts);
+          this.#update({ provisional });
+        }
         this.#update({ progress, gaps: progress?.failures ?? [], failure: undefined });
       }
       if (signal.aborted) return;
-      for (const { values, bucketStartMs, count } of counts) {
-        buckets.add(Number(bucketStartMs), classOf(values[0] ?? ""), Number(count));
-      }
-      this.#update({ activity: "idle", picture: buckets.picture() });
+      this.#update({ activity: "idle", picture: pictureWith(buckets, counts) });
     } catch (error) {
       if (!signal.aborted) this.#update({ activity: "stopped", failure: failureOf(error) });
     }
@@ -142,4 +147,11 @@ export class Counter {
   #update(changes: Partial<CounterState>): void {
     this.state.set({ ...this.state.get(), ...changes });
   }
+}
+
+function pictureWith(buckets: Buckets, counts: readonly SearchCount[]): Picture {
+  for (const { values, bucketStartMs, count } of counts) {
+    buckets.add(Number(bucketStartMs), classOf(values[0] ?? ""), Number(count));
+  }
+  return buckets.picture();
 }
