@@ -32,10 +32,19 @@ async def list_patterns(
             async for response in responses:
                 progress = response.progress
                 yield pb.ListPatternsResponse(progress=progress)
+        responded_ms = context.clock.monotonic_ms()
+        for _ in listing.group():
+            await asyncio.sleep(0)
+            now_ms = context.clock.monotonic_ms()
+            if now_ms - responded_ms >= _PROGRESS_MS:
+                responded_ms = now_ms
+                yield pb.ListPatternsResponse(progress=progress)
         # The hits of a query do not show for how long the topics were free of them. After a
         # failure, they must suffice, because each search would wait for the same partition.
         if request.new_since and request.query and not progress.failures:
-            for newest_first in (False, True):
+            for newest_first in (True, False):
+                if not (newest_first or listing.depends_on_first_line()):
+                    break  # This search would have to visit every partition.
                 edge = pb.SearchRequest(
                     topics=request.topics,
                     since=request.since,
@@ -47,13 +56,8 @@ async def list_patterns(
                     async for response in responses:
                         listing.note_lines_at(*(hit.record.timestamp_ms for hit in response.hits))
                         yield pb.ListPatternsResponse(progress=progress)
-        responded_ms = context.clock.monotonic_ms()
         for _ in listing.finish():
             await asyncio.sleep(0)
-            now_ms = context.clock.monotonic_ms()
-            if now_ms - responded_ms >= _PROGRESS_MS:
-                responded_ms = now_ms
-                yield pb.ListPatternsResponse(progress=progress)
         leaders = Leaders(context, caller)
         while examples.requests:
             await read_examples(examples, leaders)

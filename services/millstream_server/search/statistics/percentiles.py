@@ -11,6 +11,7 @@ below, which decides the bin of a number at a border.
 import math
 from bisect import bisect_left
 from collections.abc import Mapping
+from functools import lru_cache
 from itertools import accumulate
 
 from msgspec import Struct
@@ -27,6 +28,7 @@ GAMMA = 1 + _GROWTH
 _BINS_PER_DOUBLING = 1 / math.log1p(_GROWTH) * math.log(2)
 
 
+@lru_cache(maxsize=8192)  # Rounded durations recur in every group and scan.
 def bin_of(number: float) -> int:
     """Return the bin of a number. Bins sort like their numbers, and zero has the bin 0."""
     if not number:

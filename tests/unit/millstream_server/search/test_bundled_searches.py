@@ -190,3 +190,14 @@ async def test_the_pattern_filter_uses_the_stored_patterns(has_own_field, tmp_pa
     }.items():
         for each in (UnsealedLog(batches), log):
             assert (await each.search(query, count={})).counts[0].count == expected
+
+
+@pytest.mark.parametrize(
+    ("minutes_ago", "expected"), [(range(1, 58), False), (range(1, 12), True), (range(1, 9), True)]
+)
+async def test_only_a_pattern_that_may_have_changed_needs_the_first_line(minutes_ago, expected):
+    lines = [(NOW_MS - 60_000 * minutes, "ERROR disk full") for minutes in minutes_ago] * 5
+    listing = PatternListing(ListPatternsRequest(since="1h", new_since="10m"), NOW_MS, 1 << 24)
+    await MemoryCluster(logs=[lines]).search(aggregation=listing, count={})
+    list(listing.group())
+    assert listing.depends_on_first_line() == expected

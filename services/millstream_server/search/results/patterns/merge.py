@@ -80,6 +80,8 @@ class PatternListing:
         # The first and the last time of any line in the time range, as far as they are known.
         self._logged_ms: tuple[int, ...] = ()
         self._lines = 0
+        self._since_ms = position.since_ms
+        self._groups: list[tuple[PatternGroup, SignatureTally]] = []
         self._patterns: list[_Pattern] = []
 
     def ask(self, request: SearchSpanRequest) -> None:
@@ -100,6 +102,24 @@ class PatternListing:
         times_ms = (*times_ms, *self._logged_ms)
         if times_ms:
             self._logged_ms = min(times_ms), max(times_ms)
+
+    def group(self) -> Iterator[None]:
+        """Do the first part of ``finish``, after which ``note_lines_at`` still has an effect."""
+        return islice(self._group(), None, None, _STEPS_PER_PAUSE)
+
+    def depends_on_first_line(self) -> bool:
+        """After ``group``, False if noting an earlier line cannot change the result. A pattern is
+        most likely to be rising if the topics have had lines from the start of the time range."""
+        new_ms = self._new_since_ms
+        if (
+            new_ms is None
+            or self._since_ms is None
+            or min(self._logged_ms, default=new_ms) >= new_ms
+        ):
+            return True
+        longest_ms = range(self._since_ms, self._logged_ms[1] + 1)
+        known = (tally for _, tally in self._groups if tally.recent_count < tally.count)
+        return any(rise_of(tally, longest_ms, new_ms) for tally in known)
 
     def finish(self) -> Iterator[None]:
         """Form the patterns after the last scan, and yield where the caller may pause."""
@@ -146,15 +166,21 @@ class PatternListing:
             yield from self._table.add(Signature(count.level, count.text), tally)
         self.note_lines_at(*times_ms)
 
-    def _finish(self) -> Steps[None]:
+    def _group(self) -> Steps[None]:
         table = self._table
-        new_ms = self._new_since_ms
         folds = table.folds()
         clusters = []
         for cluster in (yield from clusters_of(table.tallies)):
             clusters += yield from with_new_apart(cluster, table.tallies, folds)
         for group in (yield from groups_of(clusters, folds)):
-            tally = yield from table.total(group.members)
+            self._groups.append((group, (yield from table.total(group.members))))
+            yield
+
+    def _finish(self) -> Steps[None]:
+        if not self._groups:
+            yield from self._group()
+        new_ms = self._new_since_ms
+        for group, tally in self._groups:
             change = pb.PATTERN_CHANGE_UNSPECIFIED
             rise = 0.0
             if tally.recent_count == tally.count:
