@@ -10,6 +10,8 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR
 from millstream_server.logs.columns.table import Cells, FieldTable
+from millstream_server.logs.derived_fields.fields import OWN_LEVEL
+from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.fields.names import KEY, TOPIC
 from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.counting.columns import has_occurrences, needs_occurrences
@@ -27,8 +29,15 @@ def counted_table(
         return stored
     unstored = own_names.difference(stored.columns)
     from_headers = {name: known for name in unstored if (known := header_cells(rows, name))}
-    table = rows.table([name for name in names if name not in from_headers], as_numbers)
+    wanted = [name for name in names if name not in from_headers]
+    needs_levels = LEVEL.name in wanted and stored.cells(LEVEL.name).irregular().all()
+    if needs_levels:
+        wanted = [OWN_LEVEL.name if name == LEVEL.name else name for name in wanted]
+    table = rows.table(wanted, as_numbers)
     columns = dict(table.columns)
+    if needs_levels:
+        columns[LEVEL.name] = table.cells(OWN_LEVEL.name)
+        own_names.remove(LEVEL.name)
     for name in own_names:
         if name in from_headers:
             cells, others = from_headers[name]
