@@ -6,6 +6,7 @@ from contextlib import aclosing, suppress
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream.v1.search_patterns_pb2 import ListPatternsRequest
+from millstream_metadata.metadata_version import FIELDS_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.partition_search_service_pb2 import SearchSpanRequest
 from millstream_server.runtime.rpc.callers import Caller
@@ -25,7 +26,8 @@ async def list_patterns(
 ) -> AsyncGenerator[pb.ListPatternsResponse, None]:
     """Yield the progress, and then the patterns. Raises ServiceError."""
     with searches.admitted() as context:
-        examples = DeferredExamples()
+        has_stored_patterns = searches.metadata_version >= FIELDS_VERSION
+        examples = DeferredExamples() if has_stored_patterns else None
         listing = PatternListing(request, context.clock.wall_ms(), context.memory_bytes, examples)
         progress = pb.SearchProgress()
         async with aclosing(searches.run(listing.search, caller, listing)) as responses:
@@ -42,9 +44,9 @@ async def list_patterns(
         # The hits of a query do not show for how long the topics were free of them. After a
         # failure, they must suffice, because each search would wait for the same partition.
         if request.new_since and request.query and not progress.failures:
-            for newest_first in (True, False):
+            for newest_first in (False, True):
                 if not (newest_first or listing.depends_on_first_line()):
-                    break  # This search would have to visit every partition.
+                    continue  # This search would have to visit every partition.
                 edge = pb.SearchRequest(
                     topics=request.topics,
                     since=request.since,
@@ -59,7 +61,7 @@ async def list_patterns(
         for _ in listing.finish():
             await asyncio.sleep(0)
         leaders = Leaders(context, caller)
-        while examples.requests:
+        while examples and examples.requests:
             await read_examples(examples, leaders)
             yield pb.ListPatternsResponse(progress=progress)
         for result in listing.responses(progress):

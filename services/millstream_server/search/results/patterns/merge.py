@@ -109,7 +109,8 @@ class PatternListing:
 
     def depends_on_first_line(self) -> bool:
         """After ``group``, False if noting an earlier line cannot change the result. A pattern is
-        most likely to be rising if the topics have had lines from the start of the time range."""
+        most likely to be rising if the topics have had lines from the start of the time range,
+        and none after the latest known line."""
         new_ms = self._new_since_ms
         if (
             new_ms is None
