@@ -1030,7 +1030,7 @@ class ScannedFields(_message.Message):
     """The number of hits that have a name which cannot be listed."""
     @_builtins.property
     def fields(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScannedField]:
-        """The fields. Their figures are exact."""
+        """The fields. Their figures are exact. From metadata version 16, a name may repeat, with the values of other hits."""
 
     def __init__(
         self,
@@ -1091,7 +1091,7 @@ class ScannedField(_message.Message):
     dropped_value_lines: _builtins.int
     """No value that was dropped is in more hits than this."""
     distinct_values: _builtins.int
-    """The number of distinct values, including those that were dropped."""
+    """A lower bound for the number of distinct values. It may be zero if none was dropped."""
     @_builtins.property
     def types(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """The number of values of each type."""
