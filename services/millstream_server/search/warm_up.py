@@ -11,8 +11,7 @@ from millstream.record import build_batch, encode_records, parse_header
 from millstream.record.batch import frame
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.bulk.layers.relaxed_patterns import relaxed
-from millstream_server.logs.fields.layers import compiled_formats
+from millstream_server.logs.fields.bulk.compilation import compilation_steps
 from millstream_server.logs.fields.streams import PushedStream
 from millstream_server.logs.formats.table import FORMATS
 from millstream_server.search.scan.batches.source import BatchSource
@@ -32,9 +31,7 @@ def warm_up_steps() -> Iterator[None]:
     for name in ("hits", "fields", "standing"):
         import_module(KINDS[name].module)
         yield
-    for compiled in compiled_formats(only_wrappers=False):
-        relaxed(compiled.pattern)
-        yield
+    yield from compilation_steps()
     samples = [sample.text.encode() for row in FORMATS for sample in row.samples]
     values = (samples * _LINES)[:_LINES]
     headers = [PushedStream({"app": "sample"}).headers(0)] * _LINES

@@ -348,6 +348,11 @@ CAN_FORK = not _IS_MACOS
 _ARGUMENT_BOUNDS = slice(45, 47)
 
 
+def message_socket_pair() -> tuple[socket.socket, socket.socket]:
+    """Return connected sockets that keep messages apart. Raises OSError, as macOS always does."""
+    return socket.socketpair(type=socket.SOCK_SEQPACKET)
+
+
 def has_one_thread() -> bool:
     """True if Linux shows that this process has no further threads, not even those of libraries."""
     try:

@@ -17,7 +17,12 @@ from functools import partial
 import structlog
 
 from millstream_server.runtime.system import worker_parent
-from millstream_server.runtime.system.platform import CAN_FORK, signal_group, usable_processors
+from millstream_server.runtime.system.platform import (
+    CAN_FORK,
+    message_socket_pair,
+    signal_group,
+    usable_processors,
+)
 from millstream_server.runtime.system.worker_parent import (
     EXIT_CODE,
     WorkerKind,
@@ -78,7 +83,7 @@ class _Parent:
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._socket, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+        self._socket, theirs = message_socket_pair()
         with theirs:
             try:
                 self._process = _spawn(worker_parent.__name__, 0, theirs)
