@@ -46,6 +46,7 @@ class LineNames:
         self.prefixed: Counter[str] = Counter()
         #: The lines with a value that has no usable name.
         self.is_unnamed: Mask = np.zeros(len(lines), bool)
+        self._pairs = lines.pairs
         self._is_unsure = lines.layers.is_unsure
         # For a name, a tree and a key at which JSON has only scalars, and the row of each layer.
         self._members: dict[str, tuple[MemberTree, str, Integers]] = {}
@@ -63,6 +64,12 @@ class LineNames:
             objects = [*(layer.all_fields for layer in line.layers), *line.pairs()]
             self._add_objects(JsonObjects(objects), np.full(len(objects), row))
             self.is_unnamed[row] |= line.is_too_deep
+
+    @property
+    def single_reads(self) -> int:
+        """Estimate how often the extraction of all names must look into a single line."""
+        in_pairs = self._pairs.pieces.is_unsure.sum() if len(self._pairs.rows) else 0
+        return int(self._is_unsure.sum() * len(self.counts) + in_pairs)
 
     def sole_member(self, name: str) -> tuple[Integers, list[object]] | None:
         """Return the rows and the values of a name that occurs only at one path of JSON, and

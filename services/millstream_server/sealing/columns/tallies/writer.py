@@ -35,6 +35,8 @@ from millstream_server.sealing.columns.tallies.slices import SERVICE, SlicePlan
 _ROWS_MIN = 64
 # Each name has a fixed cost. The rows with further names are skipped.
 _NAMES_MAX = 600
+# These take about as long as the rest of sealing a row group.
+_SINGLE_READS_MAX = 50_000
 # A field is rare if it has this few values, or is in this share of the rows of its services.
 _RARE_VALUES_MAX = 32
 _RARE_SHARE_MAX = 0.05
@@ -67,7 +69,7 @@ def tally_block(lines: ParsedLines, keys: pa.Array, sort_ms: Integers) -> bytes:
     if len(lines) < _ROWS_MIN:
         return b""
     listed = _names_in(lines)
-    if listed is None:
+    if listed is None or listed.single_reads > _SINGLE_READS_MAX:
         return b""
     builder = _BlockBuilder(lines, sort_ms, listed.is_unnamed | lines.is_unread)
     names = {*IMPLICIT_NAMES, *listed.counts}

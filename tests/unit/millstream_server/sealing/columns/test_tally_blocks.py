@@ -252,6 +252,14 @@ def test_any_range_of_packed_numbers_can_be_read():
         assert packed.numbers(start, end).tolist() == numbers[start:end]
 
 
+@pytest.mark.parametrize("line", [b'say m="a k%d=1"', b'{"msg":"a\\u001b\\u001b[0m[0mb","k%d":1}'])
+def test_many_lines_that_must_be_read_one_by_one_get_no_block(line, monkeypatch):
+    raw = RawLines.of([line % (row % 3) for row in range(100)])
+    assert block_of(raw)
+    monkeypatch.setattr(writer, "_SINGLE_READS_MAX", 99)
+    assert not block_of(raw)
+
+
 def test_lines_with_ids_as_their_names_get_no_block():
     lines = ({f"n{row}_{key}": 1 for key in range(20)} for row in range(100))
     assert block_of(RawLines.of(encoded(lines))) == b""
