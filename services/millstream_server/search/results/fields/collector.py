@@ -286,14 +286,13 @@ class FieldCollector(PortionCollector):
         return counts
 
     def _write_values(self, field: pb.ScannedField, labels: dict[str, int], limit: int) -> None:
-        """``field.distinct_values`` has the number of values that ``labels`` omits. If no value is
-        missing in the response, the broker groups and counts them."""
-        if len(labels) <= limit and not field.distinct_values:
-            field.spellings.extend(labels)
-            field.counts.extend(labels.values())
-            return
+        """``field.distinct_values`` has the number of values that ``labels`` omits."""
         totals, variants = _by_value(labels)
         field.distinct_values += len(totals)
+        if len(totals) <= limit and not variants:
+            field.spellings.extend(totals)
+            field.counts.extend(totals.values())
+            return
         if len(totals) <= limit:
             kept = list(totals)
         else:
