@@ -26,6 +26,7 @@ Memory is the proportional set size of all processes of a server, which counts s
 The run fails after a wrong answer or a failed rule, request or page, but not if it misses a goal.
 """
 
+import logging
 import os
 import shutil
 import signal
@@ -132,6 +133,8 @@ def main() -> int:
     options = _options()
     report = Report()
     failures: list[str] = []
+    # Otherwise, every Overview would warn that some services have no levels.
+    logging.getLogger("millstream").setLevel(logging.ERROR)
     # SIGTERM also stops the servers and removes their data.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:

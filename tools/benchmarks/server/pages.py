@@ -66,7 +66,7 @@ class PageTimer:
                 try:
                     runs = [self._open(browser, view) for _ in range(repeat)]
                 except Error as error:
-                    self._failures.append(f"page {view.name}: {error.message}")
+                    self._failures.append(f"page {view.name}: {error.message.splitlines()[0]}")
                     continue
                 for stage in view.pictures:
                     report.add(
