@@ -23,8 +23,6 @@ _LINES_PER_ID_MAX = 3
 _ID_LENGTH_MIN = 8
 _LINES_PER_RARE_ID_MAX = 1.05
 _TINY_GROUP_ROWS = 1024
-# Values with a single line fill a field's list only up to this size.
-_EXAMPLES = 5
 # A value is also kept if it has this share of the field's values in one service.
 _SHARE_MIN = 0.01
 _LINES_MIN = 8
@@ -57,8 +55,7 @@ def kept_values(
     is_kept = counts > counts[order[: TOP_MAX + 1][-1]]
     # Most time ranges include the last rows, so these supply the examples.
     tied = np.flatnonzero(counts == counts[order[: TOP_MAX + 1][-1]])
-    wanted = TOP_MAX if counts[tied[0]] > 1 else _EXAMPLES
-    is_kept[tied[::-1][: max(0, wanted - is_kept.sum())]] = True
+    is_kept[tied[::-1][: max(0, TOP_MAX - is_kept.sum())]] = True
     if len(codes) > _FEW_VALUES:
         is_kept[_frequent_in_a_service(codes, services, len(counts))] = True
     kept = is_kept.take(groups)

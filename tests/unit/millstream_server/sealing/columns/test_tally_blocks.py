@@ -325,3 +325,9 @@ def test_an_earlier_format_has_no_block_and_no_compressed_summary():
     index = index_of(disk, disk.seal(batches_of(orders()), format_version=sealed_format_for(15)))
     assert not index.cell_versions
     assert index.section("values", index.section_versions["values"]).startswith(b"\x91")
+
+
+async def test_a_list_has_as_many_ids_as_were_requested(tmp_path):
+    lines = encoded({"order": f"order-{row}"} for row in range(1100))
+    found = await listing(SealedLog(tmp_path, batches_of(lines), group_bytes=1 << 20), top=10)
+    assert [len(field.values) for field in found.fields if field.name == "order"] == [10]
