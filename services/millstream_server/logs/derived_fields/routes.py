@@ -73,7 +73,7 @@ def routes_in(source: str, texts: Iterable[str]) -> list[str | None]:
         return paths
     joined = without_surrogates("/" + "\n/".join(distinct))
     routes = dict(zip(distinct, _masked(joined).split("\n"), strict=True))
-    return list(map(routes.get, paths))  # type: ignore[arg-type]  # None gives None.
+    return list(map(routes.get, paths))
 
 
 def _masked(paths: str) -> str:

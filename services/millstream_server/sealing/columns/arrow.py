@@ -242,7 +242,7 @@ def _text_dictionary(chunks: pa.ChunkedArray) -> tuple[Integers, list[Value]]:
     encoded = [
         chunk.dictionary_encode() if chunk.type == pa.string() else chunk for chunk in chunks.chunks
     ]
-    codes = np.zeros(len(chunks), np.int32)
+    codes: Integers = np.zeros(len(chunks), np.int32)
     if chunks.null_count == len(chunks):
         return codes, [None]
     if len(encoded) == 1:  # Arrow has already united the dictionaries of the row groups.
