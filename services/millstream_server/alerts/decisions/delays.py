@@ -112,7 +112,7 @@ class AlertDelays:
             )
             return True
         interrupted = state.pending.pop(key, None)
-        if interrupted is None or new.since_ms > interrupted.absent_ms:
+        if interrupted is None or not interrupted.is_continued_by(new):
             return False
         state.pending[key] = _continuing(interrupted, new)
         return True

@@ -40,6 +40,9 @@ class Alert(Struct, kw_only=True, omit_defaults=True):
     #: until which the alert waits for further late lines.
     late_ms: int = 0
     hold_ms: int = 0
+    #: For a pending threshold: the ends of the first and the last window of the oldest period that
+    #: late lines can still extend. Its first windows may no longer be available.
+    oldest_ms: tuple[int, int] | None = None
     #: For silence: only a line after this time resolves the alert.
     last_line_ms: int = 0
     #: For an alert that a backlog has fired: the end of the past window that has its value, and
@@ -51,6 +54,10 @@ class Alert(Struct, kw_only=True, omit_defaults=True):
     #: For a rule with reminders: when the alert was announced, and the time of its last reminder.
     announced_ms: int = 0
     reminded_ms: int = 0
+
+    def is_continued_by(self, new: "Alert") -> bool:
+        """True if late lines have filled the window that seemed to interrupt this period."""
+        return new.since_ms <= self.absent_ms
 
 
 class RuleState(Struct, kw_only=True, omit_defaults=True):

@@ -286,3 +286,34 @@ def test_the_wait_for_late_lines_does_not_bridge_empty_windows():
     world.log(38, late_s=27)
     world.log(67)
     assert world.run(200) == []
+
+
+def test_late_lines_that_arrive_together_do_not_bridge_empty_windows():
+    world = World(window_ms=10_000, for_ms=10_000)
+    world.log(26, late_s=50)
+    world.log(70, late_s=10)
+    assert world.run(200) == []
+
+
+@pytest.mark.parametrize("fails_over", [False, True])
+def test_an_overtaken_line_restores_a_period_whose_first_windows_have_expired(fails_over):
+    world = World(window_ms=10_000, for_ms=120_000)
+    for time_s in range(1, 170, 10):
+        world.log(time_s, late_s=45 if time_s == 91 else 30)
+    assert world.run(135) == []
+    if fails_over:
+        world.fail_over()
+    assert world.run(160) == [("firing", "group", 155)]
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_late_lines_in_any_order_fire_only_if_timely_ones_would(seed):
+    random = Random(seed)
+    for_ms = random.choice((30_000, 80_000, 120_000))
+    timely, late = (World(window_ms=10_000, for_ms=for_ms) for _ in range(2))
+    least_late_s = random.choice((0, 25))
+    for time_s in range(1, 170, 10):
+        if random.random() > 12_000 / for_ms:
+            timely.log(time_s)
+            late.log(time_s, late_s=random.randrange(least_late_s, 55))
+    assert bool(late.run(240)) == bool(timely.run(240))
