@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.search.scan.small_chunks import SMALL_BYTES, suits_joint_filter
+from millstream_server.search.scan.small_chunks import SMALL_BYTES, suits_joint_count
 
 _LINGER_S = 0.002
 # No person waits for the new records of alerts, and their bundles save the most.
@@ -31,7 +31,7 @@ def suits_bundle(task: pb.ScanTask) -> bool:
     if not request.HasField("standing"):
         return request.search_id != 0
     is_shared = len(request.standing.queries) > 1
-    return is_shared and (request.standing.is_backlog or suits_joint_filter(task))
+    return is_shared and (request.standing.is_backlog or suits_joint_count(task))
 
 
 class _BundleKey(NamedTuple):

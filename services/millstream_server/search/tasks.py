@@ -16,7 +16,7 @@ from millstream_server.search.scan.collectors import kind_of
 from millstream_server.search.scan.hit_cutoff import HitCutoff, Pausing
 from millstream_server.search.scan.scan import pausing_scan
 from millstream_server.search.scan.shared_probes import SharedProbes
-from millstream_server.search.scan.small_chunks import SMALL_BYTES, suits_joint_filter
+from millstream_server.search.scan.small_chunks import SMALL_BYTES, suits_joint_count
 from millstream_server.search.scan.source import UnreadableError
 
 if TYPE_CHECKING:
@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 _SCAN_S = 0.1
 # A bundle begins no further scan after this time.
 _BUNDLE_S = 0.1
-# The rest of a jointly filtered bundle would have to be filtered again.
-_FILTERED_BUNDLE_FACTOR = 4
+# The rest of a jointly counted bundle would have to be counted again.
+_COUNTED_BUNDLE_FACTOR = 4
 # Hits with the time of the cutoff can exceed the search's limit. A bundle stops at this many.
 _BUNDLE_HITS_MAX = 1500
 _BLOCKS = BlockCache()
@@ -49,9 +49,9 @@ def run_task(task: pb.ScanTask) -> pb.ScanResult:
 
 def _run_bundle(tasks: Sequence[pb.ScanTask]) -> list[pb.ScanResult]:
     begin_s = time.process_time()
-    chunks = _jointly_counted(tasks) if any(map(suits_joint_filter, tasks)) else {}
-    filtering_s = time.process_time() - begin_s
-    left_s = _BUNDLE_S * (_FILTERED_BUNDLE_FACTOR if chunks else 1)
+    chunks = _jointly_counted(tasks) if any(map(suits_joint_count, tasks)) else {}
+    counting_s = time.process_time() - begin_s
+    left_s = _BUNDLE_S * (_COUNTED_BUNDLE_FACTOR if chunks else 1)
     cutoff = HitCutoff(tasks[0].request.needed_hits, backwards=tasks[0].request.newest_first)
     probes = SharedProbes()
     scans = []
@@ -62,7 +62,7 @@ def _run_bundle(tasks: Sequence[pb.ScanTask]) -> list[pb.ScanResult]:
         left_s -= scan.used_s
         if left_s <= 0 or cutoff.hit_count >= _BUNDLE_HITS_MAX:
             break
-    return [scan.finish(shared_s=filtering_s / len(scans)) for scan in scans]
+    return [scan.finish(shared_s=counting_s / len(scans)) for scan in scans]
 
 
 def _jointly_counted(tasks: Sequence[pb.ScanTask]) -> dict[int, "SmallChunk"]:
@@ -71,7 +71,7 @@ def _jointly_counted(tasks: Sequence[pb.ScanTask]) -> dict[int, "SmallChunk"]:
 
     chunks = {}
     for index, task in enumerate(tasks):
-        if suits_joint_filter(task) and task.request.standing.queries:
+        if suits_joint_count(task) and task.request.standing.queries:
             with suppress(OSError, CorruptBatchError):  # The scan reads again, and reports it.
                 chunks[index] = SmallChunk(task.request, _batch_source(task), SMALL_BYTES)
     count_jointly(list(chunks.values()))
