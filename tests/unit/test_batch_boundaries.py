@@ -233,7 +233,7 @@ def test_a_download_has_the_missed_row_group_and_the_next_ones(count):
     reads = read_ahead.ReadAhead()
     reads.expect(range(count + 1))
     reads.note([0], ["level"])
-    groups, _ = reads.widen([1], ["level"])
+    groups, _, _ = reads.widen([1], ["level"])
     assert groups == range(1, 1 + min(count, read_ahead.GROUPS_PER_DOWNLOAD))
 
 
