@@ -12,6 +12,7 @@ import numpy as np
 import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import number_array, numbers_of, strings_of
+from millstream_server.logs.fields.bulk.names import TooManyNamesError
 from millstream_server.logs.fields.bulk.nanos import line_nanos, with_pushed_nanos
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
@@ -141,7 +142,10 @@ class RowOutput:
 
 
 def _cell_blocks(lines: ParsedLines, rows: Rows) -> dict[str, bytes]:
-    tallies = tally_block(lines, rows[schema.KEY], numbers_of(rows[schema.SORT_TIME]))
+    try:
+        tallies = tally_block(lines, rows[schema.KEY], numbers_of(rows[schema.SORT_TIME]))
+    except TooManyNamesError:  # The derived fields would list all names too.
+        return {}
     return derived_blocks(lines) | ({TALLY_BLOCK: tallies} if tallies else {})
 
 

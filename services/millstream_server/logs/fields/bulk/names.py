@@ -4,6 +4,7 @@
 ``tags`` and ``n``. Wide lines can have millions of names, so a name costs only a count here.
 """
 
+import math
 from collections import Counter
 from collections.abc import Callable, Iterator
 from itertools import chain
@@ -29,15 +30,30 @@ from millstream_server.logs.formats.headers import STREAM_HEADER
 _WALKED_VALUES_MAX = 8
 # This bounds the memory, and is more than any list of fields has.
 _SOLE_NAMES_MAX = 10_000
+# Indexing some objects takes as long as this many names.
+_TREE_COST = 16
+# Looking into a text takes longer by one read for this many pairs in it.
+_PAIRS_PER_READ = 200
+
+
+class TooManyNamesError(Exception):
+    """Listing the names would cost more than the caller allows."""
 
 
 class LineNames:
     """The names in the layers, the pairs and the headers of some lines."""
 
     def __init__(
-        self, lines: ParsedLines, is_usable: Callable[[str], bool], *, with_prefixes: bool
+        self,
+        lines: ParsedLines,
+        is_usable: Callable[[str], bool],
+        *,
+        with_prefixes: bool,
+        cost_max: float = math.inf,
     ) -> None:
-        """``with_prefixes`` fills ``prefixed``."""
+        """``with_prefixes`` fills ``prefixed``. Raises TooManyNamesError after the work for
+        ``cost_max`` names."""
+        self._cost_left = cost_max
         self._is_usable = is_usable
         self._with_prefixes = with_prefixes
         #: For each usable name, an upper bound for the number of its values.
@@ -68,8 +84,12 @@ class LineNames:
     @property
     def single_reads(self) -> int:
         """Estimate how often the extraction of all names must look into a single line."""
-        in_pairs = self._pairs.pieces.is_unsure.sum() if len(self._pairs.rows) else 0
-        return int(self._is_unsure.sum() * len(self.counts) + in_pairs)
+        reads = int(self._is_unsure.sum()) * len(self.counts)
+        if len(self._pairs.rows):
+            texts = self._pairs.pair_names.rows
+            pair_counts = np.bincount(texts)[texts[self._pairs.pieces.is_unsure]]
+            reads += len(pair_counts) + int(pair_counts.sum()) // _PAIRS_PER_READ
+        return reads
 
     def sole_member(self, name: str) -> tuple[Integers, list[object]] | None:
         """Return the rows and the values of a name that occurs only at one path of JSON, and
@@ -106,6 +126,7 @@ class LineNames:
         pending = [(objects, "", self.counts)]
         while pending:
             tree, prefix, counts = pending.pop()
+            self._spend(_TREE_COST + len(tree.index()))
             for key, (start, end, has_containers) in tree.index().items():
                 name = prefix + key
                 count = end - start
@@ -135,6 +156,7 @@ class LineNames:
             if isinstance(value, dict | list) and len(name) <= NAME_LENGTH_MAX:
                 self._containers.add(name)
                 if isinstance(value, dict):
+                    self._spend(len(value))
                     pending += [(f"{name}.{key}", owner, inner) for key, inner in value.items()]
                 else:
                     pending += [(name, owner, element) for element in value]
@@ -166,6 +188,7 @@ class LineNames:
 
     def _add_signs(self, names: PairNames, rows: Integers) -> None:
         codes, numbers = names.numbered
+        self._spend(len(numbers))
         counts = np.bincount(codes).tolist()
         unusable = [code for name, code in numbers.items() if not self._add(name, counts[code])]
         self._mark(rows[names.rows[np.isin(codes, unusable)]])
@@ -174,6 +197,7 @@ class LineNames:
         codes, names = headers.distinct.names
         bounds, items = item_indexes(headers.distinct.array, headers.codes)
         codes = codes[items]
+        self._spend(len(names))
         unusable = []
         for code, count in enumerate(np.bincount(codes).tolist()):
             name = names[code]
@@ -194,6 +218,11 @@ class LineNames:
         if is_usable:
             self.counts[name] += count
         return is_usable
+
+    def _spend(self, cost: int) -> None:
+        self._cost_left -= cost
+        if self._cost_left < 0:
+            raise TooManyNamesError
 
     def _mark(self, rows: Integers) -> None:
         self.is_unnamed[rows[rows >= 0]] = True

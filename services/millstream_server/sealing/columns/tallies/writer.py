@@ -16,6 +16,7 @@ from millstream_server.logs.derived_fields.listable_names import is_listable
 from millstream_server.logs.fields.bulk.listed_values import ListedValues, listed_values
 from millstream_server.logs.fields.bulk.names import LineNames
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.keys import SERVICE
 from millstream_server.logs.fields.listed_names import IMPLICIT_NAMES
 from millstream_server.logs.fields.value_groups import group_texts
 from millstream_server.sealing.columns.packing import Packed, PackedNumbers
@@ -29,14 +30,16 @@ from millstream_server.sealing.columns.tallies.layout import (
     StoredTallies,
     may_be_rare,
 )
-from millstream_server.sealing.columns.tallies.slices import SERVICE, SlicePlan
+from millstream_server.sealing.columns.tallies.slices import SlicePlan
 
 # A search parses fewer lines in about the time that the bulk parser needs to start.
 _ROWS_MIN = 64
 # Each name has a fixed cost. The rows with further names are skipped.
 _NAMES_MAX = 600
-# These take about as long as the rest of sealing a row group.
-_SINGLE_READS_MAX = 50_000
+# Listing a name, or looking for it in a single line, takes about as long as sealing this many
+# bytes. Any row group may take some further steps of these kinds.
+_LINE_BYTES_PER_STEP = 100
+_FREE_STEPS = 8000
 # A field is rare if it has this few values, or is in this share of the rows of its services.
 _RARE_VALUES_MAX = 32
 _RARE_SHARE_MAX = 0.05
@@ -65,24 +68,27 @@ class _FieldEntries(NamedTuple):
 
 
 def tally_block(lines: ParsedLines, keys: pa.Array, sort_ms: Integers) -> bytes:
-    """Return the block of a row group, which is empty if it is not worth storing."""
+    """Return the block of a row group, which is empty if it is not worth storing. Raises
+    TooManyNamesError."""
     if len(lines) < _ROWS_MIN:
         return b""
-    listed = _names_in(lines)
-    if listed is None or listed.single_reads > _SINGLE_READS_MAX:
+    line_bytes = int(lines.raw.sizes.sum())
+    steps_max = _FREE_STEPS + line_bytes // _LINE_BYTES_PER_STEP
+    listed = _names_in(lines, steps_max)
+    if listed is None or listed.single_reads > steps_max:
         return b""
     builder = _BlockBuilder(lines, sort_ms, listed.is_unnamed | lines.is_unread)
     names = {*IMPLICIT_NAMES, *listed.counts}
     for found in listed_values(lines, names, listed, lambda: keys, group_texts):
         builder.add(found)
     block = msgpack.encode(builder.finish())
-    bytes_max = max(_SMALL_BLOCK_BYTES, int(lines.raw.sizes.sum()) // _LINE_BYTES_PER_BLOCK_BYTE)
+    bytes_max = max(_SMALL_BLOCK_BYTES, line_bytes // _LINE_BYTES_PER_BLOCK_BYTE)
     return block if len(block) <= bytes_max else b""
 
 
-def _names_in(lines: ParsedLines) -> LineNames | None:
+def _names_in(lines: ParsedLines, steps_max: int) -> LineNames | None:
     """Return the names to store, or None if most rows would be skipped."""
-    listed = LineNames(lines, is_listable, with_prefixes=False)
+    listed = LineNames(lines, is_listable, with_prefixes=False, cost_max=steps_max)
     if len(listed.counts) > _NAMES_MAX:
         kept = dict(listed.counts.most_common(_NAMES_MAX))
         if len(listed.counts) - len(kept) > len(lines):  # A second pass would hardly leave a row.

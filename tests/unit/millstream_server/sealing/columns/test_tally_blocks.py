@@ -25,6 +25,7 @@ from millstream_server.sealing.columns.tallies.layout import TALLY_BLOCK
 from millstream_server.sealing.columns.tallies.reader import TallyBlock
 from millstream_server.sealing.format_changes import suspects
 from millstream_server.sealing.index.reader import SearchIndex
+from millstream_server.sealing.worker import row_output
 from millstream_server.search.results.fields import collector, pruning
 from millstream_server.search.scan import screened_steps
 from millstream_server.search.terms.values import abbreviated
@@ -252,12 +253,35 @@ def test_any_range_of_packed_numbers_can_be_read():
         assert packed.numbers(start, end).tolist() == numbers[start:end]
 
 
-@pytest.mark.parametrize("line", [b'say m="a k%d=1"', b'{"msg":"a\\u001b\\u001b[0m[0mb","k%d":1}'])
-def test_many_lines_that_must_be_read_one_by_one_get_no_block(line, monkeypatch):
-    raw = RawLines.of([line % (row % 3) for row in range(100)])
-    assert block_of(raw)
-    monkeypatch.setattr(writer, "_SINGLE_READS_MAX", 99)
-    assert not block_of(raw)
+@pytest.mark.parametrize(
+    "line",
+    [b'say m="a k%d=1' + b" n=1" * 99 + b'"', b'{"msg":"a\\u001b\\u001b[0m[0mb","k%d":1}'],
+    ids=["quoted pairs", "nested colours"],
+)
+def test_many_lines_that_must_be_read_one_by_one_get_no_block(line):
+    odd = [line % row for row in range(100)]
+    assert block_of(RawLines.of(orders(100) + odd[:10]))
+    assert not block_of(RawLines.of(orders(100) + odd))
+
+
+@pytest.mark.parametrize(
+    "line_with",
+    [
+        lambda ids: {ids[0]: dict.fromkeys(range(len(ids)), 1)},
+        lambda ids: dict.fromkeys(ids, 1),
+        lambda ids: {"msg": " ".join(f"{name}=1" for name in ids)},
+    ],
+    ids=["nested keys", "keys", "pairs"],
+)
+async def test_sealing_stops_listing_a_flood_of_names(line_with, tmp_path, monkeypatch):
+    lines = [line_with([f"n{row}_{key}" for key in range(200)]) for row in range(70)]
+    batches = batches_of(encoded([*lines, {"path": "/cart", "duration_ms": 7}]))
+    listed = calls_of(writer, "is_listable", monkeypatch)
+    derived = calls_of(row_output, "derived_blocks", monkeypatch)
+    log = SealedLog(tmp_path, batches, group_bytes=1 << 20)
+    assert len(listed) < 10_000
+    assert not derived
+    assert len((await log.search("@duration_ms=7")).hits) == 1
 
 
 def test_lines_with_ids_as_their_names_get_no_block():
