@@ -5,22 +5,19 @@ because the higher bytes are mostly zero. The cells and each plane are separate 
 that each has its own entropy coding.
 """
 
-import struct
 from collections.abc import Sequence
 from itertools import accumulate, chain
 
 import numpy as np
-import pyarrow as pa
 from msgspec import msgpack
 
 from millstream_server.logs.columns.cells import IRREGULAR, Cell
 from millstream_server.logs.columns.table import Cells, group_rows
 from millstream_server.logs.formats.text import without_surrogates
+from millstream_server.sealing.columns.packing import Packed
 
 BLOCK_LAYOUT_VERSION = 1
-# The size before compression.
-_HEADER = struct.Struct("<I")
-_CODEC = pa.Codec("zstd", 1)
+_ZSTD_LEVEL = 1
 _decode = msgpack.Decoder(tuple[list[Cell], bytes]).decode
 
 
@@ -37,7 +34,7 @@ def encode_cells(cells: Cells) -> bytes:
     planes = codes.astype(f"<u{width}").view(np.uint8).reshape(-1, width).T
     content = msgpack.encode((distinct, planes.tobytes()))
     pieces = [content[: -planes.size], *(plane.tobytes() for plane in planes)]
-    return b"".join([_HEADER.pack(len(content)), *map(_CODEC.compress, pieces)])
+    return Packed.of(*pieces, level=_ZSTD_LEVEL).to_block()
 
 
 def decode_cells(blocks: Sequence[bytes], row_counts: Sequence[int]) -> Cells:
@@ -62,7 +59,6 @@ def joined_columns(columns: Sequence[Cells | None], row_counts: Sequence[int]) -
 def _decoded(block: bytes, row_count: int) -> Cells | None:
     if not block:
         return None
-    (size,) = _HEADER.unpack_from(block)
-    distinct, data = _decode(_CODEC.decompress(block[_HEADER.size :], size, asbytes=True))
+    distinct, data = _decode(Packed.from_block(block).content())
     planes = np.frombuffer(data, np.uint8).reshape(-1, row_count)
     return Cells(np.frombuffer(planes.T.tobytes(), f"<u{len(planes)}"), distinct)

@@ -1,5 +1,6 @@
-"""Compressed bytes and numbers as members of MessagePack. No I/O."""
+"""Compressed bytes and numbers, as members of MessagePack or as blocks of their own. No I/O."""
 
+import struct
 from collections.abc import Sequence
 
 import msgspec
@@ -8,7 +9,8 @@ import pyarrow as pa
 
 from millstream_server.logs.columns.table import Integers
 
-_CODEC = pa.Codec("zstd", 9)
+_CODEC = pa.Codec("zstd")
+_SIZE = struct.Struct("<I")
 
 
 class Packed(msgspec.Struct, frozen=True, array_like=True):
@@ -18,9 +20,20 @@ class Packed(msgspec.Struct, frozen=True, array_like=True):
     data: bytes
 
     @classmethod
-    def of(cls, content: bytes) -> "Packed":
-        """Compress bytes."""
-        return cls(len(content), _CODEC.compress(content, asbytes=True))
+    def of(cls, *pieces: bytes, level: int = 9) -> "Packed":
+        """Compress consecutive pieces, each as its own frame of zstd."""
+        frames = map(pa.Codec("zstd", level).compress, pieces)
+        return cls(sum(map(len, pieces)), b"".join(frames))
+
+    @classmethod
+    def from_block(cls, block: bytes) -> "Packed":
+        """Reverse ``to_block``."""
+        (size_bytes,) = _SIZE.unpack_from(block)
+        return cls(size_bytes, block[_SIZE.size :])
+
+    def to_block(self) -> bytes:
+        """Return the size before compression, followed by the frames."""
+        return _SIZE.pack(self.size_bytes) + self.data
 
     def content(self) -> bytes:
         """Reverse ``of``."""

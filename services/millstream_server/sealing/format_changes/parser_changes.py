@@ -26,6 +26,7 @@ from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
+from millstream_server.logs.fields.keys import SERVICE
 from millstream_server.logs.fields.parsers.compiled_rule import STATUS_FORMAT
 from millstream_server.logs.fields.parsers.conditions import has_value, required_texts
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
@@ -37,7 +38,6 @@ from millstream_server.sealing.format_changes.changes import TableChange, change
 from millstream_server.sealing.format_changes.definition import TableDefinition, current_table
 from millstream_server.sealing.format_changes.recording import recorded_table
 from millstream_server.sealing.format_changes.service_names import (
-    SERVICE,
     spelling_mark,
     spelling_marks,
 )

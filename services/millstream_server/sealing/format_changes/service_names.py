@@ -26,7 +26,6 @@ from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.formats.folding import fold
 from millstream_server.sealing.index.windows import folded, may_fold_to_ascii
 
-SERVICE = "service"
 # No column can have such a name.
 _MARK_PREFIX = "\0spelling:"
 #: These characters have no escape that ``decoded_texts`` leaves unresolved.

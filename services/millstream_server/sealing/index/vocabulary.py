@@ -12,7 +12,6 @@ trigrams in its words instead. That has a fixed size, and still rules out most l
 """
 
 import re
-import struct
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 from itertools import accumulate, pairwise
@@ -31,6 +30,7 @@ from millstream_server.logs.columns.buffers import (
     taken,
 )
 from millstream_server.logs.fields.spelling.raw_bytes import occurrences
+from millstream_server.sealing.columns.packing import Packed
 from millstream_server.sealing.index.places import ALL_PLACES
 from millstream_server.sealing.index.windows import SEPARATORS
 
@@ -50,9 +50,7 @@ _TRIGRAM_FACTOR = np.uint32(0x9E37_79B1)
 # These two are arbitrary, and limit the time of a lookup.
 _FRAGMENTS_MAX = 8
 _MATCHING_WORDS_MAX = 256
-# The size before compression.
-_HEADER = struct.Struct("<I")
-_CODEC = pa.Codec("zstd", 3)
+_ZSTD_LEVEL = 3
 
 _MASK = np.dtype("<u8")
 _Masks = NDArray[np.uint64]
@@ -85,7 +83,7 @@ def build_vocabulary(texts: Mapping[int, bytes]) -> bytes:
         {place: _trigram_bitmap(texts[place].translate(_LETTERS)) for place in noisy},
     )
     content = msgspec.msgpack.encode(stored)
-    return _HEADER.pack(len(content)) + bytes(_CODEC.compress(content))
+    return Packed.of(content, level=_ZSTD_LEVEL).to_block()
 
 
 class Fragment:
@@ -118,8 +116,7 @@ class Vocabulary:
     """A decoded vocabulary."""
 
     def __init__(self, block: bytes) -> None:
-        (size,) = _HEADER.unpack_from(block)
-        self._stored = _decode(_CODEC.decompress(block[_HEADER.size :], size, asbytes=True))
+        self._stored = _decode(Packed.from_block(block).content())
         self._noisy = {
             place: int.from_bytes(bitmap, "little")
             for place, bitmap in self._stored.trigrams.items()

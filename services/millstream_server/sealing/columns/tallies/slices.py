@@ -13,7 +13,6 @@ import numpy as np
 from millstream_server.logs.columns.cells import IRREGULAR, as_readings
 from millstream_server.logs.columns.table import Cells, Integers
 
-SERVICE = "service"
 # Each slice adds a count for most values of its service.
 _SLICES_MAX = 32
 _SERVICES_MAX = 16

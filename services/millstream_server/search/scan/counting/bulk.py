@@ -10,7 +10,8 @@ from itertools import compress, count, repeat
 from operator import add, not_
 from typing import TypeVar
 
-from millstream_server.logs.fields.numbers import in_group_notation, without_padding
+from millstream_server.logs.fields.numbers import without_padding
+from millstream_server.logs.fields.value_groups import group_texts
 from millstream_server.search.terms.groups import label_for
 from millstream_server.search.terms.values import ABBREVIATION_LENGTH, digest
 
@@ -22,18 +23,11 @@ _NUMBER_REMAINS = (b"\n.\n", b"\ne", b"\n.e")
 
 def digests_of(texts: Sequence[str]) -> list[str]:
     """Return ``digest`` for each text."""
-    encoded = map(str.encode, map(str.lower, texts), repeat("utf-8"), repeat("replace"))
+    encoded = map(str.encode, group_texts(texts), repeat("utf-8"), repeat("replace"))
     digests = list(map(blake2b.hexdigest, map(_hash, encoded)))
-    for index in with_other_forms(texts):
+    for index in _outside_ascii(texts):  # These may be abbreviations, or have surrogates.
         digests[index] = digest(texts[index])
     return digests
-
-
-def with_other_forms(texts: Sequence[str]) -> list[int]:
-    """Return the indexes of the texts whose group is not identified by their lower case."""
-    lowered = map(str.lower, texts) if _may_have_fractions(texts) else ()
-    numbers = [index for index, text in enumerate(lowered) if in_group_notation(text) != text]
-    return [*numbers, *_outside_ascii(texts)]
 
 
 def padded_numbers(texts: Sequence[str]) -> list[int]:

@@ -35,6 +35,7 @@ from millstream_server.logs.fields.bulk.origins import (
     with_labels,
 )
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.keys import SERVICE
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.fields.streams import JSON_PREFIX
 from millstream_server.logs.fields.version import PARSER_VERSION
@@ -50,7 +51,6 @@ from millstream_server.sealing.columns.streams.summaries import LabelledGroups, 
 from millstream_server.sealing.columns.summaries import CountSummaries, ValueSummaries
 from millstream_server.sealing.columns.tallies.layout import TALLY_BLOCK, may_be_rare
 from millstream_server.sealing.columns.tallies.reader import TalliedRows, TallyBlock, rare_cells
-from millstream_server.sealing.columns.tallies.slices import SERVICE
 from millstream_server.sealing.format.cached import NotCachedError
 from millstream_server.sealing.format.manifest import CorruptFileError, RangeReader
 from millstream_server.sealing.format_changes.parser_changes import file_changes, groups_by_parsers

@@ -125,11 +125,6 @@ class FieldOccurrences:
         }
         return codes, {code: (place, roles[keys[code]]) for code, place in enumerate(places)}
 
-    @property
-    def values(self) -> Objects:
-        """``coded`` with an object for each occurrence."""
-        return self.coded.objects()
-
     def where(self, accepts: Callable[[Place, Role | None], bool]) -> Mask:
         """Return the occurrences with an accepted place and role. An ignored one has no role."""
         accepted = []
