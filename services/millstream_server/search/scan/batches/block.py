@@ -33,15 +33,21 @@ _HEADER_GROWTH = 8
 class BatchColumns:
     """The columns that sealing would store for some batches."""
 
-    def __init__(self, rows: Rows) -> None:
-        self.numbers = {name: numbers_of(rows[name]) for name in _NUMBERS}
-        keys = rows[schema.KEY]
+    def __init__(self, rows: Rows, earlier: "BatchColumns | None" = None) -> None:
+        """The columns begin with the rows of ``earlier``."""
+        kept = {name: rows[name] for name in (*_NUMBERS, schema.KEY, schema.VALUE)}
+        self.has_headers: bool = len(rows[schema.HEADERS].values) > 0
+        self.headers: HeaderSets = HeaderSets.from_arrow(rows[schema.HEADERS])
+        if earlier is not None:
+            kept = {name: pa.concat_arrays([earlier._kept[name], kept[name]]) for name in kept}
+            self.has_headers |= earlier.has_headers
+            self.headers = HeaderSets.concatenated([earlier.headers, self.headers])
+        self._kept: Rows = kept
+        self.numbers = {name: numbers_of(kept[name]) for name in _NUMBERS}
+        keys = kept[schema.KEY]
         self.keys = None if keys.null_count == len(keys) else strings_of(keys)
-        self.values = rows[schema.VALUE]
-        self.has_headers = len(rows[schema.HEADERS].values) > 0
-        self.headers = HeaderSets.from_arrow(rows[schema.HEADERS])
-        kept = [rows[name] for name in (*_NUMBERS, schema.KEY, schema.VALUE)]
-        self.size_bytes: int = sum(column.get_total_buffer_size() for column in kept)
+        self.values = kept[schema.VALUE]
+        self.size_bytes: int = sum(column.get_total_buffer_size() for column in kept.values())
         self.size_bytes += _HEADER_GROWTH * self.headers.distinct.array.get_total_buffer_size()
 
     @cached_property

@@ -1,8 +1,8 @@
 """Reads the records of a scan from framed batches, as a segment stores them. No I/O.
 
 A part is the batches that begin in one *stretch* of the segment file, such as its first 4 MiB.
-Appends do not move a stretch, so successive searches of a growing segment decode only its last
-part again. A cached block serves a part only if its batches had the same offsets, leader epochs,
+Appends do not move a stretch, so successive searches of a growing segment decode only the new
+batches. A cached block serves a part only if its batches had the same offsets, leader epochs,
 append times and checksums, which the source has just read and verified. A truncation, an erasure or
 a recreated topic therefore cannot leave a stale block.
 
@@ -38,7 +38,7 @@ from millstream_server.storage.batches.kafka_batches import RECORDS_AT
 from millstream_server.storage.batches.payloads import times_of, uncompressed
 from millstream_server.storage.batches.timestamp_types import has_append_time
 
-# Each block has a fixed cost, but the last one is decoded and parsed again after every append.
+# Each block has a fixed cost, but the last one is copied and parsed again after every append.
 # This size gives blocks like the row groups of a sealed segment.
 _STRETCH_BYTES = 4 * 1024 * 1024
 # Compressed batches, and those below this average size, take longer to decode for their bytes.
@@ -66,11 +66,16 @@ class _DecodedBatches(BlockMemory):
     """The result of decoding some batches."""
 
     def __init__(
-        self, columns: BatchColumns | None, undecodable: Sequence[UndecodableBatch]
+        self,
+        columns: BatchColumns | None,
+        undecodable: Sequence[UndecodableBatch],
+        batch_bytes: int = 0,
     ) -> None:
         super().__init__()
         self.columns = columns
         self.undecodable = undecodable
+        #: The uncompressed size of the batches.
+        self.batch_bytes = batch_bytes
         self.column_bytes = 0 if columns is None else columns.size_bytes
         self._starts: Sequence[int] = ()
         self._marks: Sequence[bytes] = ()
@@ -87,6 +92,10 @@ class _DecodedBatches(BlockMemory):
         if index == len(self._starts) or self._starts[index] != position:
             return False
         return self._marks[index : index + len(marks)] == marks
+
+    def prefix_length(self, marks: Sequence[bytes]) -> int:
+        """Return the number of the batches if the given ones begin with all of them, or else 0."""
+        return len(self._marks) if marks[: len(self._marks)] == self._marks else 0
 
 
 class BatchSource:
@@ -130,6 +139,10 @@ class BatchSource:
         covered = self._offsets_of(indexes) if indexes else range(0)
         if offsets.start not in covered or offsets.stop > covered.stop:
             return []
+        return self._decode_all(indexes, bytes_max)
+
+    def _decode_all(self, indexes: range, bytes_max: int) -> list[DecodedBatch]:
+        """Return the batches with lines, or none if any is invalid or they are too large."""
         batches = []
         size_bytes = 0
         for index in indexes:
@@ -302,6 +315,10 @@ class BatchSource:
 
     def _decoded(self, part: range, *, backwards: bool) -> Iterator[SourceStep]:
         """Decode the batches of a part. If they fit into one block, cache it."""
+        if extended := self._extended(part):
+            self._keep(part, extended)
+            yield self._decoded_step(part, extended)
+            return
         rest = part
         decoded: dict[int, DecodedBatch] = {}
         undecodable: list[UndecodableBatch] = []
@@ -332,6 +349,23 @@ class BatchSource:
             self._keep(part, joined)
         yield self._decoded_step(rest, joined)
 
+    def _extended(self, part: range) -> _DecodedBatches | None:
+        """Return the cached start of a part, joined with the batches that were appended since.
+        Returns None if nothing is cached, or if the new batches are invalid or too large."""
+        earlier = self._cache.get(self._keys_of(part)[0])
+        if not isinstance(earlier, _DecodedBatches):
+            return None
+        known_count = earlier.prefix_length(self._frames.marks(part))
+        if not known_count:
+            return None
+        batches = self._decode_all(part[known_count:], _BLOCK_BYTES_MAX - earlier.batch_bytes)
+        if not batches:
+            return None
+        rows = rows_from(batches, log_append_time=self.log_append_time)
+        columns = BatchColumns(rows, earlier.columns)
+        batch_bytes = earlier.batch_bytes + sum(batch.size_bytes for batch in batches)
+        return _DecodedBatches(columns, earlier.undecodable, batch_bytes)
+
     def _keep(self, part: range, decoded: _DecodedBatches) -> None:
         starts = [self._frames.span(part).start, *self._frames.ends[part.start : part.stop - 1]]
         decoded.note_frames([self._position + start for start in starts], self._frames.marks(part))
@@ -344,7 +378,8 @@ class BatchSource:
         if not batches:
             return _DecodedBatches(None, undecodable)
         rows = rows_from(batches, log_append_time=self.log_append_time)
-        return _DecodedBatches(BatchColumns(rows), undecodable)
+        batch_bytes = sum(batch.size_bytes for batch in batches)
+        return _DecodedBatches(BatchColumns(rows), undecodable, batch_bytes)
 
     def _decoded_step(self, batches: range, decoded: _DecodedBatches) -> SourceStep:
         block = None if decoded.columns is None else BatchBlock(decoded.columns, decoded)

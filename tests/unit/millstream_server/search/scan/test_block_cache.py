@@ -22,6 +22,7 @@ from millstream_server.search.scan.scan import scan
 from millstream_server.search.tasks import run_task
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.parsed_lines import rule
+from tests.fakes.pushed_batches import pushed_headers
 from tests.fakes.sealed_search import SealedLog
 from tests.fakes.stored_batches import framed, stored_batch
 
@@ -83,13 +84,37 @@ def test_the_consoles_requests_decode_and_parse_each_line_once(work):
     assert work == {"decoded": 10, "parsed": 1000}
 
 
-def test_only_the_end_of_a_growing_segment_is_decoded_again(work):
+def test_only_the_new_batches_of_a_growing_segment_are_decoded(work):
     blocks = BlockCache()
     batches = [batch_at(number) for number in range(15)]
     scan_of(blocks, batches[:14], counts=BY_LEVEL)
     work.clear()
     assert levels_in(scan_of(blocks, batches, counts=BY_LEVEL)) == {"INFO": 1500}
-    assert work["decoded"] <= 4
+    assert work["decoded"] == 1
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_an_extended_block_equals_one_that_is_decoded_at_once(seed, monkeypatch):
+    monkeypatch.setattr(batch_source, "_BLOCK_BYTES_MAX", 16_000)
+    random = Random(seed)
+    blocks = BlockCache()
+    batches = []
+    for _ in range(12):
+        if random.random() < 0.2:
+            del batches[-2:]
+        keys = random.choice(([None], [None, b"", b"k"]))
+        values = random.choice(([None], [None, b"", b"level=info", b"level=warn"]))
+        pushed = random.choice((0, 0.5, 1))
+        records = []
+        for at in range(40 * len(batches), 40 * len(batches) + 40):
+            headers = pushed_headers(at) if random.random() < pushed else []
+            time_ms = NOW_MS - random.randrange(99)
+            records.append((at, time_ms, random.choice(keys), random.choice(values), headers))
+        batches.append(stored_batch(records))
+        for asked in ({"query": "pod=shop-1"}, {}, {"counts": BY_LEVEL}):
+            found = scan_of(blocks, batches, per_batch=40, **asked)
+            expected = scan_of(BlockCache(), batches, per_batch=40, **asked)
+            assert (found.hits, levels_in(found)) == (expected.hits, levels_in(expected))
 
 
 def test_other_records_at_the_same_offsets_are_never_served_from_the_cache(work):
