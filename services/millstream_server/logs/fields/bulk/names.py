@@ -6,7 +6,7 @@
 
 import math
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from itertools import chain
 
 import numpy as np
@@ -32,6 +32,8 @@ _WALKED_VALUES_MAX = 8
 _SOLE_NAMES_MAX = 10_000
 # Indexing some objects takes as long as this many names.
 _TREE_COST = 16
+# Long names cost more, because callers search them.
+_CHARACTERS_PER_NAME = 32
 # Looking into a text takes longer by one read for this many pairs in it.
 _PAIRS_PER_READ = 200
 
@@ -126,7 +128,8 @@ class LineNames:
         pending = [(objects, "", self.counts)]
         while pending:
             tree, prefix, counts = pending.pop()
-            self._spend(_TREE_COST + len(tree.index()))
+            self._cost_left -= _TREE_COST
+            self._spend(tree.index(), prefix)
             for key, (start, end, has_containers) in tree.index().items():
                 name = prefix + key
                 count = end - start
@@ -156,7 +159,7 @@ class LineNames:
             if isinstance(value, dict | list) and len(name) <= NAME_LENGTH_MAX:
                 self._containers.add(name)
                 if isinstance(value, dict):
-                    self._spend(len(value))
+                    self._spend(value, name)
                     pending += [(f"{name}.{key}", owner, inner) for key, inner in value.items()]
                 else:
                     pending += [(name, owner, element) for element in value]
@@ -188,7 +191,7 @@ class LineNames:
 
     def _add_signs(self, names: PairNames, rows: Integers) -> None:
         codes, numbers = names.numbered
-        self._spend(len(numbers))
+        self._spend(numbers)
         counts = np.bincount(codes).tolist()
         unusable = [code for name, code in numbers.items() if not self._add(name, counts[code])]
         self._mark(rows[names.rows[np.isin(codes, unusable)]])
@@ -197,7 +200,7 @@ class LineNames:
         codes, names = headers.distinct.names
         bounds, items = item_indexes(headers.distinct.array, headers.codes)
         codes = codes[items]
-        self._spend(len(names))
+        self._spend(names)
         unusable = []
         for code, count in enumerate(np.bincount(codes).tolist()):
             name = names[code]
@@ -219,8 +222,9 @@ class LineNames:
             self.counts[name] += count
         return is_usable
 
-    def _spend(self, cost: int) -> None:
-        self._cost_left -= cost
+    def _spend(self, keys: Collection[str], prefix: str = "") -> None:
+        characters = len(prefix) * len(keys) + sum(map(len, keys))
+        self._cost_left -= len(keys) + characters // _CHARACTERS_PER_NAME
         if self._cost_left < 0:
             raise TooManyNamesError
 

@@ -38,7 +38,7 @@ _ROWS_MIN = 64
 _NAMES_MAX = 600
 # Listing a name, or looking for it in a single line, takes about as long as sealing this many
 # bytes. Any row group may take some further steps of these kinds.
-_LINE_BYTES_PER_STEP = 100
+_LINE_BYTES_PER_STEP = 200
 _FREE_STEPS = 8000
 # A field is rare if it has this few values, or is in this share of the rows of its services.
 _RARE_VALUES_MAX = 32
