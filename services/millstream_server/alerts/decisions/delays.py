@@ -71,7 +71,7 @@ class AlertDelays:
         transitions.has_changed |= len(new) < len(verdict.fired)
         self._resolve_absent(window, transitions)
         for key, alert in new.items():
-            distinguish(alert, key, self._state, window)
+            distinguish(alert, key, self._state, window.groups)
         self._begin(new, transitions)
         self._fire_lasting(verdict, values, (*earlier, window), transitions)
         return transitions

@@ -1,34 +1,35 @@
 """Keeps the alerts of the JSON number 2.10 and of the text "2.10" apart, as a count does."""
 
+from collections.abc import Container
 from itertools import chain
 
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.logs.fields.numbers import marked, without_padding
-from millstream_server.search.standing.windows.model import Key, QueryWindow
+from millstream_server.search.standing.windows.model import Key
 from millstream_server.search.terms.groups import may_find_numbers, name_for
 from millstream_server.search.terms.values import abbreviated, digest
 
 
-def distinguish(alert: Alert, key: Key, state: RuleState, window: QueryWindow) -> None:
+def distinguish(alert: Alert, key: Key, state: RuleState, groups: Container[Key]) -> None:
     """Give a new alert labels that no other group has, because receivers identify it by them."""
     for column, label in enumerate(alert.labels[: len(state.rule.group_by)]):
         if without_padding(label) != label:
-            _distinguish_label(alert, key, column, state, window)
+            _distinguish_label(alert, key, column, state, groups)
 
 
 def _distinguish_label(
-    alert: Alert, key: Key, column: int, state: RuleState, window: QueryWindow
+    alert: Alert, key: Key, column: int, state: RuleState, groups: Container[Key]
 ) -> None:
     def has_group(label: str) -> bool:
         other = (*key[:column], digest(label), *key[column + 1 :])
-        tables = (window.groups, state.alerts, state.pending, state.expected or {})
+        tables = (groups, state.alerts, state.pending, state.expected or {})
         return any(other in table for table in tables)
 
     label = alert.labels[column]
     if digest(label) != key[column]:
         label = name_for(marked(label), has_group)
     elif may_find_numbers(label, has_group):
-        alert.ambiguous_columns += (column,)
+        alert.ambiguous_columns = tuple(sorted({*alert.ambiguous_columns, column}))
         others = chain(state.alerts.values(), state.pending.values())
         if any(other.labels == alert.labels for other in others):
             label = abbreviated(label)

@@ -26,6 +26,7 @@ from millstream_server.alerts.decisions.condition import (
     update_samples,
 )
 from millstream_server.alerts.decisions.delays import AlertDelays
+from millstream_server.alerts.decisions.group_names import distinguish
 from millstream_server.alerts.decisions.new_pattern import NewPatternCondition
 from millstream_server.alerts.decisions.outages import REPLAY_MS, note_outage, oldest_timely_ms
 from millstream_server.alerts.decisions.rewinding import rewind
@@ -270,6 +271,7 @@ class RuleMachine:
             alert.since_ms = now_ms
             alert.hold_ms = now_ms + min(state.rule.window_ms, LATE_MS)
             state.pending.pop(key, None)
+            distinguish(alert, key, state, fired)
             state.alerts[key] = alert
             if key in signatures:
                 self._condition.learn(key, signatures[key])

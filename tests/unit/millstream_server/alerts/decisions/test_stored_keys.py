@@ -3,6 +3,7 @@
 import pytest
 
 from millstream_server.alerts.decisions.machine import initial_state
+from millstream_server.alerts.decisions.state import Alert
 from millstream_server.alerts.decisions.wording import query_of
 from millstream_server.logs.fields.numbers import marked
 from millstream_server.search.standing.reading.reader import _identified
@@ -69,3 +70,12 @@ def test_the_query_of_a_text_excludes_the_group_of_a_number():
     world.run(5)
     alert = world.machine.state.alerts[digest("2.10"),]
     assert f'version==="{abbreviated("2.10")}"' in query_of(world.rule, alert)
+
+
+def test_a_backlog_of_a_number_does_not_take_the_label_of_a_firing_text():
+    world = World(group_by=("version",))
+    log_under(world, 1, "2.10", "2.10")
+    world.run(5)
+    late = Alert(since_ms=0, labels=("2.10",), value=1)
+    world.machine.fire_late({(digest("2.1"),): late}, {}, world.machine.state.evaluated_ms)
+    assert late.labels == ("2.1",)
