@@ -146,7 +146,10 @@ def lines_task(topic, *values, lag_ms=0, first_offset=0):
     records = [(at, NOW_MS - lag_ms, None, one, []) for at, one in enumerate(values, first_offset)]
     batch = stored_batch(records)
     batch = placed_like(batch, parse_header(batch)._replace(append_timestamp_ms=NOW_MS))
-    rules = [{"query": "disk", "by_signature": True}, {"statistic": "distinct(n)", "fields": ["host"]}]
+    rules = [
+        {"query": "disk", "by_signature": True},
+        {"statistic": "distinct(n)", "fields": ["host"]},
+    ]
     task = task_of(topic, [batch], [*rules, rules[0], {"query": "n=2"}])
     task.request.standing.checks_arrivals = True
     return task
