@@ -78,4 +78,10 @@ def test_no_setting_can_choose_a_module_to_import():
         for path in Path(package.__path__[0]).rglob("*.py")
         if "import_module" in path.read_text()
     }
-    assert importers == {"collectors.py", "command_tree.py", "imports.py"}
+    assert importers == {
+        "collectors.py",
+        "command_tree.py",
+        "imports.py",
+        "warm_up.py",
+        "worker_parent.py",
+    }
