@@ -67,7 +67,9 @@ class DerivedField(LineField, ABC):
         """Return a text that a record contains if its value contains this text. It may be empty."""
 
     def read(self, line: ParsedLine) -> LineValues:
-        text = self.first_text(line)
+        if self.name not in line.derived_texts:
+            line.derived_texts[self.name] = self.first_text(line)
+        text = line.derived_texts[self.name]
         return LineValues.computed(text, rank_of(text) if text and self.is_level else None)
 
 

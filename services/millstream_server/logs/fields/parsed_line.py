@@ -52,6 +52,7 @@ class ParsedLine:
         "_pair_text",
         "_pairs",
         "_shape",
+        "derived_texts",
         "headers",
         "is_too_deep",
         "json",
@@ -81,6 +82,8 @@ class ParsedLine:
         self.text = visible_text(value.decode("utf-8", "replace")) if value else ""
         #: The value is nested too deeply to be parsed, so it counts as plain text.
         self.is_too_deep = False
+        #: The values of the derived fields that have been read, by their internal names.
+        self.derived_texts: dict[str, str | None] = {}
         self._layers: list[Layer] | None = None
         self._shape: LineShape | None = None
         self._pair_text: str | None = None

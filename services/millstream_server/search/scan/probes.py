@@ -55,6 +55,14 @@ class Probes:
         self._times_ms = times_ms
         self._is_late = is_late
         self._parsers = ParserSet.decode(request.parsers)
+        # The probes share the parsed lines of this context.
+        self._context = ScanContext(
+            request.topic,
+            request.partition,
+            backwards=False,
+            is_late=is_late,
+            parsers=self._parsers,
+        )
         self._work_left = 0
         # A line for each name that may be suggested in place of a missing field.
         self._examples: dict[str, ParsedLine] = {}
@@ -165,14 +173,6 @@ class Probes:
     def _lines(self, source: RecordSource, wanted: ScanFilter) -> Iterator[ParsedLine]:
         """Yield the candidates of a filter that are in the time range, while work is left. If any
         may be missing, no work is left afterwards."""
-        request = self._request
-        context = ScanContext(
-            request.topic,
-            request.partition,
-            backwards=False,
-            is_late=self._is_late,
-            parsers=self._parsers,
-        )
         bytes_left = _DECODED_BYTES_MAX
         for step in source.steps(self._selection(wanted)):
             # A batch that cannot be decoded leaves the question open.
@@ -183,7 +183,7 @@ class Probes:
                 continue
             bytes_left -= step.size_bytes
             in_range = step.rows_in(self._offsets, self._times_ms)
-            rows = SelectedRows(step.block, in_range, context)
+            rows = SelectedRows(step.block, in_range, self._context)
             for line in _candidates(wanted, rows, self._work_left):
                 self._work_left -= _PARSING_WORK + len(line.value or b"")
                 yield line
