@@ -538,7 +538,9 @@ type Alert struct {
 	// The result of the last evaluation. Values and messages are omitted for an administrator who may not read the rule's topics.
 	Status *AlertStatus `protobuf:"bytes,8,opt,name=status,proto3" json:"status,omitempty"`
 	// True if the caller may change, mute and delete the rule.
-	Editable      bool `protobuf:"varint,9,opt,name=editable,proto3" json:"editable,omitempty"`
+	Editable bool `protobuf:"varint,9,opt,name=editable,proto3" json:"editable,omitempty"`
+	// Increases with every change except a mute, also if the rule is deleted and recreated. Zero before metadata version 16.
+	Revision      uint64 `protobuf:"varint,10,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -634,6 +636,13 @@ func (x *Alert) GetEditable() bool {
 		return x.Editable
 	}
 	return false
+}
+
+func (x *Alert) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 // The result of the last evaluation of a rule.
@@ -986,8 +995,13 @@ type ApplyAlertsRequest struct {
 	// Make the caller the owner of all of `rules`. Without it, an administrator can change another user's rule only with the permission
 	// to read every topic that the rule can select.
 	TakeOwnership bool `protobuf:"varint,7,opt,name=take_ownership,json=takeOwnership,proto3" json:"take_ownership,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The revision on which each change is based, by name. The request fails with VERSION_CONFLICT if such a rule has been changed or
+	// deleted since. Zero or no entry: no condition.
+	RuleRevisions map[string]uint64 `protobuf:"bytes,8,rep,name=rule_revisions,json=ruleRevisions,proto3" json:"rule_revisions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// As `rule_revisions`, for the destinations.
+	DestinationRevisions map[string]uint64 `protobuf:"bytes,9,rep,name=destination_revisions,json=destinationRevisions,proto3" json:"destination_revisions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *ApplyAlertsRequest) Reset() {
@@ -1067,6 +1081,20 @@ func (x *ApplyAlertsRequest) GetTakeOwnership() bool {
 		return x.TakeOwnership
 	}
 	return false
+}
+
+func (x *ApplyAlertsRequest) GetRuleRevisions() map[string]uint64 {
+	if x != nil {
+		return x.RuleRevisions
+	}
+	return nil
+}
+
+func (x *ApplyAlertsRequest) GetDestinationRevisions() map[string]uint64 {
+	if x != nil {
+		return x.DestinationRevisions
+	}
+	return nil
 }
 
 // The outcome for one rule or destination.
@@ -1192,7 +1220,9 @@ func (x *ApplyAlertsResponse) GetDestinations() []*AlertChange {
 type DeleteAlertRuleRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the rule.
-	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Fail with VERSION_CONFLICT unless the rule still has this revision. Zero: no condition.
+	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1232,6 +1262,13 @@ func (x *DeleteAlertRuleRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *DeleteAlertRuleRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 // The response of `DeleteAlertRule`.
@@ -1279,7 +1316,9 @@ type MuteAlertRuleRequest struct {
 	// How long the rule is muted from now, milliseconds; at most a year. Zero: unmute it.
 	DurationMs uint64 `protobuf:"varint,2,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
 	// A note for other people.
-	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Fail with VERSION_CONFLICT unless the rule still has this revision. Zero: no condition.
+	Revision      uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1333,6 +1372,13 @@ func (x *MuteAlertRuleRequest) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *MuteAlertRuleRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 // The response of `MuteAlertRule`.
@@ -2129,7 +2175,10 @@ func (*ListAlertDestinationsRequest) Descriptor() ([]byte, []int) {
 type ListAlertDestinationsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The destinations, sorted by name.
-	Destinations  []*AlertDestination `protobuf:"bytes,1,rep,name=destinations,proto3" json:"destinations,omitempty"`
+	Destinations []*AlertDestination `protobuf:"bytes,1,rep,name=destinations,proto3" json:"destinations,omitempty"`
+	// The revision of each destination, by name. It increases with every change, also if the destination is deleted and recreated. Zero before
+	// metadata version 16.
+	Revisions     map[string]uint64 `protobuf:"bytes,2,rep,name=revisions,proto3" json:"revisions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2171,11 +2220,20 @@ func (x *ListAlertDestinationsResponse) GetDestinations() []*AlertDestination {
 	return nil
 }
 
+func (x *ListAlertDestinationsResponse) GetRevisions() map[string]uint64 {
+	if x != nil {
+		return x.Revisions
+	}
+	return nil
+}
+
 // The request of `DeleteAlertDestination`.
 type DeleteAlertDestinationRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the destination.
-	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Fail with VERSION_CONFLICT unless the destination still has this revision. Zero: no condition.
+	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2215,6 +2273,13 @@ func (x *DeleteAlertDestinationRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *DeleteAlertDestinationRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 // The response of `DeleteAlertDestination`.
@@ -2371,7 +2436,7 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\tremind_ms\x18\x0f \x01(\x04R\bremindMs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb8\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd4\x02\n" +
 	"\x05Alert\x12,\n" +
 	"\x04rule\x18\x01 \x01(\v2\x18.millstream.v1.AlertRuleR\x04rule\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x16\n" +
@@ -2384,7 +2449,9 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\vmute_reason\x18\a \x01(\tR\n" +
 	"muteReason\x122\n" +
 	"\x06status\x18\b \x01(\v2\x1a.millstream.v1.AlertStatusR\x06status\x12\x1a\n" +
-	"\beditable\x18\t \x01(\bR\beditable\"\xac\x03\n" +
+	"\beditable\x18\t \x01(\bR\beditable\x12\x1a\n" +
+	"\brevision\x18\n" +
+	" \x01(\x04R\brevision\"\xac\x03\n" +
 	"\vAlertStatus\x12/\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x19.millstream.v1.AlertStateR\x05state\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\x01H\x00R\x05value\x88\x01\x01\x12\x19\n" +
@@ -2422,7 +2489,7 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\aheaders\x18\b \x03(\v2,.millstream.v1.AlertDestination.HeadersEntryB\x03\x80\x01\x01R\aheaders\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa4\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfe\x04\n" +
 	"\x12ApplyAlertsRequest\x12.\n" +
 	"\x05rules\x18\x01 \x03(\v2\x18.millstream.v1.AlertRuleR\x05rules\x12C\n" +
 	"\fdestinations\x18\x02 \x03(\v2\x1f.millstream.v1.AlertDestinationR\fdestinations\x12\x1f\n" +
@@ -2431,22 +2498,32 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\x12\x16\n" +
 	"\x06source\x18\x05 \x01(\tR\x06source\x12\x14\n" +
 	"\x05prune\x18\x06 \x01(\bR\x05prune\x12%\n" +
-	"\x0etake_ownership\x18\a \x01(\bR\rtakeOwnership\"q\n" +
+	"\x0etake_ownership\x18\a \x01(\bR\rtakeOwnership\x12[\n" +
+	"\x0erule_revisions\x18\b \x03(\v24.millstream.v1.ApplyAlertsRequest.RuleRevisionsEntryR\rruleRevisions\x12p\n" +
+	"\x15destination_revisions\x18\t \x03(\v2;.millstream.v1.ApplyAlertsRequest.DestinationRevisionsEntryR\x14destinationRevisions\x1a@\n" +
+	"\x12RuleRevisionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1aG\n" +
+	"\x19DestinationRevisionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"q\n" +
 	"\vAlertChange\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x122\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1a.millstream.v1.AlertActionR\x06action\x12\x1a\n" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\x87\x01\n" +
 	"\x13ApplyAlertsResponse\x120\n" +
 	"\x05rules\x18\x01 \x03(\v2\x1a.millstream.v1.AlertChangeR\x05rules\x12>\n" +
-	"\fdestinations\x18\x02 \x03(\v2\x1a.millstream.v1.AlertChangeR\fdestinations\",\n" +
+	"\fdestinations\x18\x02 \x03(\v2\x1a.millstream.v1.AlertChangeR\fdestinations\"H\n" +
 	"\x16DeleteAlertRuleRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x19\n" +
-	"\x17DeleteAlertRuleResponse\"c\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\x19\n" +
+	"\x17DeleteAlertRuleResponse\"\x7f\n" +
 	"\x14MuteAlertRuleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vduration_ms\x18\x02 \x01(\x04R\n" +
 	"durationMs\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"=\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x1a\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\"=\n" +
 	"\x15MuteAlertRuleResponse\x12$\n" +
 	"\x0emuted_until_ms\x18\x01 \x01(\x03R\fmutedUntilMs\"'\n" +
 	"\x11ListAlertsRequest\x12\x12\n" +
@@ -2508,11 +2585,16 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x04R\x06offset\"\x1e\n" +
-	"\x1cListAlertDestinationsRequest\"d\n" +
+	"\x1cListAlertDestinationsRequest\"\xfd\x01\n" +
 	"\x1dListAlertDestinationsResponse\x12C\n" +
-	"\fdestinations\x18\x01 \x03(\v2\x1f.millstream.v1.AlertDestinationR\fdestinations\"3\n" +
+	"\fdestinations\x18\x01 \x03(\v2\x1f.millstream.v1.AlertDestinationR\fdestinations\x12Y\n" +
+	"\trevisions\x18\x02 \x03(\v2;.millstream.v1.ListAlertDestinationsResponse.RevisionsEntryR\trevisions\x1a<\n" +
+	"\x0eRevisionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"O\n" +
 	"\x1dDeleteAlertDestinationRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\" \n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\" \n" +
 	"\x1eDeleteAlertDestinationResponse\"1\n" +
 	"\x1bTestAlertDestinationRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"4\n" +
@@ -2579,7 +2661,7 @@ func file_millstream_v1_alert_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_alert_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millstream_v1_alert_service_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_millstream_v1_alert_service_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_millstream_v1_alert_service_proto_goTypes = []any{
 	(AlertKind)(0),                         // 0: millstream.v1.AlertKind
 	(AlertState)(0),                        // 1: millstream.v1.AlertState
@@ -2616,7 +2698,10 @@ var file_millstream_v1_alert_service_proto_goTypes = []any{
 	nil,                                    // 32: millstream.v1.AlertRule.LabelsEntry
 	nil,                                    // 33: millstream.v1.AlertFiring.GroupEntry
 	nil,                                    // 34: millstream.v1.AlertDestination.HeadersEntry
-	nil,                                    // 35: millstream.v1.AlertEvent.GroupEntry
+	nil,                                    // 35: millstream.v1.ApplyAlertsRequest.RuleRevisionsEntry
+	nil,                                    // 36: millstream.v1.ApplyAlertsRequest.DestinationRevisionsEntry
+	nil,                                    // 37: millstream.v1.AlertEvent.GroupEntry
+	nil,                                    // 38: millstream.v1.ListAlertDestinationsResponse.RevisionsEntry
 }
 var file_millstream_v1_alert_service_proto_depIdxs = []int32{
 	0,  // 0: millstream.v1.AlertRule.kind:type_name -> millstream.v1.AlertKind
@@ -2631,41 +2716,44 @@ var file_millstream_v1_alert_service_proto_depIdxs = []int32{
 	34, // 9: millstream.v1.AlertDestination.headers:type_name -> millstream.v1.AlertDestination.HeadersEntry
 	5,  // 10: millstream.v1.ApplyAlertsRequest.rules:type_name -> millstream.v1.AlertRule
 	9,  // 11: millstream.v1.ApplyAlertsRequest.destinations:type_name -> millstream.v1.AlertDestination
-	3,  // 12: millstream.v1.AlertChange.action:type_name -> millstream.v1.AlertAction
-	11, // 13: millstream.v1.ApplyAlertsResponse.rules:type_name -> millstream.v1.AlertChange
-	11, // 14: millstream.v1.ApplyAlertsResponse.destinations:type_name -> millstream.v1.AlertChange
-	6,  // 15: millstream.v1.ListAlertsResponse.alerts:type_name -> millstream.v1.Alert
-	5,  // 16: millstream.v1.TestAlertRuleRequest.rule:type_name -> millstream.v1.AlertRule
-	8,  // 17: millstream.v1.TestAlertRuleResponse.firings:type_name -> millstream.v1.AlertFiring
-	21, // 18: millstream.v1.TestAlertRuleResponse.suggestion:type_name -> millstream.v1.AlertSuggestion
-	24, // 19: millstream.v1.ListAlertHistoryResponse.events:type_name -> millstream.v1.AlertEvent
-	4,  // 20: millstream.v1.AlertEvent.kind:type_name -> millstream.v1.AlertEventKind
-	35, // 21: millstream.v1.AlertEvent.group:type_name -> millstream.v1.AlertEvent.GroupEntry
-	25, // 22: millstream.v1.AlertEvent.samples:type_name -> millstream.v1.AlertSample
-	9,  // 23: millstream.v1.ListAlertDestinationsResponse.destinations:type_name -> millstream.v1.AlertDestination
-	10, // 24: millstream.v1.AlertService.ApplyAlerts:input_type -> millstream.v1.ApplyAlertsRequest
-	13, // 25: millstream.v1.AlertService.DeleteAlertRule:input_type -> millstream.v1.DeleteAlertRuleRequest
-	15, // 26: millstream.v1.AlertService.MuteAlertRule:input_type -> millstream.v1.MuteAlertRuleRequest
-	17, // 27: millstream.v1.AlertService.ListAlerts:input_type -> millstream.v1.ListAlertsRequest
-	19, // 28: millstream.v1.AlertService.TestAlertRule:input_type -> millstream.v1.TestAlertRuleRequest
-	22, // 29: millstream.v1.AlertService.ListAlertHistory:input_type -> millstream.v1.ListAlertHistoryRequest
-	26, // 30: millstream.v1.AlertService.ListAlertDestinations:input_type -> millstream.v1.ListAlertDestinationsRequest
-	28, // 31: millstream.v1.AlertService.DeleteAlertDestination:input_type -> millstream.v1.DeleteAlertDestinationRequest
-	30, // 32: millstream.v1.AlertService.TestAlertDestination:input_type -> millstream.v1.TestAlertDestinationRequest
-	12, // 33: millstream.v1.AlertService.ApplyAlerts:output_type -> millstream.v1.ApplyAlertsResponse
-	14, // 34: millstream.v1.AlertService.DeleteAlertRule:output_type -> millstream.v1.DeleteAlertRuleResponse
-	16, // 35: millstream.v1.AlertService.MuteAlertRule:output_type -> millstream.v1.MuteAlertRuleResponse
-	18, // 36: millstream.v1.AlertService.ListAlerts:output_type -> millstream.v1.ListAlertsResponse
-	20, // 37: millstream.v1.AlertService.TestAlertRule:output_type -> millstream.v1.TestAlertRuleResponse
-	23, // 38: millstream.v1.AlertService.ListAlertHistory:output_type -> millstream.v1.ListAlertHistoryResponse
-	27, // 39: millstream.v1.AlertService.ListAlertDestinations:output_type -> millstream.v1.ListAlertDestinationsResponse
-	29, // 40: millstream.v1.AlertService.DeleteAlertDestination:output_type -> millstream.v1.DeleteAlertDestinationResponse
-	31, // 41: millstream.v1.AlertService.TestAlertDestination:output_type -> millstream.v1.TestAlertDestinationResponse
-	33, // [33:42] is the sub-list for method output_type
-	24, // [24:33] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	35, // 12: millstream.v1.ApplyAlertsRequest.rule_revisions:type_name -> millstream.v1.ApplyAlertsRequest.RuleRevisionsEntry
+	36, // 13: millstream.v1.ApplyAlertsRequest.destination_revisions:type_name -> millstream.v1.ApplyAlertsRequest.DestinationRevisionsEntry
+	3,  // 14: millstream.v1.AlertChange.action:type_name -> millstream.v1.AlertAction
+	11, // 15: millstream.v1.ApplyAlertsResponse.rules:type_name -> millstream.v1.AlertChange
+	11, // 16: millstream.v1.ApplyAlertsResponse.destinations:type_name -> millstream.v1.AlertChange
+	6,  // 17: millstream.v1.ListAlertsResponse.alerts:type_name -> millstream.v1.Alert
+	5,  // 18: millstream.v1.TestAlertRuleRequest.rule:type_name -> millstream.v1.AlertRule
+	8,  // 19: millstream.v1.TestAlertRuleResponse.firings:type_name -> millstream.v1.AlertFiring
+	21, // 20: millstream.v1.TestAlertRuleResponse.suggestion:type_name -> millstream.v1.AlertSuggestion
+	24, // 21: millstream.v1.ListAlertHistoryResponse.events:type_name -> millstream.v1.AlertEvent
+	4,  // 22: millstream.v1.AlertEvent.kind:type_name -> millstream.v1.AlertEventKind
+	37, // 23: millstream.v1.AlertEvent.group:type_name -> millstream.v1.AlertEvent.GroupEntry
+	25, // 24: millstream.v1.AlertEvent.samples:type_name -> millstream.v1.AlertSample
+	9,  // 25: millstream.v1.ListAlertDestinationsResponse.destinations:type_name -> millstream.v1.AlertDestination
+	38, // 26: millstream.v1.ListAlertDestinationsResponse.revisions:type_name -> millstream.v1.ListAlertDestinationsResponse.RevisionsEntry
+	10, // 27: millstream.v1.AlertService.ApplyAlerts:input_type -> millstream.v1.ApplyAlertsRequest
+	13, // 28: millstream.v1.AlertService.DeleteAlertRule:input_type -> millstream.v1.DeleteAlertRuleRequest
+	15, // 29: millstream.v1.AlertService.MuteAlertRule:input_type -> millstream.v1.MuteAlertRuleRequest
+	17, // 30: millstream.v1.AlertService.ListAlerts:input_type -> millstream.v1.ListAlertsRequest
+	19, // 31: millstream.v1.AlertService.TestAlertRule:input_type -> millstream.v1.TestAlertRuleRequest
+	22, // 32: millstream.v1.AlertService.ListAlertHistory:input_type -> millstream.v1.ListAlertHistoryRequest
+	26, // 33: millstream.v1.AlertService.ListAlertDestinations:input_type -> millstream.v1.ListAlertDestinationsRequest
+	28, // 34: millstream.v1.AlertService.DeleteAlertDestination:input_type -> millstream.v1.DeleteAlertDestinationRequest
+	30, // 35: millstream.v1.AlertService.TestAlertDestination:input_type -> millstream.v1.TestAlertDestinationRequest
+	12, // 36: millstream.v1.AlertService.ApplyAlerts:output_type -> millstream.v1.ApplyAlertsResponse
+	14, // 37: millstream.v1.AlertService.DeleteAlertRule:output_type -> millstream.v1.DeleteAlertRuleResponse
+	16, // 38: millstream.v1.AlertService.MuteAlertRule:output_type -> millstream.v1.MuteAlertRuleResponse
+	18, // 39: millstream.v1.AlertService.ListAlerts:output_type -> millstream.v1.ListAlertsResponse
+	20, // 40: millstream.v1.AlertService.TestAlertRule:output_type -> millstream.v1.TestAlertRuleResponse
+	23, // 41: millstream.v1.AlertService.ListAlertHistory:output_type -> millstream.v1.ListAlertHistoryResponse
+	27, // 42: millstream.v1.AlertService.ListAlertDestinations:output_type -> millstream.v1.ListAlertDestinationsResponse
+	29, // 43: millstream.v1.AlertService.DeleteAlertDestination:output_type -> millstream.v1.DeleteAlertDestinationResponse
+	31, // 44: millstream.v1.AlertService.TestAlertDestination:output_type -> millstream.v1.TestAlertDestinationResponse
+	36, // [36:45] is the sub-list for method output_type
+	27, // [27:36] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_alert_service_proto_init() }
@@ -2686,7 +2774,7 @@ func file_millstream_v1_alert_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_alert_service_proto_rawDesc), len(file_millstream_v1_alert_service_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   31,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -528,7 +528,10 @@ func (x *DashboardChange) GetRemovedPanels() []string {
 type DeleteDashboardRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the dashboard.
-	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Fail with VERSION_CONFLICT unless the dashboard still has this revision. Zero: no condition. Version 0.5.0 lists revisions, but
+	// ignores this field.
+	Revision      uint64 `protobuf:"varint,1000,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -568,6 +571,13 @@ func (x *DeleteDashboardRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *DeleteDashboardRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 // The response of `DeleteDashboard`.
@@ -741,9 +751,10 @@ const file_millstream_v1_dashboard_service_proto_rawDesc = "" +
 	"\x0fDashboardChange\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06action\x18\x02 \x01(\tR\x06action\x12%\n" +
-	"\x0eremoved_panels\x18\x03 \x03(\tR\rremovedPanels\",\n" +
+	"\x0eremoved_panels\x18\x03 \x03(\tR\rremovedPanels\"I\n" +
 	"\x16DeleteDashboardRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x19\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
+	"\brevision\x18\xe8\a \x01(\x04R\brevision\"\x19\n" +
 	"\x17DeleteDashboardResponse\"+\n" +
 	"\x15ListDashboardsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"R\n" +

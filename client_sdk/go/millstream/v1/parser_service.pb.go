@@ -212,7 +212,9 @@ type StoredParser struct {
 	// The names of the fields that the parser gives a line.
 	Fields []string `protobuf:"bytes,5,rep,name=fields,proto3" json:"fields,omitempty"`
 	// The compiled definition, with which brokers and `millstream ship` read lines. Its format is internal, and may change in any release.
-	Rule          string `protobuf:"bytes,6,opt,name=rule,proto3" json:"rule,omitempty"`
+	Rule string `protobuf:"bytes,6,opt,name=rule,proto3" json:"rule,omitempty"`
+	// Increases with every change, also if the parser is deleted and recreated. Zero before metadata version 16.
+	Revision      uint64 `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -289,6 +291,13 @@ func (x *StoredParser) GetRule() string {
 	return ""
 }
 
+func (x *StoredParser) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 // Parsers to create or replace.
 type ApplyParsersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -297,7 +306,10 @@ type ApplyParsersRequest struct {
 	// Fail with RESOURCE_ALREADY_EXISTS instead of replacing a parser.
 	CreateOnly bool `protobuf:"varint,2,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`
 	// Report the changes without making them.
-	ValidateOnly  bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	ValidateOnly bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// The revision on which each change is based, by name. The request fails with VERSION_CONFLICT if such a parser has been changed or
+	// deleted since. Zero or no entry: no condition.
+	Revisions     map[string]uint64 `protobuf:"bytes,4,rep,name=revisions,proto3" json:"revisions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -351,6 +363,13 @@ func (x *ApplyParsersRequest) GetValidateOnly() bool {
 		return x.ValidateOnly
 	}
 	return false
+}
+
+func (x *ApplyParsersRequest) GetRevisions() map[string]uint64 {
+	if x != nil {
+		return x.Revisions
+	}
+	return nil
 }
 
 // The changes. A parser that is in neither list already was as requested.
@@ -497,7 +516,9 @@ type DeleteParserRequest struct {
 	// Name of the parser.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Report the effects without deleting the parser.
-	ValidateOnly  bool `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	ValidateOnly bool `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// Fail with VERSION_CONFLICT unless the parser still has this revision. Zero: no condition.
+	Revision      uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -544,6 +565,13 @@ func (x *DeleteParserRequest) GetValidateOnly() bool {
 		return x.ValidateOnly
 	}
 	return false
+}
+
+func (x *DeleteParserRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 // The parser has been deleted.
@@ -993,7 +1021,7 @@ const file_millstream_v1_parser_service_proto_rawDesc = "" +
 	"\x06levels\x18\b \x03(\v2!.millstream.v1.Parser.LevelsEntryR\x06levels\x1a9\n" +
 	"\vLevelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc3\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdf\x01\n" +
 	"\fStoredParser\x12-\n" +
 	"\x06parser\x18\x01 \x01(\v2\x15.millstream.v1.ParserR\x06parser\x12\x1d\n" +
 	"\n" +
@@ -1002,12 +1030,17 @@ const file_millstream_v1_parser_service_proto_rawDesc = "" +
 	"updated_ms\x18\x03 \x01(\x03R\tupdatedMs\x12\x1a\n" +
 	"\beditable\x18\x04 \x01(\bR\beditable\x12\x16\n" +
 	"\x06fields\x18\x05 \x03(\tR\x06fields\x12\x12\n" +
-	"\x04rule\x18\x06 \x01(\tR\x04rule\"\x8c\x01\n" +
+	"\x04rule\x18\x06 \x01(\tR\x04rule\x12\x1a\n" +
+	"\brevision\x18\a \x01(\x04R\brevision\"\x9b\x02\n" +
 	"\x13ApplyParsersRequest\x12/\n" +
 	"\aparsers\x18\x01 \x03(\v2\x15.millstream.v1.ParserR\aparsers\x12\x1f\n" +
 	"\vcreate_only\x18\x02 \x01(\bR\n" +
 	"createOnly\x12#\n" +
-	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\x8e\x01\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\x12O\n" +
+	"\trevisions\x18\x04 \x03(\v21.millstream.v1.ApplyParsersRequest.RevisionsEntryR\trevisions\x1a<\n" +
+	"\x0eRevisionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x8e\x01\n" +
 	"\x14ApplyParsersResponse\x12\x18\n" +
 	"\acreated\x18\x01 \x03(\tR\acreated\x12\x18\n" +
 	"\aupdated\x18\x02 \x03(\tR\aupdated\x12B\n" +
@@ -1017,10 +1050,11 @@ const file_millstream_v1_parser_service_proto_rawDesc = "" +
 	"\ftested_lines\x18\x02 \x01(\rR\vtestedLines\x12\x1f\n" +
 	"\vadded_lines\x18\x03 \x01(\rR\n" +
 	"addedLines\x12#\n" +
-	"\rremoved_lines\x18\x04 \x01(\rR\fremovedLines\"N\n" +
+	"\rremoved_lines\x18\x04 \x01(\rR\fremovedLines\"j\n" +
 	"\x13DeleteParserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
-	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"Z\n" +
+	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\"Z\n" +
 	"\x14DeleteParserResponse\x12B\n" +
 	"\x0epolicy_effects\x18\x01 \x03(\v2\x1b.millstream.v1.PolicyEffectR\rpolicyEffects\"*\n" +
 	"\x12ListParsersRequest\x12\x14\n" +
@@ -1078,7 +1112,7 @@ func file_millstream_v1_parser_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_parser_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millstream_v1_parser_service_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_millstream_v1_parser_service_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_millstream_v1_parser_service_proto_goTypes = []any{
 	(ParserSyntax)(0),            // 0: millstream.v1.ParserSyntax
 	(*Parser)(nil),               // 1: millstream.v1.Parser
@@ -1095,33 +1129,35 @@ var file_millstream_v1_parser_service_proto_goTypes = []any{
 	(*ParserSample)(nil),         // 12: millstream.v1.ParserSample
 	(*ParsedField)(nil),          // 13: millstream.v1.ParsedField
 	nil,                          // 14: millstream.v1.Parser.LevelsEntry
-	(*SearchFailure)(nil),        // 15: millstream.v1.SearchFailure
+	nil,                          // 15: millstream.v1.ApplyParsersRequest.RevisionsEntry
+	(*SearchFailure)(nil),        // 16: millstream.v1.SearchFailure
 }
 var file_millstream_v1_parser_service_proto_depIdxs = []int32{
 	0,  // 0: millstream.v1.Parser.syntax:type_name -> millstream.v1.ParserSyntax
 	14, // 1: millstream.v1.Parser.levels:type_name -> millstream.v1.Parser.LevelsEntry
 	1,  // 2: millstream.v1.StoredParser.parser:type_name -> millstream.v1.Parser
 	1,  // 3: millstream.v1.ApplyParsersRequest.parsers:type_name -> millstream.v1.Parser
-	5,  // 4: millstream.v1.ApplyParsersResponse.policy_effects:type_name -> millstream.v1.PolicyEffect
-	5,  // 5: millstream.v1.DeleteParserResponse.policy_effects:type_name -> millstream.v1.PolicyEffect
-	2,  // 6: millstream.v1.ListParsersResponse.parsers:type_name -> millstream.v1.StoredParser
-	1,  // 7: millstream.v1.TestParserRequest.parser:type_name -> millstream.v1.Parser
-	12, // 8: millstream.v1.TestParserResponse.samples:type_name -> millstream.v1.ParserSample
-	15, // 9: millstream.v1.TestParserResponse.failures:type_name -> millstream.v1.SearchFailure
-	13, // 10: millstream.v1.ParserSample.fields:type_name -> millstream.v1.ParsedField
-	3,  // 11: millstream.v1.ParserService.ApplyParsers:input_type -> millstream.v1.ApplyParsersRequest
-	6,  // 12: millstream.v1.ParserService.DeleteParser:input_type -> millstream.v1.DeleteParserRequest
-	8,  // 13: millstream.v1.ParserService.ListParsers:input_type -> millstream.v1.ListParsersRequest
-	10, // 14: millstream.v1.ParserService.TestParser:input_type -> millstream.v1.TestParserRequest
-	4,  // 15: millstream.v1.ParserService.ApplyParsers:output_type -> millstream.v1.ApplyParsersResponse
-	7,  // 16: millstream.v1.ParserService.DeleteParser:output_type -> millstream.v1.DeleteParserResponse
-	9,  // 17: millstream.v1.ParserService.ListParsers:output_type -> millstream.v1.ListParsersResponse
-	11, // 18: millstream.v1.ParserService.TestParser:output_type -> millstream.v1.TestParserResponse
-	15, // [15:19] is the sub-list for method output_type
-	11, // [11:15] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	15, // 4: millstream.v1.ApplyParsersRequest.revisions:type_name -> millstream.v1.ApplyParsersRequest.RevisionsEntry
+	5,  // 5: millstream.v1.ApplyParsersResponse.policy_effects:type_name -> millstream.v1.PolicyEffect
+	5,  // 6: millstream.v1.DeleteParserResponse.policy_effects:type_name -> millstream.v1.PolicyEffect
+	2,  // 7: millstream.v1.ListParsersResponse.parsers:type_name -> millstream.v1.StoredParser
+	1,  // 8: millstream.v1.TestParserRequest.parser:type_name -> millstream.v1.Parser
+	12, // 9: millstream.v1.TestParserResponse.samples:type_name -> millstream.v1.ParserSample
+	16, // 10: millstream.v1.TestParserResponse.failures:type_name -> millstream.v1.SearchFailure
+	13, // 11: millstream.v1.ParserSample.fields:type_name -> millstream.v1.ParsedField
+	3,  // 12: millstream.v1.ParserService.ApplyParsers:input_type -> millstream.v1.ApplyParsersRequest
+	6,  // 13: millstream.v1.ParserService.DeleteParser:input_type -> millstream.v1.DeleteParserRequest
+	8,  // 14: millstream.v1.ParserService.ListParsers:input_type -> millstream.v1.ListParsersRequest
+	10, // 15: millstream.v1.ParserService.TestParser:input_type -> millstream.v1.TestParserRequest
+	4,  // 16: millstream.v1.ParserService.ApplyParsers:output_type -> millstream.v1.ApplyParsersResponse
+	7,  // 17: millstream.v1.ParserService.DeleteParser:output_type -> millstream.v1.DeleteParserResponse
+	9,  // 18: millstream.v1.ParserService.ListParsers:output_type -> millstream.v1.ListParsersResponse
+	11, // 19: millstream.v1.ParserService.TestParser:output_type -> millstream.v1.TestParserResponse
+	16, // [16:20] is the sub-list for method output_type
+	12, // [12:16] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_parser_service_proto_init() }
@@ -1137,7 +1173,7 @@ func file_millstream_v1_parser_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_parser_service_proto_rawDesc), len(file_millstream_v1_parser_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

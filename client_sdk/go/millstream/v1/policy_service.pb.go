@@ -329,7 +329,9 @@ type StoredPolicy struct {
 	SkippedTopics []string `protobuf:"bytes,6,rep,name=skipped_topics,json=skippedTopics,proto3" json:"skipped_topics,omitempty"`
 	// True for a drop or a sample from before the upgrade to version 0.6.0, which corrected the fields of some lines. It keeps every line
 	// that version 0.5.0 would have kept, until it is confirmed or gets another condition.
-	Unconfirmed   bool `protobuf:"varint,7,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	Unconfirmed bool `protobuf:"varint,7,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	// Increases with every change, also if the policy is deleted and recreated. Zero before metadata version 16.
+	Revision      uint64 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -413,6 +415,13 @@ func (x *StoredPolicy) GetUnconfirmed() bool {
 	return false
 }
 
+func (x *StoredPolicy) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 // The records that a policy has changed or removed.
 type PolicyCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -478,7 +487,10 @@ type ApplyPoliciesRequest struct {
 	// Report the changes without making them.
 	ValidateOnly bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	// Clear `StoredPolicy.unconfirmed`, which counts as an update. `TestPolicy` shows the effect. Needs metadata version 16.
-	Confirm       bool `protobuf:"varint,4,opt,name=confirm,proto3" json:"confirm,omitempty"`
+	Confirm bool `protobuf:"varint,4,opt,name=confirm,proto3" json:"confirm,omitempty"`
+	// The revision on which each change is based, by name. The request fails with VERSION_CONFLICT if such a policy has been changed or
+	// deleted since. Zero or no entry: no condition.
+	Revisions     map[string]uint64 `protobuf:"bytes,5,rep,name=revisions,proto3" json:"revisions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -539,6 +551,13 @@ func (x *ApplyPoliciesRequest) GetConfirm() bool {
 		return x.Confirm
 	}
 	return false
+}
+
+func (x *ApplyPoliciesRequest) GetRevisions() map[string]uint64 {
+	if x != nil {
+		return x.Revisions
+	}
+	return nil
 }
 
 // The changes. A policy that is in neither list already was as requested.
@@ -609,7 +628,9 @@ func (x *ApplyPoliciesResponse) GetWarnings() []string {
 type DeletePolicyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the policy.
-	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Fail with VERSION_CONFLICT unless the policy still has this revision. Zero: no condition.
+	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -649,6 +670,13 @@ func (x *DeletePolicyRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *DeletePolicyRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 // The policy has been deleted.
@@ -1298,7 +1326,7 @@ const file_millstream_v1_policy_service_proto_rawDesc = "" +
 	"DropAction\"-\n" +
 	"\fSampleAction\x12\x1d\n" +
 	"\n" +
-	"kept_share\x18\x01 \x01(\x01R\tkeptShare\"\x95\x02\n" +
+	"kept_share\x18\x01 \x01(\x01R\tkeptShare\"\xb1\x02\n" +
 	"\fStoredPolicy\x12-\n" +
 	"\x06policy\x18\x01 \x01(\v2\x15.millstream.v1.PolicyR\x06policy\x12\x1d\n" +
 	"\n" +
@@ -1308,23 +1336,29 @@ const file_millstream_v1_policy_service_proto_rawDesc = "" +
 	"\beditable\x18\x04 \x01(\bR\beditable\x123\n" +
 	"\x06counts\x18\x05 \x01(\v2\x1b.millstream.v1.PolicyCountsR\x06counts\x12%\n" +
 	"\x0eskipped_topics\x18\x06 \x03(\tR\rskippedTopics\x12 \n" +
-	"\vunconfirmed\x18\a \x01(\bR\vunconfirmed\"C\n" +
+	"\vunconfirmed\x18\a \x01(\bR\vunconfirmed\x12\x1a\n" +
+	"\brevision\x18\b \x01(\x04R\brevision\"C\n" +
 	"\fPolicyCounts\x12\x14\n" +
 	"\x05lines\x18\x01 \x01(\x04R\x05lines\x12\x1d\n" +
 	"\n" +
-	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\"\xa9\x01\n" +
+	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\"\xb9\x02\n" +
 	"\x14ApplyPoliciesRequest\x121\n" +
 	"\bpolicies\x18\x01 \x03(\v2\x15.millstream.v1.PolicyR\bpolicies\x12\x1f\n" +
 	"\vcreate_only\x18\x02 \x01(\bR\n" +
 	"createOnly\x12#\n" +
 	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\x12\x18\n" +
-	"\aconfirm\x18\x04 \x01(\bR\aconfirm\"g\n" +
+	"\aconfirm\x18\x04 \x01(\bR\aconfirm\x12P\n" +
+	"\trevisions\x18\x05 \x03(\v22.millstream.v1.ApplyPoliciesRequest.RevisionsEntryR\trevisions\x1a<\n" +
+	"\x0eRevisionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"g\n" +
 	"\x15ApplyPoliciesResponse\x12\x18\n" +
 	"\acreated\x18\x01 \x03(\tR\acreated\x12\x18\n" +
 	"\aupdated\x18\x02 \x03(\tR\aupdated\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\")\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"E\n" +
 	"\x13DeletePolicyRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x16\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\x16\n" +
 	"\x14DeletePolicyResponse\"\x15\n" +
 	"\x13ListPoliciesRequest\"\xa2\x01\n" +
 	"\x14ListPoliciesResponse\x127\n" +
@@ -1388,7 +1422,7 @@ func file_millstream_v1_policy_service_proto_rawDescGZIP() []byte {
 	return file_millstream_v1_policy_service_proto_rawDescData
 }
 
-var file_millstream_v1_policy_service_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_millstream_v1_policy_service_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_millstream_v1_policy_service_proto_goTypes = []any{
 	(*Policy)(nil),                // 0: millstream.v1.Policy
 	(*MaskAction)(nil),            // 1: millstream.v1.MaskAction
@@ -1409,8 +1443,9 @@ var file_millstream_v1_policy_service_proto_goTypes = []any{
 	(*PolicyExample)(nil),         // 16: millstream.v1.PolicyExample
 	(*HashValueRequest)(nil),      // 17: millstream.v1.HashValueRequest
 	(*HashValueResponse)(nil),     // 18: millstream.v1.HashValueResponse
-	nil,                           // 19: millstream.v1.PolicyExample.MaskedEnvelopeEntry
-	(*SearchFailure)(nil),         // 20: millstream.v1.SearchFailure
+	nil,                           // 19: millstream.v1.ApplyPoliciesRequest.RevisionsEntry
+	nil,                           // 20: millstream.v1.PolicyExample.MaskedEnvelopeEntry
+	(*SearchFailure)(nil),         // 21: millstream.v1.SearchFailure
 }
 var file_millstream_v1_policy_service_proto_depIdxs = []int32{
 	1,  // 0: millstream.v1.Policy.mask:type_name -> millstream.v1.MaskAction
@@ -1419,28 +1454,29 @@ var file_millstream_v1_policy_service_proto_depIdxs = []int32{
 	0,  // 3: millstream.v1.StoredPolicy.policy:type_name -> millstream.v1.Policy
 	5,  // 4: millstream.v1.StoredPolicy.counts:type_name -> millstream.v1.PolicyCounts
 	0,  // 5: millstream.v1.ApplyPoliciesRequest.policies:type_name -> millstream.v1.Policy
-	4,  // 6: millstream.v1.ListPoliciesResponse.policies:type_name -> millstream.v1.StoredPolicy
-	12, // 7: millstream.v1.ListPoliciesResponse.detectors:type_name -> millstream.v1.Detector
-	0,  // 8: millstream.v1.TestPolicyRequest.policy:type_name -> millstream.v1.Policy
-	16, // 9: millstream.v1.TestPolicyResponse.examples:type_name -> millstream.v1.PolicyExample
-	20, // 10: millstream.v1.TestPolicyResponse.failures:type_name -> millstream.v1.SearchFailure
-	15, // 11: millstream.v1.TestPolicyResponse.topics:type_name -> millstream.v1.PolicyTopicCounts
-	19, // 12: millstream.v1.PolicyExample.masked_envelope:type_name -> millstream.v1.PolicyExample.MaskedEnvelopeEntry
-	6,  // 13: millstream.v1.PolicyService.ApplyPolicies:input_type -> millstream.v1.ApplyPoliciesRequest
-	8,  // 14: millstream.v1.PolicyService.DeletePolicy:input_type -> millstream.v1.DeletePolicyRequest
-	10, // 15: millstream.v1.PolicyService.ListPolicies:input_type -> millstream.v1.ListPoliciesRequest
-	13, // 16: millstream.v1.PolicyService.TestPolicy:input_type -> millstream.v1.TestPolicyRequest
-	17, // 17: millstream.v1.PolicyService.HashValue:input_type -> millstream.v1.HashValueRequest
-	7,  // 18: millstream.v1.PolicyService.ApplyPolicies:output_type -> millstream.v1.ApplyPoliciesResponse
-	9,  // 19: millstream.v1.PolicyService.DeletePolicy:output_type -> millstream.v1.DeletePolicyResponse
-	11, // 20: millstream.v1.PolicyService.ListPolicies:output_type -> millstream.v1.ListPoliciesResponse
-	14, // 21: millstream.v1.PolicyService.TestPolicy:output_type -> millstream.v1.TestPolicyResponse
-	18, // 22: millstream.v1.PolicyService.HashValue:output_type -> millstream.v1.HashValueResponse
-	18, // [18:23] is the sub-list for method output_type
-	13, // [13:18] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	19, // 6: millstream.v1.ApplyPoliciesRequest.revisions:type_name -> millstream.v1.ApplyPoliciesRequest.RevisionsEntry
+	4,  // 7: millstream.v1.ListPoliciesResponse.policies:type_name -> millstream.v1.StoredPolicy
+	12, // 8: millstream.v1.ListPoliciesResponse.detectors:type_name -> millstream.v1.Detector
+	0,  // 9: millstream.v1.TestPolicyRequest.policy:type_name -> millstream.v1.Policy
+	16, // 10: millstream.v1.TestPolicyResponse.examples:type_name -> millstream.v1.PolicyExample
+	21, // 11: millstream.v1.TestPolicyResponse.failures:type_name -> millstream.v1.SearchFailure
+	15, // 12: millstream.v1.TestPolicyResponse.topics:type_name -> millstream.v1.PolicyTopicCounts
+	20, // 13: millstream.v1.PolicyExample.masked_envelope:type_name -> millstream.v1.PolicyExample.MaskedEnvelopeEntry
+	6,  // 14: millstream.v1.PolicyService.ApplyPolicies:input_type -> millstream.v1.ApplyPoliciesRequest
+	8,  // 15: millstream.v1.PolicyService.DeletePolicy:input_type -> millstream.v1.DeletePolicyRequest
+	10, // 16: millstream.v1.PolicyService.ListPolicies:input_type -> millstream.v1.ListPoliciesRequest
+	13, // 17: millstream.v1.PolicyService.TestPolicy:input_type -> millstream.v1.TestPolicyRequest
+	17, // 18: millstream.v1.PolicyService.HashValue:input_type -> millstream.v1.HashValueRequest
+	7,  // 19: millstream.v1.PolicyService.ApplyPolicies:output_type -> millstream.v1.ApplyPoliciesResponse
+	9,  // 20: millstream.v1.PolicyService.DeletePolicy:output_type -> millstream.v1.DeletePolicyResponse
+	11, // 21: millstream.v1.PolicyService.ListPolicies:output_type -> millstream.v1.ListPoliciesResponse
+	14, // 22: millstream.v1.PolicyService.TestPolicy:output_type -> millstream.v1.TestPolicyResponse
+	18, // 23: millstream.v1.PolicyService.HashValue:output_type -> millstream.v1.HashValueResponse
+	19, // [19:24] is the sub-list for method output_type
+	14, // [14:19] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_policy_service_proto_init() }
@@ -1461,7 +1497,7 @@ func file_millstream_v1_policy_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_policy_service_proto_rawDesc), len(file_millstream_v1_policy_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -147,7 +147,9 @@ type SaveSearchRequest struct {
 	// The search.
 	Search *SavedSearch `protobuf:"bytes,1,opt,name=search,proto3" json:"search,omitempty"`
 	// Replace a search with the same name.
-	Replace       bool `protobuf:"varint,2,opt,name=replace,proto3" json:"replace,omitempty"`
+	Replace bool `protobuf:"varint,2,opt,name=replace,proto3" json:"replace,omitempty"`
+	// Only with `replace`. Fail with VERSION_CONFLICT unless the search still has this revision. Zero: no condition.
+	Revision      uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -196,6 +198,13 @@ func (x *SaveSearchRequest) GetReplace() bool {
 	return false
 }
 
+func (x *SaveSearchRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 // The response of `SaveSearch`.
 type SaveSearchResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -237,7 +246,9 @@ func (*SaveSearchResponse) Descriptor() ([]byte, []int) {
 type DeleteSavedSearchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the search.
-	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Fail with VERSION_CONFLICT unless the search still has this revision. Zero: no condition.
+	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -277,6 +288,13 @@ func (x *DeleteSavedSearchRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *DeleteSavedSearchRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 // The response of `DeleteSavedSearch`.
@@ -357,7 +375,10 @@ func (*ListSavedSearchesRequest) Descriptor() ([]byte, []int) {
 type ListSavedSearchesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The searches, sorted by name.
-	Searches      []*SavedSearch `protobuf:"bytes,1,rep,name=searches,proto3" json:"searches,omitempty"`
+	Searches []*SavedSearch `protobuf:"bytes,1,rep,name=searches,proto3" json:"searches,omitempty"`
+	// The revision of each search, by name. It increases with every change, also if the search is deleted and recreated. Zero before
+	// metadata version 16.
+	Revisions     map[string]uint64 `protobuf:"bytes,2,rep,name=revisions,proto3" json:"revisions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -399,6 +420,13 @@ func (x *ListSavedSearchesResponse) GetSearches() []*SavedSearch {
 	return nil
 }
 
+func (x *ListSavedSearchesResponse) GetRevisions() map[string]uint64 {
+	if x != nil {
+		return x.Revisions
+	}
+	return nil
+}
+
 var File_millstream_v1_saved_search_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_saved_search_service_proto_rawDesc = "" +
@@ -414,17 +442,23 @@ const file_millstream_v1_saved_search_service_proto_rawDesc = "" +
 	"\x05owner\x18\a \x01(\tR\x05owner\x12\x1d\n" +
 	"\n" +
 	"updated_ms\x18\b \x01(\x03R\tupdatedMs\x12\x1a\n" +
-	"\beditable\x18\t \x01(\bR\beditable\"a\n" +
+	"\beditable\x18\t \x01(\bR\beditable\"}\n" +
 	"\x11SaveSearchRequest\x122\n" +
 	"\x06search\x18\x01 \x01(\v2\x1a.millstream.v1.SavedSearchR\x06search\x12\x18\n" +
-	"\areplace\x18\x02 \x01(\bR\areplace\"\x14\n" +
-	"\x12SaveSearchResponse\".\n" +
+	"\areplace\x18\x02 \x01(\bR\areplace\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\"\x14\n" +
+	"\x12SaveSearchResponse\"J\n" +
 	"\x18DeleteSavedSearchRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x1b\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\x1b\n" +
 	"\x19DeleteSavedSearchResponse\"\x1a\n" +
-	"\x18ListSavedSearchesRequest\"S\n" +
+	"\x18ListSavedSearchesRequest\"\xe8\x01\n" +
 	"\x19ListSavedSearchesResponse\x126\n" +
-	"\bsearches\x18\x01 \x03(\v2\x1a.millstream.v1.SavedSearchR\bsearches2\xbc\x02\n" +
+	"\bsearches\x18\x01 \x03(\v2\x1a.millstream.v1.SavedSearchR\bsearches\x12U\n" +
+	"\trevisions\x18\x02 \x03(\v27.millstream.v1.ListSavedSearchesResponse.RevisionsEntryR\trevisions\x1a<\n" +
+	"\x0eRevisionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x012\xbc\x02\n" +
 	"\x12SavedSearchService\x12Q\n" +
 	"\n" +
 	"SaveSearch\x12 .millstream.v1.SaveSearchRequest\x1a!.millstream.v1.SaveSearchResponse\x12f\n" +
@@ -444,7 +478,7 @@ func file_millstream_v1_saved_search_service_proto_rawDescGZIP() []byte {
 	return file_millstream_v1_saved_search_service_proto_rawDescData
 }
 
-var file_millstream_v1_saved_search_service_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_millstream_v1_saved_search_service_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_millstream_v1_saved_search_service_proto_goTypes = []any{
 	(*SavedSearch)(nil),               // 0: millstream.v1.SavedSearch
 	(*SaveSearchRequest)(nil),         // 1: millstream.v1.SaveSearchRequest
@@ -453,21 +487,23 @@ var file_millstream_v1_saved_search_service_proto_goTypes = []any{
 	(*DeleteSavedSearchResponse)(nil), // 4: millstream.v1.DeleteSavedSearchResponse
 	(*ListSavedSearchesRequest)(nil),  // 5: millstream.v1.ListSavedSearchesRequest
 	(*ListSavedSearchesResponse)(nil), // 6: millstream.v1.ListSavedSearchesResponse
+	nil,                               // 7: millstream.v1.ListSavedSearchesResponse.RevisionsEntry
 }
 var file_millstream_v1_saved_search_service_proto_depIdxs = []int32{
 	0, // 0: millstream.v1.SaveSearchRequest.search:type_name -> millstream.v1.SavedSearch
 	0, // 1: millstream.v1.ListSavedSearchesResponse.searches:type_name -> millstream.v1.SavedSearch
-	1, // 2: millstream.v1.SavedSearchService.SaveSearch:input_type -> millstream.v1.SaveSearchRequest
-	3, // 3: millstream.v1.SavedSearchService.DeleteSavedSearch:input_type -> millstream.v1.DeleteSavedSearchRequest
-	5, // 4: millstream.v1.SavedSearchService.ListSavedSearches:input_type -> millstream.v1.ListSavedSearchesRequest
-	2, // 5: millstream.v1.SavedSearchService.SaveSearch:output_type -> millstream.v1.SaveSearchResponse
-	4, // 6: millstream.v1.SavedSearchService.DeleteSavedSearch:output_type -> millstream.v1.DeleteSavedSearchResponse
-	6, // 7: millstream.v1.SavedSearchService.ListSavedSearches:output_type -> millstream.v1.ListSavedSearchesResponse
-	5, // [5:8] is the sub-list for method output_type
-	2, // [2:5] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	7, // 2: millstream.v1.ListSavedSearchesResponse.revisions:type_name -> millstream.v1.ListSavedSearchesResponse.RevisionsEntry
+	1, // 3: millstream.v1.SavedSearchService.SaveSearch:input_type -> millstream.v1.SaveSearchRequest
+	3, // 4: millstream.v1.SavedSearchService.DeleteSavedSearch:input_type -> millstream.v1.DeleteSavedSearchRequest
+	5, // 5: millstream.v1.SavedSearchService.ListSavedSearches:input_type -> millstream.v1.ListSavedSearchesRequest
+	2, // 6: millstream.v1.SavedSearchService.SaveSearch:output_type -> millstream.v1.SaveSearchResponse
+	4, // 7: millstream.v1.SavedSearchService.DeleteSavedSearch:output_type -> millstream.v1.DeleteSavedSearchResponse
+	6, // 8: millstream.v1.SavedSearchService.ListSavedSearches:output_type -> millstream.v1.ListSavedSearchesResponse
+	6, // [6:9] is the sub-list for method output_type
+	3, // [3:6] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_saved_search_service_proto_init() }
@@ -481,7 +517,7 @@ func file_millstream_v1_saved_search_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_saved_search_service_proto_rawDesc), len(file_millstream_v1_saved_search_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

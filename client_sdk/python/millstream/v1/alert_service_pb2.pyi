@@ -320,6 +320,7 @@ class Alert(_message.Message):
     MUTE_REASON_FIELD_NUMBER: _builtins.int
     STATUS_FIELD_NUMBER: _builtins.int
     EDITABLE_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
     owner: _builtins.str
     """The principal with whose permissions the rule searches, such as `User:alice`."""
     source: _builtins.str
@@ -334,6 +335,8 @@ class Alert(_message.Message):
     """Why the rule is muted."""
     editable: _builtins.bool
     """True if the caller may change, mute and delete the rule."""
+    revision: _builtins.int
+    """Increases with every change except a mute, also if the rule is deleted and recreated. Zero before metadata version 16."""
     @_builtins.property
     def rule(self) -> Global___AlertRule:
         """The definition, with its defaults filled in."""
@@ -354,10 +357,11 @@ class Alert(_message.Message):
         mute_reason: _builtins.str = ...,
         status: Global___AlertStatus | None = ...,
         editable: _builtins.bool = ...,
+        revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["rule", b"rule", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_ms", b"created_ms", "editable", b"editable", "mute_reason", b"mute_reason", "muted_until_ms", b"muted_until_ms", "owner", b"owner", "rule", b"rule", "source", b"source", "status", b"status", "updated_ms", b"updated_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_ms", b"created_ms", "editable", b"editable", "mute_reason", b"mute_reason", "muted_until_ms", b"muted_until_ms", "owner", b"owner", "revision", b"revision", "rule", b"rule", "source", b"source", "status", b"status", "updated_ms", b"updated_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -579,6 +583,46 @@ class ApplyAlertsRequest(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class RuleRevisionsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class DestinationRevisionsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     RULES_FIELD_NUMBER: _builtins.int
     DESTINATIONS_FIELD_NUMBER: _builtins.int
     CREATE_ONLY_FIELD_NUMBER: _builtins.int
@@ -586,6 +630,8 @@ class ApplyAlertsRequest(_message.Message):
     SOURCE_FIELD_NUMBER: _builtins.int
     PRUNE_FIELD_NUMBER: _builtins.int
     TAKE_OWNERSHIP_FIELD_NUMBER: _builtins.int
+    RULE_REVISIONS_FIELD_NUMBER: _builtins.int
+    DESTINATION_REVISIONS_FIELD_NUMBER: _builtins.int
     create_only: _builtins.bool
     """Fail with RESOURCE_ALREADY_EXISTS instead of replacing a rule or a named destination."""
     validate_only: _builtins.bool
@@ -608,6 +654,16 @@ class ApplyAlertsRequest(_message.Message):
         stored destination with the same kind and URL, or else gets a name such as `webhook-1`.
         """
 
+    @_builtins.property
+    def rule_revisions(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The revision on which each change is based, by name. The request fails with VERSION_CONFLICT if such a rule has been changed or
+        deleted since. Zero or no entry: no condition.
+        """
+
+    @_builtins.property
+    def destination_revisions(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """As `rule_revisions`, for the destinations."""
+
     def __init__(
         self,
         *,
@@ -618,10 +674,12 @@ class ApplyAlertsRequest(_message.Message):
         source: _builtins.str = ...,
         prune: _builtins.bool = ...,
         take_ownership: _builtins.bool = ...,
+        rule_revisions: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        destination_revisions: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_only", b"create_only", "destinations", b"destinations", "prune", b"prune", "rules", b"rules", "source", b"source", "take_ownership", b"take_ownership", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_only", b"create_only", "destination_revisions", b"destination_revisions", "destinations", b"destinations", "prune", b"prune", "rule_revisions", b"rule_revisions", "rules", b"rules", "source", b"source", "take_ownership", b"take_ownership", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -696,16 +754,20 @@ class DeleteAlertRuleRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NAME_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name of the rule."""
+    revision: _builtins.int
+    """Fail with VERSION_CONFLICT unless the rule still has this revision. Zero: no condition."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
+        revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "revision", b"revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -737,22 +799,26 @@ class MuteAlertRuleRequest(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     DURATION_MS_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name of the rule."""
     duration_ms: _builtins.int
     """How long the rule is muted from now, milliseconds; at most a year. Zero: unmute it."""
     reason: _builtins.str
     """A note for other people."""
+    revision: _builtins.int
+    """Fail with VERSION_CONFLICT unless the rule still has this revision. Zero: no condition."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         duration_ms: _builtins.int = ...,
         reason: _builtins.str = ...,
+        revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["duration_ms", b"duration_ms", "name", b"name", "reason", b"reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["duration_ms", b"duration_ms", "name", b"name", "reason", b"reason", "revision", b"revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1161,19 +1227,47 @@ class ListAlertDestinationsResponse(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class RevisionsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     DESTINATIONS_FIELD_NUMBER: _builtins.int
+    REVISIONS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def destinations(self) -> _containers.RepeatedCompositeFieldContainer[Global___AlertDestination]:
         """The destinations, sorted by name."""
+
+    @_builtins.property
+    def revisions(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The revision of each destination, by name. It increases with every change, also if the destination is deleted and recreated. Zero before
+        metadata version 16.
+        """
 
     def __init__(
         self,
         *,
         destinations: _abc.Iterable[Global___AlertDestination] | None = ...,
+        revisions: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["destinations", b"destinations"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["destinations", b"destinations", "revisions", b"revisions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1186,16 +1280,20 @@ class DeleteAlertDestinationRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NAME_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name of the destination."""
+    revision: _builtins.int
+    """Fail with VERSION_CONFLICT unless the destination still has this revision. Zero: no condition."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
+        revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "revision", b"revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -144,6 +144,7 @@ class StoredParser(_message.Message):
     EDITABLE_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
     RULE_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
     updated_by: _builtins.str
     """The principal that last changed it, such as `User:alice`."""
     updated_ms: _builtins.int
@@ -152,6 +153,8 @@ class StoredParser(_message.Message):
     """True if the caller may change and delete the parser."""
     rule: _builtins.str
     """The compiled definition, with which brokers and `millstream ship` read lines. Its format is internal, and may change in any release."""
+    revision: _builtins.int
+    """Increases with every change, also if the parser is deleted and recreated. Zero before metadata version 16."""
     @_builtins.property
     def parser(self) -> Global___Parser:
         """The definition, with its defaults filled in."""
@@ -169,10 +172,11 @@ class StoredParser(_message.Message):
         editable: _builtins.bool = ...,
         fields: _abc.Iterable[_builtins.str] | None = ...,
         rule: _builtins.str = ...,
+        revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["parser", b"parser"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["editable", b"editable", "fields", b"fields", "parser", b"parser", "rule", b"rule", "updated_by", b"updated_by", "updated_ms", b"updated_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["editable", b"editable", "fields", b"fields", "parser", b"parser", "revision", b"revision", "rule", b"rule", "updated_by", b"updated_by", "updated_ms", b"updated_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -184,9 +188,30 @@ class ApplyParsersRequest(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class RevisionsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     PARSERS_FIELD_NUMBER: _builtins.int
     CREATE_ONLY_FIELD_NUMBER: _builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
+    REVISIONS_FIELD_NUMBER: _builtins.int
     create_only: _builtins.bool
     """Fail with RESOURCE_ALREADY_EXISTS instead of replacing a parser."""
     validate_only: _builtins.bool
@@ -195,16 +220,23 @@ class ApplyParsersRequest(_message.Message):
     def parsers(self) -> _containers.RepeatedCompositeFieldContainer[Global___Parser]:
         """The definitions."""
 
+    @_builtins.property
+    def revisions(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The revision on which each change is based, by name. The request fails with VERSION_CONFLICT if such a parser has been changed or
+        deleted since. Zero or no entry: no condition.
+        """
+
     def __init__(
         self,
         *,
         parsers: _abc.Iterable[Global___Parser] | None = ...,
         create_only: _builtins.bool = ...,
         validate_only: _builtins.bool = ...,
+        revisions: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_only", b"create_only", "parsers", b"parsers", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_only", b"create_only", "parsers", b"parsers", "revisions", b"revisions", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -290,19 +322,23 @@ class DeleteParserRequest(_message.Message):
 
     NAME_FIELD_NUMBER: _builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name of the parser."""
     validate_only: _builtins.bool
     """Report the effects without deleting the parser."""
+    revision: _builtins.int
+    """Fail with VERSION_CONFLICT unless the parser still has this revision. Zero: no condition."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         validate_only: _builtins.bool = ...,
+        revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "revision", b"revision", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from millstream.v1 import search_service_pb2 as millstream_dot_v1_dot_search__service__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"millstream/v1/policy_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/search_service.proto\"\xc4\x01\n\x06Policy\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06topics\x18\x02 \x03(\t\x12\r\n\x05where\x18\x03 \x01(\t\x12)\n\x04mask\x18\x04 \x01(\x0b\x32\x19.millstream.v1.MaskActionH\x00\x12)\n\x04\x64rop\x18\x05 \x01(\x0b\x32\x19.millstream.v1.DropActionH\x00\x12-\n\x06sample\x18\x06 \x01(\x0b\x32\x1b.millstream.v1.SampleActionH\x00\x42\x08\n\x06\x61\x63tion\"N\n\nMaskAction\x12\x11\n\tdetectors\x18\x01 \x03(\t\x12\x0e\n\x06\x66ields\x18\x02 \x03(\t\x12\x0f\n\x07regexes\x18\x03 \x03(\t\x12\x0c\n\x04hash\x18\x04 \x01(\x08\"\x0c\n\nDropAction\"\"\n\x0cSampleAction\x12\x12\n\nkept_share\x18\x01 \x01(\x01\"\xc9\x01\n\x0cStoredPolicy\x12%\n\x06policy\x18\x01 \x01(\x0b\x32\x15.millstream.v1.Policy\x12\x12\n\nupdated_by\x18\x02 \x01(\t\x12\x12\n\nupdated_ms\x18\x03 \x01(\x03\x12\x10\n\x08\x65\x64itable\x18\x04 \x01(\x08\x12+\n\x06\x63ounts\x18\x05 \x01(\x0b\x32\x1b.millstream.v1.PolicyCounts\x12\x16\n\x0eskipped_topics\x18\x06 \x03(\t\x12\x13\n\x0bunconfirmed\x18\x07 \x01(\x08\"1\n\x0cPolicyCounts\x12\r\n\x05lines\x18\x01 \x01(\x04\x12\x12\n\nsize_bytes\x18\x02 \x01(\x04\"|\n\x14\x41pplyPoliciesRequest\x12\'\n\x08policies\x18\x01 \x03(\x0b\x32\x15.millstream.v1.Policy\x12\x13\n\x0b\x63reate_only\x18\x02 \x01(\x08\x12\x15\n\rvalidate_only\x18\x03 \x01(\x08\x12\x0f\n\x07\x63onfirm\x18\x04 \x01(\x08\"K\n\x15\x41pplyPoliciesResponse\x12\x0f\n\x07\x63reated\x18\x01 \x03(\t\x12\x0f\n\x07updated\x18\x02 \x03(\t\x12\x10\n\x08warnings\x18\x03 \x03(\t\"#\n\x13\x44\x65letePolicyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x16\n\x14\x44\x65letePolicyResponse\"\x15\n\x13ListPoliciesRequest\"\x83\x01\n\x14ListPoliciesResponse\x12-\n\x08policies\x18\x01 \x03(\x0b\x32\x1b.millstream.v1.StoredPolicy\x12\x10\n\x08warnings\x18\x02 \x03(\t\x12*\n\tdetectors\x18\x03 \x03(\x0b\x32\x17.millstream.v1.Detector\"-\n\x08\x44\x65tector\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x02 \x01(\t\"g\n\x11TestPolicyRequest\x12%\n\x06policy\x18\x01 \x01(\x0b\x32\x15.millstream.v1.Policy\x12\r\n\x05since\x18\x02 \x01(\t\x12\r\n\x05until\x18\x03 \x01(\t\x12\r\n\x05lines\x18\x04 \x03(\t\"\x84\x02\n\x12TestPolicyResponse\x12\x14\n\x0ctested_lines\x18\x01 \x01(\x04\x12\x16\n\x0e\x61\x66\x66\x65\x63ted_lines\x18\x02 \x01(\x04\x12.\n\x08\x65xamples\x18\x03 \x03(\x0b\x32\x1c.millstream.v1.PolicyExample\x12\r\n\x05query\x18\x04 \x01(\t\x12\x10\n\x08warnings\x18\x05 \x03(\t\x12.\n\x08\x66\x61ilures\x18\x06 \x03(\x0b\x32\x1c.millstream.v1.SearchFailure\x12\x30\n\x06topics\x18\x07 \x03(\x0b\x32 .millstream.v1.PolicyTopicCounts\x12\r\n\x05risks\x18\x08 \x03(\t\"n\n\x11PolicyTopicCounts\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x14\n\x0ctested_lines\x18\x02 \x01(\x04\x12\x16\n\x0eselected_lines\x18\x03 \x01(\x04\x12\x1c\n\x14selected_error_lines\x18\x04 \x01(\x04\"\xd2\x01\n\rPolicyExample\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08original\x18\x02 \x01(\t\x12\x13\n\x06masked\x18\x03 \x01(\tH\x00\x88\x01\x01\x12I\n\x0fmasked_envelope\x18\x04 \x03(\x0b\x32\x30.millstream.v1.PolicyExample.MaskedEnvelopeEntry\x1a\x35\n\x13MaskedEnvelopeEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\t\n\x07_masked\"/\n\x10HashValueRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\"(\n\x11HashValueResponse\x12\x13\n\x0breplacement\x18\x01 \x01(\t2\xca\x03\n\rPolicyService\x12Z\n\rApplyPolicies\x12#.millstream.v1.ApplyPoliciesRequest\x1a$.millstream.v1.ApplyPoliciesResponse\x12W\n\x0c\x44\x65letePolicy\x12\".millstream.v1.DeletePolicyRequest\x1a#.millstream.v1.DeletePolicyResponse\x12\\\n\x0cListPolicies\x12\".millstream.v1.ListPoliciesRequest\x1a#.millstream.v1.ListPoliciesResponse\"\x03\x90\x02\x01\x12V\n\nTestPolicy\x12 .millstream.v1.TestPolicyRequest\x1a!.millstream.v1.TestPolicyResponse\"\x03\x90\x02\x01\x12N\n\tHashValue\x12\x1f.millstream.v1.HashValueRequest\x1a .millstream.v1.HashValueResponseBG\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"millstream/v1/policy_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/search_service.proto\"\xc4\x01\n\x06Policy\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06topics\x18\x02 \x03(\t\x12\r\n\x05where\x18\x03 \x01(\t\x12)\n\x04mask\x18\x04 \x01(\x0b\x32\x19.millstream.v1.MaskActionH\x00\x12)\n\x04\x64rop\x18\x05 \x01(\x0b\x32\x19.millstream.v1.DropActionH\x00\x12-\n\x06sample\x18\x06 \x01(\x0b\x32\x1b.millstream.v1.SampleActionH\x00\x42\x08\n\x06\x61\x63tion\"N\n\nMaskAction\x12\x11\n\tdetectors\x18\x01 \x03(\t\x12\x0e\n\x06\x66ields\x18\x02 \x03(\t\x12\x0f\n\x07regexes\x18\x03 \x03(\t\x12\x0c\n\x04hash\x18\x04 \x01(\x08\"\x0c\n\nDropAction\"\"\n\x0cSampleAction\x12\x12\n\nkept_share\x18\x01 \x01(\x01\"\xdb\x01\n\x0cStoredPolicy\x12%\n\x06policy\x18\x01 \x01(\x0b\x32\x15.millstream.v1.Policy\x12\x12\n\nupdated_by\x18\x02 \x01(\t\x12\x12\n\nupdated_ms\x18\x03 \x01(\x03\x12\x10\n\x08\x65\x64itable\x18\x04 \x01(\x08\x12+\n\x06\x63ounts\x18\x05 \x01(\x0b\x32\x1b.millstream.v1.PolicyCounts\x12\x16\n\x0eskipped_topics\x18\x06 \x03(\t\x12\x13\n\x0bunconfirmed\x18\x07 \x01(\x08\x12\x10\n\x08revision\x18\x08 \x01(\x04\"1\n\x0cPolicyCounts\x12\r\n\x05lines\x18\x01 \x01(\x04\x12\x12\n\nsize_bytes\x18\x02 \x01(\x04\"\xf5\x01\n\x14\x41pplyPoliciesRequest\x12\'\n\x08policies\x18\x01 \x03(\x0b\x32\x15.millstream.v1.Policy\x12\x13\n\x0b\x63reate_only\x18\x02 \x01(\x08\x12\x15\n\rvalidate_only\x18\x03 \x01(\x08\x12\x0f\n\x07\x63onfirm\x18\x04 \x01(\x08\x12\x45\n\trevisions\x18\x05 \x03(\x0b\x32\x32.millstream.v1.ApplyPoliciesRequest.RevisionsEntry\x1a\x30\n\x0eRevisionsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"K\n\x15\x41pplyPoliciesResponse\x12\x0f\n\x07\x63reated\x18\x01 \x03(\t\x12\x0f\n\x07updated\x18\x02 \x03(\t\x12\x10\n\x08warnings\x18\x03 \x03(\t\"5\n\x13\x44\x65letePolicyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x04\"\x16\n\x14\x44\x65letePolicyResponse\"\x15\n\x13ListPoliciesRequest\"\x83\x01\n\x14ListPoliciesResponse\x12-\n\x08policies\x18\x01 \x03(\x0b\x32\x1b.millstream.v1.StoredPolicy\x12\x10\n\x08warnings\x18\x02 \x03(\t\x12*\n\tdetectors\x18\x03 \x03(\x0b\x32\x17.millstream.v1.Detector\"-\n\x08\x44\x65tector\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x02 \x01(\t\"g\n\x11TestPolicyRequest\x12%\n\x06policy\x18\x01 \x01(\x0b\x32\x15.millstream.v1.Policy\x12\r\n\x05since\x18\x02 \x01(\t\x12\r\n\x05until\x18\x03 \x01(\t\x12\r\n\x05lines\x18\x04 \x03(\t\"\x84\x02\n\x12TestPolicyResponse\x12\x14\n\x0ctested_lines\x18\x01 \x01(\x04\x12\x16\n\x0e\x61\x66\x66\x65\x63ted_lines\x18\x02 \x01(\x04\x12.\n\x08\x65xamples\x18\x03 \x03(\x0b\x32\x1c.millstream.v1.PolicyExample\x12\r\n\x05query\x18\x04 \x01(\t\x12\x10\n\x08warnings\x18\x05 \x03(\t\x12.\n\x08\x66\x61ilures\x18\x06 \x03(\x0b\x32\x1c.millstream.v1.SearchFailure\x12\x30\n\x06topics\x18\x07 \x03(\x0b\x32 .millstream.v1.PolicyTopicCounts\x12\r\n\x05risks\x18\x08 \x03(\t\"n\n\x11PolicyTopicCounts\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x14\n\x0ctested_lines\x18\x02 \x01(\x04\x12\x16\n\x0eselected_lines\x18\x03 \x01(\x04\x12\x1c\n\x14selected_error_lines\x18\x04 \x01(\x04\"\xd2\x01\n\rPolicyExample\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08original\x18\x02 \x01(\t\x12\x13\n\x06masked\x18\x03 \x01(\tH\x00\x88\x01\x01\x12I\n\x0fmasked_envelope\x18\x04 \x03(\x0b\x32\x30.millstream.v1.PolicyExample.MaskedEnvelopeEntry\x1a\x35\n\x13MaskedEnvelopeEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\t\n\x07_masked\"/\n\x10HashValueRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\"(\n\x11HashValueResponse\x12\x13\n\x0breplacement\x18\x01 \x01(\t2\xca\x03\n\rPolicyService\x12Z\n\rApplyPolicies\x12#.millstream.v1.ApplyPoliciesRequest\x1a$.millstream.v1.ApplyPoliciesResponse\x12W\n\x0c\x44\x65letePolicy\x12\".millstream.v1.DeletePolicyRequest\x1a#.millstream.v1.DeletePolicyResponse\x12\\\n\x0cListPolicies\x12\".millstream.v1.ListPoliciesRequest\x1a#.millstream.v1.ListPoliciesResponse\"\x03\x90\x02\x01\x12V\n\nTestPolicy\x12 .millstream.v1.TestPolicyRequest\x1a!.millstream.v1.TestPolicyResponse\"\x03\x90\x02\x01\x12N\n\tHashValue\x12\x1f.millstream.v1.HashValueRequest\x1a .millstream.v1.HashValueResponseBG\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,6 +33,8 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'millstream.v1.policy_servic
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\021dev.millstream.v1P\001Z0millstream.dev/sdk/go/millstream/v1;millstreamv1'
+  _globals['_APPLYPOLICIESREQUEST_REVISIONSENTRY']._loaded_options = None
+  _globals['_APPLYPOLICIESREQUEST_REVISIONSENTRY']._serialized_options = b'8\001'
   _globals['_POLICYEXAMPLE_MASKEDENVELOPEENTRY']._loaded_options = None
   _globals['_POLICYEXAMPLE_MASKEDENVELOPEENTRY']._serialized_options = b'8\001'
   _globals['_POLICYSERVICE'].methods_by_name['ListPolicies']._loaded_options = None
@@ -48,37 +50,39 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SAMPLEACTION']._serialized_start=382
   _globals['_SAMPLEACTION']._serialized_end=416
   _globals['_STOREDPOLICY']._serialized_start=419
-  _globals['_STOREDPOLICY']._serialized_end=620
-  _globals['_POLICYCOUNTS']._serialized_start=622
-  _globals['_POLICYCOUNTS']._serialized_end=671
-  _globals['_APPLYPOLICIESREQUEST']._serialized_start=673
-  _globals['_APPLYPOLICIESREQUEST']._serialized_end=797
-  _globals['_APPLYPOLICIESRESPONSE']._serialized_start=799
-  _globals['_APPLYPOLICIESRESPONSE']._serialized_end=874
-  _globals['_DELETEPOLICYREQUEST']._serialized_start=876
-  _globals['_DELETEPOLICYREQUEST']._serialized_end=911
-  _globals['_DELETEPOLICYRESPONSE']._serialized_start=913
-  _globals['_DELETEPOLICYRESPONSE']._serialized_end=935
-  _globals['_LISTPOLICIESREQUEST']._serialized_start=937
-  _globals['_LISTPOLICIESREQUEST']._serialized_end=958
-  _globals['_LISTPOLICIESRESPONSE']._serialized_start=961
-  _globals['_LISTPOLICIESRESPONSE']._serialized_end=1092
-  _globals['_DETECTOR']._serialized_start=1094
-  _globals['_DETECTOR']._serialized_end=1139
-  _globals['_TESTPOLICYREQUEST']._serialized_start=1141
-  _globals['_TESTPOLICYREQUEST']._serialized_end=1244
-  _globals['_TESTPOLICYRESPONSE']._serialized_start=1247
-  _globals['_TESTPOLICYRESPONSE']._serialized_end=1507
-  _globals['_POLICYTOPICCOUNTS']._serialized_start=1509
-  _globals['_POLICYTOPICCOUNTS']._serialized_end=1619
-  _globals['_POLICYEXAMPLE']._serialized_start=1622
-  _globals['_POLICYEXAMPLE']._serialized_end=1832
-  _globals['_POLICYEXAMPLE_MASKEDENVELOPEENTRY']._serialized_start=1768
-  _globals['_POLICYEXAMPLE_MASKEDENVELOPEENTRY']._serialized_end=1821
-  _globals['_HASHVALUEREQUEST']._serialized_start=1834
-  _globals['_HASHVALUEREQUEST']._serialized_end=1881
-  _globals['_HASHVALUERESPONSE']._serialized_start=1883
-  _globals['_HASHVALUERESPONSE']._serialized_end=1923
-  _globals['_POLICYSERVICE']._serialized_start=1926
-  _globals['_POLICYSERVICE']._serialized_end=2384
+  _globals['_STOREDPOLICY']._serialized_end=638
+  _globals['_POLICYCOUNTS']._serialized_start=640
+  _globals['_POLICYCOUNTS']._serialized_end=689
+  _globals['_APPLYPOLICIESREQUEST']._serialized_start=692
+  _globals['_APPLYPOLICIESREQUEST']._serialized_end=937
+  _globals['_APPLYPOLICIESREQUEST_REVISIONSENTRY']._serialized_start=889
+  _globals['_APPLYPOLICIESREQUEST_REVISIONSENTRY']._serialized_end=937
+  _globals['_APPLYPOLICIESRESPONSE']._serialized_start=939
+  _globals['_APPLYPOLICIESRESPONSE']._serialized_end=1014
+  _globals['_DELETEPOLICYREQUEST']._serialized_start=1016
+  _globals['_DELETEPOLICYREQUEST']._serialized_end=1069
+  _globals['_DELETEPOLICYRESPONSE']._serialized_start=1071
+  _globals['_DELETEPOLICYRESPONSE']._serialized_end=1093
+  _globals['_LISTPOLICIESREQUEST']._serialized_start=1095
+  _globals['_LISTPOLICIESREQUEST']._serialized_end=1116
+  _globals['_LISTPOLICIESRESPONSE']._serialized_start=1119
+  _globals['_LISTPOLICIESRESPONSE']._serialized_end=1250
+  _globals['_DETECTOR']._serialized_start=1252
+  _globals['_DETECTOR']._serialized_end=1297
+  _globals['_TESTPOLICYREQUEST']._serialized_start=1299
+  _globals['_TESTPOLICYREQUEST']._serialized_end=1402
+  _globals['_TESTPOLICYRESPONSE']._serialized_start=1405
+  _globals['_TESTPOLICYRESPONSE']._serialized_end=1665
+  _globals['_POLICYTOPICCOUNTS']._serialized_start=1667
+  _globals['_POLICYTOPICCOUNTS']._serialized_end=1777
+  _globals['_POLICYEXAMPLE']._serialized_start=1780
+  _globals['_POLICYEXAMPLE']._serialized_end=1990
+  _globals['_POLICYEXAMPLE_MASKEDENVELOPEENTRY']._serialized_start=1926
+  _globals['_POLICYEXAMPLE_MASKEDENVELOPEENTRY']._serialized_end=1979
+  _globals['_HASHVALUEREQUEST']._serialized_start=1992
+  _globals['_HASHVALUEREQUEST']._serialized_end=2039
+  _globals['_HASHVALUERESPONSE']._serialized_start=2041
+  _globals['_HASHVALUERESPONSE']._serialized_end=2081
+  _globals['_POLICYSERVICE']._serialized_start=2084
+  _globals['_POLICYSERVICE']._serialized_end=2542
 # @@protoc_insertion_point(module_scope)

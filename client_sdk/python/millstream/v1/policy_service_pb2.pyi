@@ -167,6 +167,7 @@ class StoredPolicy(_message.Message):
     COUNTS_FIELD_NUMBER: _builtins.int
     SKIPPED_TOPICS_FIELD_NUMBER: _builtins.int
     UNCONFIRMED_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
     updated_by: _builtins.str
     """The principal that last changed it, such as `User:alice`."""
     updated_ms: _builtins.int
@@ -177,6 +178,8 @@ class StoredPolicy(_message.Message):
     """True for a drop or a sample from before the upgrade to version 0.6.0, which corrected the fields of some lines. It keeps every line
     that version 0.5.0 would have kept, until it is confirmed or gets another condition.
     """
+    revision: _builtins.int
+    """Increases with every change, also if the policy is deleted and recreated. Zero before metadata version 16."""
     @_builtins.property
     def policy(self) -> Global___Policy:
         """The definition."""
@@ -199,10 +202,11 @@ class StoredPolicy(_message.Message):
         counts: Global___PolicyCounts | None = ...,
         skipped_topics: _abc.Iterable[_builtins.str] | None = ...,
         unconfirmed: _builtins.bool = ...,
+        revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "policy", b"policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "editable", b"editable", "policy", b"policy", "skipped_topics", b"skipped_topics", "unconfirmed", b"unconfirmed", "updated_by", b"updated_by", "updated_ms", b"updated_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "editable", b"editable", "policy", b"policy", "revision", b"revision", "skipped_topics", b"skipped_topics", "unconfirmed", b"unconfirmed", "updated_by", b"updated_by", "updated_ms", b"updated_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -240,10 +244,31 @@ class ApplyPoliciesRequest(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class RevisionsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     POLICIES_FIELD_NUMBER: _builtins.int
     CREATE_ONLY_FIELD_NUMBER: _builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
     CONFIRM_FIELD_NUMBER: _builtins.int
+    REVISIONS_FIELD_NUMBER: _builtins.int
     create_only: _builtins.bool
     """Fail with RESOURCE_ALREADY_EXISTS instead of replacing a policy."""
     validate_only: _builtins.bool
@@ -254,6 +279,12 @@ class ApplyPoliciesRequest(_message.Message):
     def policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___Policy]:
         """The definitions."""
 
+    @_builtins.property
+    def revisions(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The revision on which each change is based, by name. The request fails with VERSION_CONFLICT if such a policy has been changed or
+        deleted since. Zero or no entry: no condition.
+        """
+
     def __init__(
         self,
         *,
@@ -261,10 +292,11 @@ class ApplyPoliciesRequest(_message.Message):
         create_only: _builtins.bool = ...,
         validate_only: _builtins.bool = ...,
         confirm: _builtins.bool = ...,
+        revisions: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["confirm", b"confirm", "create_only", b"create_only", "policies", b"policies", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["confirm", b"confirm", "create_only", b"create_only", "policies", b"policies", "revisions", b"revisions", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -313,16 +345,20 @@ class DeletePolicyRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NAME_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name of the policy."""
+    revision: _builtins.int
+    """Fail with VERSION_CONFLICT unless the policy still has this revision. Zero: no condition."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
+        revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "revision", b"revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

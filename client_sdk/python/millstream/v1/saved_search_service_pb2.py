@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n(millstream/v1/saved_search_service.proto\x12\rmillstream.v1\"\x9b\x01\n\x0bSavedSearch\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06topics\x18\x02 \x03(\t\x12\r\n\x05query\x18\x03 \x01(\t\x12\r\n\x05since\x18\x04 \x01(\t\x12\r\n\x05until\x18\x05 \x01(\t\x12\x0c\n\x04view\x18\x06 \x01(\t\x12\r\n\x05owner\x18\x07 \x01(\t\x12\x12\n\nupdated_ms\x18\x08 \x01(\x03\x12\x10\n\x08\x65\x64itable\x18\t \x01(\x08\"P\n\x11SaveSearchRequest\x12*\n\x06search\x18\x01 \x01(\x0b\x32\x1a.millstream.v1.SavedSearch\x12\x0f\n\x07replace\x18\x02 \x01(\x08\"\x14\n\x12SaveSearchResponse\"(\n\x18\x44\x65leteSavedSearchRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x1b\n\x19\x44\x65leteSavedSearchResponse\"\x1a\n\x18ListSavedSearchesRequest\"I\n\x19ListSavedSearchesResponse\x12,\n\x08searches\x18\x01 \x03(\x0b\x32\x1a.millstream.v1.SavedSearch2\xbc\x02\n\x12SavedSearchService\x12Q\n\nSaveSearch\x12 .millstream.v1.SaveSearchRequest\x1a!.millstream.v1.SaveSearchResponse\x12\x66\n\x11\x44\x65leteSavedSearch\x12\'.millstream.v1.DeleteSavedSearchRequest\x1a(.millstream.v1.DeleteSavedSearchResponse\x12k\n\x11ListSavedSearches\x12\'.millstream.v1.ListSavedSearchesRequest\x1a(.millstream.v1.ListSavedSearchesResponse\"\x03\x90\x02\x01\x42G\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n(millstream/v1/saved_search_service.proto\x12\rmillstream.v1\"\x9b\x01\n\x0bSavedSearch\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06topics\x18\x02 \x03(\t\x12\r\n\x05query\x18\x03 \x01(\t\x12\r\n\x05since\x18\x04 \x01(\t\x12\r\n\x05until\x18\x05 \x01(\t\x12\x0c\n\x04view\x18\x06 \x01(\t\x12\r\n\x05owner\x18\x07 \x01(\t\x12\x12\n\nupdated_ms\x18\x08 \x01(\x03\x12\x10\n\x08\x65\x64itable\x18\t \x01(\x08\"b\n\x11SaveSearchRequest\x12*\n\x06search\x18\x01 \x01(\x0b\x32\x1a.millstream.v1.SavedSearch\x12\x0f\n\x07replace\x18\x02 \x01(\x08\x12\x10\n\x08revision\x18\x03 \x01(\x04\"\x14\n\x12SaveSearchResponse\":\n\x18\x44\x65leteSavedSearchRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x04\"\x1b\n\x19\x44\x65leteSavedSearchResponse\"\x1a\n\x18ListSavedSearchesRequest\"\xc7\x01\n\x19ListSavedSearchesResponse\x12,\n\x08searches\x18\x01 \x03(\x0b\x32\x1a.millstream.v1.SavedSearch\x12J\n\trevisions\x18\x02 \x03(\x0b\x32\x37.millstream.v1.ListSavedSearchesResponse.RevisionsEntry\x1a\x30\n\x0eRevisionsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\x32\xbc\x02\n\x12SavedSearchService\x12Q\n\nSaveSearch\x12 .millstream.v1.SaveSearchRequest\x1a!.millstream.v1.SaveSearchResponse\x12\x66\n\x11\x44\x65leteSavedSearch\x12\'.millstream.v1.DeleteSavedSearchRequest\x1a(.millstream.v1.DeleteSavedSearchResponse\x12k\n\x11ListSavedSearches\x12\'.millstream.v1.ListSavedSearchesRequest\x1a(.millstream.v1.ListSavedSearchesResponse\"\x03\x90\x02\x01\x42G\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,22 +32,26 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'millstream.v1.saved_search_
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\021dev.millstream.v1P\001Z0millstream.dev/sdk/go/millstream/v1;millstreamv1'
+  _globals['_LISTSAVEDSEARCHESRESPONSE_REVISIONSENTRY']._loaded_options = None
+  _globals['_LISTSAVEDSEARCHESRESPONSE_REVISIONSENTRY']._serialized_options = b'8\001'
   _globals['_SAVEDSEARCHSERVICE'].methods_by_name['ListSavedSearches']._loaded_options = None
   _globals['_SAVEDSEARCHSERVICE'].methods_by_name['ListSavedSearches']._serialized_options = b'\220\002\001'
   _globals['_SAVEDSEARCH']._serialized_start=60
   _globals['_SAVEDSEARCH']._serialized_end=215
   _globals['_SAVESEARCHREQUEST']._serialized_start=217
-  _globals['_SAVESEARCHREQUEST']._serialized_end=297
-  _globals['_SAVESEARCHRESPONSE']._serialized_start=299
-  _globals['_SAVESEARCHRESPONSE']._serialized_end=319
-  _globals['_DELETESAVEDSEARCHREQUEST']._serialized_start=321
-  _globals['_DELETESAVEDSEARCHREQUEST']._serialized_end=361
-  _globals['_DELETESAVEDSEARCHRESPONSE']._serialized_start=363
-  _globals['_DELETESAVEDSEARCHRESPONSE']._serialized_end=390
-  _globals['_LISTSAVEDSEARCHESREQUEST']._serialized_start=392
-  _globals['_LISTSAVEDSEARCHESREQUEST']._serialized_end=418
-  _globals['_LISTSAVEDSEARCHESRESPONSE']._serialized_start=420
-  _globals['_LISTSAVEDSEARCHESRESPONSE']._serialized_end=493
-  _globals['_SAVEDSEARCHSERVICE']._serialized_start=496
-  _globals['_SAVEDSEARCHSERVICE']._serialized_end=812
+  _globals['_SAVESEARCHREQUEST']._serialized_end=315
+  _globals['_SAVESEARCHRESPONSE']._serialized_start=317
+  _globals['_SAVESEARCHRESPONSE']._serialized_end=337
+  _globals['_DELETESAVEDSEARCHREQUEST']._serialized_start=339
+  _globals['_DELETESAVEDSEARCHREQUEST']._serialized_end=397
+  _globals['_DELETESAVEDSEARCHRESPONSE']._serialized_start=399
+  _globals['_DELETESAVEDSEARCHRESPONSE']._serialized_end=426
+  _globals['_LISTSAVEDSEARCHESREQUEST']._serialized_start=428
+  _globals['_LISTSAVEDSEARCHESREQUEST']._serialized_end=454
+  _globals['_LISTSAVEDSEARCHESRESPONSE']._serialized_start=457
+  _globals['_LISTSAVEDSEARCHESRESPONSE']._serialized_end=656
+  _globals['_LISTSAVEDSEARCHESRESPONSE_REVISIONSENTRY']._serialized_start=608
+  _globals['_LISTSAVEDSEARCHESRESPONSE_REVISIONSENTRY']._serialized_end=656
+  _globals['_SAVEDSEARCHSERVICE']._serialized_start=659
+  _globals['_SAVEDSEARCHSERVICE']._serialized_end=975
 # @@protoc_insertion_point(module_scope)

@@ -2396,6 +2396,7 @@ class ChangeCatalog(_message.Message):
     ENDED_POLICIES_FIELD_NUMBER: _builtins.int
     DASHBOARDS_FIELD_NUMBER: _builtins.int
     REMOVED_DASHBOARDS_FIELD_NUMBER: _builtins.int
+    ITEM_REVISIONS_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """The revision of the catalog after the change. The command is rejected unless the catalog has the revision before it, because
     permissions and references were checked against that revision.
@@ -2452,6 +2453,10 @@ class ChangeCatalog(_message.Message):
     def removed_dashboards(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The names of the dashboards to remove."""
 
+    @_builtins.property
+    def item_revisions(self) -> _containers.RepeatedCompositeFieldContainer[Global___ItemRevision]:
+        """The new revisions of the items. A dashboard stores its own. Requires metadata version 16."""
+
     def __init__(
         self,
         *,
@@ -2469,14 +2474,45 @@ class ChangeCatalog(_message.Message):
         ended_policies: _abc.Iterable[Global___EndedPolicy] | None = ...,
         dashboards: _abc.Iterable[_dashboard_service_pb2.Dashboard] | None = ...,
         removed_dashboards: _abc.Iterable[_builtins.str] | None = ...,
+        item_revisions: _abc.Iterable[Global___ItemRevision] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dashboards", b"dashboards", "destinations", b"destinations", "ended_policies", b"ended_policies", "parsers", b"parsers", "policies", b"policies", "removed_dashboards", b"removed_dashboards", "removed_destinations", b"removed_destinations", "removed_parsers", b"removed_parsers", "removed_policies", b"removed_policies", "removed_rules", b"removed_rules", "removed_searches", b"removed_searches", "revision", b"revision", "rules", b"rules", "searches", b"searches"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dashboards", b"dashboards", "destinations", b"destinations", "ended_policies", b"ended_policies", "item_revisions", b"item_revisions", "parsers", b"parsers", "policies", b"policies", "removed_dashboards", b"removed_dashboards", "removed_destinations", b"removed_destinations", "removed_parsers", b"removed_parsers", "removed_policies", b"removed_policies", "removed_rules", b"removed_rules", "removed_searches", b"removed_searches", "revision", b"revision", "rules", b"rules", "searches", b"searches"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ChangeCatalog: _TypeAlias = ChangeCatalog  # noqa: Y015
+
+@_typing.final
+class ItemRevision(_message.Message):
+    """The revision of one item of the catalog."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    COLLECTION_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
+    collection: _builtins.str
+    """The field of `ChangeCatalog` that holds such items, such as `parsers`."""
+    name: _builtins.str
+    """Name of the item."""
+    revision: _builtins.int
+    """Zero: the item is removed."""
+    def __init__(
+        self,
+        *,
+        collection: _builtins.str = ...,
+        name: _builtins.str = ...,
+        revision: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["collection", b"collection", "name", b"name", "revision", b"revision"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ItemRevision: _TypeAlias = ItemRevision  # noqa: Y015
 
 @_typing.final
 class PolicyRecord(_message.Message):

@@ -64,6 +64,7 @@ def info_of(stored: pb.StoredPolicy, warnings: Iterable[str]) -> PolicyInfo:
         editable=stored.editable,
         warnings=tuple(warnings),
         unconfirmed=stored.unconfirmed,
+        revision=stored.revision,
     )
 
 

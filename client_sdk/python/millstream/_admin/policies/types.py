@@ -1,7 +1,7 @@
 """The arguments and results of the operations on policies."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import KW_ONLY, dataclass
+from dataclasses import KW_ONLY, dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +75,8 @@ class PolicyInfo:
     # True for a drop or a sample that keeps every line that version 0.5.0 would have kept, until
     # `apply_policies` confirms it.
     unconfirmed: bool = False
+    # Pass it to `apply_policies` or `delete_policy` to detect a concurrent change.
+    revision: int = field(default=0, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/saved_search_service.proto.
  */
 export const file_millstream_v1_saved_search_service: GenFile = /*@__PURE__*/
-  fileDesc("CihtaWxsc3RyZWFtL3YxL3NhdmVkX3NlYXJjaF9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxIpsBCgtTYXZlZFNlYXJjaBIMCgRuYW1lGAEgASgJEg4KBnRvcGljcxgCIAMoCRINCgVxdWVyeRgDIAEoCRINCgVzaW5jZRgEIAEoCRINCgV1bnRpbBgFIAEoCRIMCgR2aWV3GAYgASgJEg0KBW93bmVyGAcgASgJEhIKCnVwZGF0ZWRfbXMYCCABKAMSEAoIZWRpdGFibGUYCSABKAgiUAoRU2F2ZVNlYXJjaFJlcXVlc3QSKgoGc2VhcmNoGAEgASgLMhoubWlsbHN0cmVhbS52MS5TYXZlZFNlYXJjaBIPCgdyZXBsYWNlGAIgASgIIhQKElNhdmVTZWFyY2hSZXNwb25zZSIoChhEZWxldGVTYXZlZFNlYXJjaFJlcXVlc3QSDAoEbmFtZRgBIAEoCSIbChlEZWxldGVTYXZlZFNlYXJjaFJlc3BvbnNlIhoKGExpc3RTYXZlZFNlYXJjaGVzUmVxdWVzdCJJChlMaXN0U2F2ZWRTZWFyY2hlc1Jlc3BvbnNlEiwKCHNlYXJjaGVzGAEgAygLMhoubWlsbHN0cmVhbS52MS5TYXZlZFNlYXJjaDK8AgoSU2F2ZWRTZWFyY2hTZXJ2aWNlElEKClNhdmVTZWFyY2gSIC5taWxsc3RyZWFtLnYxLlNhdmVTZWFyY2hSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5TYXZlU2VhcmNoUmVzcG9uc2USZgoRRGVsZXRlU2F2ZWRTZWFyY2gSJy5taWxsc3RyZWFtLnYxLkRlbGV0ZVNhdmVkU2VhcmNoUmVxdWVzdBooLm1pbGxzdHJlYW0udjEuRGVsZXRlU2F2ZWRTZWFyY2hSZXNwb25zZRJrChFMaXN0U2F2ZWRTZWFyY2hlcxInLm1pbGxzdHJlYW0udjEuTGlzdFNhdmVkU2VhcmNoZXNSZXF1ZXN0GigubWlsbHN0cmVhbS52MS5MaXN0U2F2ZWRTZWFyY2hlc1Jlc3BvbnNlIgOQAgFCRwoRZGV2Lm1pbGxzdHJlYW0udjFQAVowbWlsbHN0cmVhbS5kZXYvc2RrL2dvL21pbGxzdHJlYW0vdjE7bWlsbHN0cmVhbXYxYgZwcm90bzM");
+  fileDesc("CihtaWxsc3RyZWFtL3YxL3NhdmVkX3NlYXJjaF9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxIpsBCgtTYXZlZFNlYXJjaBIMCgRuYW1lGAEgASgJEg4KBnRvcGljcxgCIAMoCRINCgVxdWVyeRgDIAEoCRINCgVzaW5jZRgEIAEoCRINCgV1bnRpbBgFIAEoCRIMCgR2aWV3GAYgASgJEg0KBW93bmVyGAcgASgJEhIKCnVwZGF0ZWRfbXMYCCABKAMSEAoIZWRpdGFibGUYCSABKAgiYgoRU2F2ZVNlYXJjaFJlcXVlc3QSKgoGc2VhcmNoGAEgASgLMhoubWlsbHN0cmVhbS52MS5TYXZlZFNlYXJjaBIPCgdyZXBsYWNlGAIgASgIEhAKCHJldmlzaW9uGAMgASgEIhQKElNhdmVTZWFyY2hSZXNwb25zZSI6ChhEZWxldGVTYXZlZFNlYXJjaFJlcXVlc3QSDAoEbmFtZRgBIAEoCRIQCghyZXZpc2lvbhgCIAEoBCIbChlEZWxldGVTYXZlZFNlYXJjaFJlc3BvbnNlIhoKGExpc3RTYXZlZFNlYXJjaGVzUmVxdWVzdCLHAQoZTGlzdFNhdmVkU2VhcmNoZXNSZXNwb25zZRIsCghzZWFyY2hlcxgBIAMoCzIaLm1pbGxzdHJlYW0udjEuU2F2ZWRTZWFyY2gSSgoJcmV2aXNpb25zGAIgAygLMjcubWlsbHN0cmVhbS52MS5MaXN0U2F2ZWRTZWFyY2hlc1Jlc3BvbnNlLlJldmlzaW9uc0VudHJ5GjAKDlJldmlzaW9uc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoBDoCOAEyvAIKElNhdmVkU2VhcmNoU2VydmljZRJRCgpTYXZlU2VhcmNoEiAubWlsbHN0cmVhbS52MS5TYXZlU2VhcmNoUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuU2F2ZVNlYXJjaFJlc3BvbnNlEmYKEURlbGV0ZVNhdmVkU2VhcmNoEicubWlsbHN0cmVhbS52MS5EZWxldGVTYXZlZFNlYXJjaFJlcXVlc3QaKC5taWxsc3RyZWFtLnYxLkRlbGV0ZVNhdmVkU2VhcmNoUmVzcG9uc2USawoRTGlzdFNhdmVkU2VhcmNoZXMSJy5taWxsc3RyZWFtLnYxLkxpc3RTYXZlZFNlYXJjaGVzUmVxdWVzdBooLm1pbGxzdHJlYW0udjEuTGlzdFNhdmVkU2VhcmNoZXNSZXNwb25zZSIDkAIBQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z");
 
 /**
  * A search with a name.
@@ -110,6 +110,13 @@ export type SaveSearchRequest = Message<"millstream.v1.SaveSearchRequest"> & {
    * @generated from field: bool replace = 2;
    */
   replace: boolean;
+
+  /**
+   * Only with `replace`. Fail with VERSION_CONFLICT unless the search still has this revision. Zero: no condition.
+   *
+   * @generated from field: uint64 revision = 3;
+   */
+  revision: bigint;
 };
 
 /**
@@ -146,6 +153,13 @@ export type DeleteSavedSearchRequest = Message<"millstream.v1.DeleteSavedSearchR
    * @generated from field: string name = 1;
    */
   name: string;
+
+  /**
+   * Fail with VERSION_CONFLICT unless the search still has this revision. Zero: no condition.
+   *
+   * @generated from field: uint64 revision = 2;
+   */
+  revision: bigint;
 };
 
 /**
@@ -197,6 +211,14 @@ export type ListSavedSearchesResponse = Message<"millstream.v1.ListSavedSearches
    * @generated from field: repeated millstream.v1.SavedSearch searches = 1;
    */
   searches: SavedSearch[];
+
+  /**
+   * The revision of each search, by name. It increases with every change, also if the search is deleted and recreated. Zero before
+   * metadata version 16.
+   *
+   * @generated from field: map<string, uint64> revisions = 2;
+   */
+  revisions: { [key: string]: bigint };
 };
 
 /**
