@@ -23,6 +23,8 @@ _SCREENED_BYTES_MAX = 8 * 1024
 _RULES_MAX = 8
 _CONDITION_LENGTH_MAX = 256
 _NAME_LENGTH_MAX = 128
+# All topics share this memory for the header names that senders have chosen.
+_CACHED_NAMES_BYTES = 2 * 1024 * 1024
 
 
 class PolicyScreen:
@@ -79,7 +81,8 @@ def screen_for(rules: TopicRules) -> PolicyScreen | None:
         return None
 
 
-@lru_cache(maxsize=256)  # The size is arbitrary. A sender repeats the names of its headers.
+# A sender repeats the names of its headers. Each entry has copies from one screened batch.
+@lru_cache(maxsize=_CACHED_NAMES_BYTES // _SCREENED_BYTES_MAX)
 def _may_mask_by_name(mask: RecordMask, names: bytes, ends: bytes) -> bool:
     return any(
         len(name) > _NAME_LENGTH_MAX or mask.header_name_match(name) or mask.finder.may_find(name)

@@ -15,10 +15,11 @@ from millstream._producer.sync_producer import Producer
 from millstream.celery import _names as names
 from millstream.celery._bindings import LISTENERS, Bindings
 from millstream.celery._mailboxes import SHARED_TOPIC_CONFIGS, Mailboxes, address
-from millstream.celery._records import ENVELOPE, Outgoing, encode_envelope, seconds_until_due
+from millstream.celery._records import Outgoing, encode_envelope, seconds_until_due
 from millstream.celery._routing import Binding
 from millstream.celery._settings import BrokerSettings
 from millstream.celery._topics import Topics
+from millstream.record.reserved_headers import CELERY_HEADER
 
 _log = get_logger("millstream.celery")
 _CLOSE_TIMEOUT_S = 1.0
@@ -78,7 +79,7 @@ class Broker:
 
     def _publish(self, message: Outgoing, exchange: str, routing_key: str) -> Receipt | None:
         namespace = self.settings.namespace
-        headers = [(ENVELOPE, encode_envelope(message, exchange, routing_key))]
+        headers = [(CELERY_HEADER, encode_envelope(message, exchange, routing_key))]
 
         def send_to_mailboxes(topic: str) -> Receipt:
             self.topics.ensure(topic, SHARED_TOPIC_CONFIGS)

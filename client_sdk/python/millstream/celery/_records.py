@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from kombu.utils import json
 
-ENVELOPE = "celery"
+from millstream.record.reserved_headers import CELERY_HEADER
 
 
 class Outgoing(NamedTuple):
@@ -40,7 +40,7 @@ def encode_envelope(message: Outgoing, exchange: str, routing_key: str) -> bytes
 def decode(value: bytes | None, headers: Iterable[tuple[str, bytes | None]]) -> dict[str, Any]:
     """Return the arguments of Kombu's ``Message``. Raises ValueError for any other record."""
     try:
-        envelope = json.loads(dict(headers)[ENVELOPE])
+        envelope = json.loads(dict(headers)[CELERY_HEADER])
         properties = dict(envelope["properties"])
         return {
             "body": value or b"",
@@ -52,7 +52,8 @@ def decode(value: bytes | None, headers: Iterable[tuple[str, bytes | None]]) -> 
         }
     except (KeyError, TypeError, ValueError) as error:
         raise ValueError(
-            f"the record is not a Celery message: its header {ENVELOPE!r} is missing or invalid"
+            "the record is not a Celery message: "
+            f"its header {CELERY_HEADER!r} is missing or invalid"
         ) from error
 
 

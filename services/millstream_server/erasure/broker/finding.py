@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import NamedTuple
 
+from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream.v1.search_service_pb2 import SearchHit
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -32,7 +33,6 @@ from millstream_server.erasure.planning.scanned_offsets import (
     intersections,
 )
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
-from millstream_server.logs.fields.split_lines import SPLIT_HEADER
 from millstream_server.search.broker.partition_search import PartitionSearch
 from millstream_server.search.workers import Workers
 from millstream_server.storage.model.config import LogConfig

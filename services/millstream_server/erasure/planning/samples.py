@@ -1,7 +1,7 @@
 """Shortens the matches that a user sees before confirming an erasure."""
 
+from millstream.record.reserved_headers import STREAM_HEADER
 from millstream.v1.search_service_pb2 import SearchHit
-from millstream_server.logs.formats.headers import STREAM_HEADER
 
 SAMPLES_MAX = 5
 _SAMPLE_LENGTH_MAX = 500

@@ -14,12 +14,13 @@ from typing import NamedTuple
 import numpy as np
 import pyarrow as pa
 
+from millstream.record.reserved_headers import STREAM_HEADER
 from millstream_server.logs.columns import buffers
 from millstream_server.logs.columns.buffers import Strings, binary_array, listed, slice_codes
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import integers_of, lengths_of, mask_of
 from millstream_server.logs.columns.table import Integers, group_rows, occurrence_numbers
-from millstream_server.logs.formats.headers import STREAM_HEADER, Headers
+from millstream_server.logs.formats.headers import Headers
 
 HEADERS_TYPE = pa.list_(
     pa.field("element", pa.struct([("name", pa.binary()), ("value", pa.binary())]))

@@ -30,6 +30,7 @@ from itertools import accumulate, islice, repeat
 from operator import add, and_, attrgetter, le, not_
 from typing import NamedTuple
 
+from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.entries.containers import (
     Headers,
     UnwrappedLine,
@@ -65,7 +66,7 @@ from millstream_server.logs.entries.split_ids import SplitIds
 from millstream_server.logs.entries.time_conventions import TimeConventions
 from millstream_server.logs.entries.timeline import SourceTimeline
 from millstream_server.logs.entries.unwrapped_lines import UnwrappedLines
-from millstream_server.logs.fields.split_lines import SPLIT_HEADER, pieces_of
+from millstream_server.logs.fields.split_lines import pieces_of
 
 #: Leaves space for a key and headers within the default max.message.bytes.
 ENTRY_BYTES_MAX = 1024 * 1024 - 8192

@@ -3,6 +3,7 @@
 from collections.abc import Sequence, Set
 from typing import Any
 
+from millstream.record.reserved_headers import STREAM_HEADER
 from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.members import (
     Fields,
@@ -12,7 +13,6 @@ from millstream_server.logs.fields.members import (
     roots_of,
 )
 from millstream_server.logs.fields.places import ZERO_IDS, Kind, Occurrence, Place, Source
-from millstream_server.logs.formats.headers import STREAM_HEADER
 from millstream_server.logs.formats.level_names import is_level_field, rank_of
 from millstream_server.logs.formats.rows import ACCESS_FIELDS
 from millstream_server.logs.formats.stack_traces import (

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Any, Protocol
 
+from millstream.record.reserved_headers import STREAM_HEADER
 from millstream_server.logs.fields.keys import BYTES_KEY
 from millstream_server.logs.fields.layers import (
     JSON,
@@ -18,7 +19,7 @@ from millstream_server.logs.fields.names import DECODED_FIELDS
 from millstream_server.logs.fields.pairs import PairReadings, parse_pairs
 from millstream_server.logs.fields.places import LineShape, Occurrence, traits_of
 from millstream_server.logs.fields.priorities import starts_with_pair
-from millstream_server.logs.formats.headers import SOURCE_HEADERS, STREAM_HEADER
+from millstream_server.logs.formats.headers import SOURCE_HEADERS
 from millstream_server.logs.formats.rows import ParserFormat
 from millstream_server.logs.formats.stack_traces import (
     stack_trace_in,

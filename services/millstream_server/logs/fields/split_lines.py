@@ -1,19 +1,17 @@
 """A line that is too large for one record is stored in pieces, which share an id. No I/O."""
 
-import re
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from secrets import token_hex
 
 from millstream.logging.cut_points import VALUE_LENGTH_MAX, cut_points
+from millstream.record.reserved_headers import SPLIT_HEADER, SPLIT_ID
 
-SPLIT_HEADER = "split_line"
 _ID_DIGITS = 16
 #: The size of the header's name and value.
 SPLIT_HEADER_BYTES = len(SPLIT_HEADER) + _ID_DIGITS
 #: Begins the id of a line that the policies have kept as a whole, before a broker has split it.
 KEPT_ID_PREFIX = "0000"
-_ID = re.compile(b"[0-9a-f]{%d}" % _ID_DIGITS)
 # A searched text is least likely to contain the first of these, so a piece ends with it if that
 # makes the piece at most this much shorter.
 _PREFERRED_ENDINGS = "\n,;\t"
@@ -66,5 +64,5 @@ def split_ids_in(headers: Iterable[tuple[str, bytes | None]]) -> list[str]:
     return [
         value.decode()
         for name, value in headers
-        if name == SPLIT_HEADER and value and _ID.fullmatch(value)
+        if name == SPLIT_HEADER and value and SPLIT_ID.fullmatch(value)
     ]

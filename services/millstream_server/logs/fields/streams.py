@@ -17,11 +17,12 @@ from functools import lru_cache
 from typing import Any, TypeVar
 from zlib import crc32
 
+from millstream.record.reserved_headers import STREAM_HEADER, STREAM_MARK
 from millstream_server.logs.fields.fine_time import NANOS_PER_MS, nanos_of
 from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.formats.headers import STREAM_HEADER, Headers
+from millstream_server.logs.formats.headers import Headers
 from millstream_server.logs.formats.level_names import LEVELS, rank_of
 from millstream_server.logs.formats.text import without_surrogates
 
@@ -89,7 +90,6 @@ _LEVEL_SPELLINGS = {
     "emergency": "fatal",
 }
 _DERIVED_LENGTH_MAX = 2048
-_STREAM_HEADER_VALUE = re.compile(rb"([0-9]{1,6}),([0-9]),([0-9]{1,6})")
 _NOT_IN_NAMES = re.compile("[^a-zA-Z0-9_]")
 _CACHED_STREAMS_MAX = 1024
 _CACHED_LABELS_MAX = 64
@@ -316,7 +316,7 @@ def _parse_stream_header(headers: Headers) -> tuple[int, int, int] | None:
     name, value = headers[-1]
     if name != STREAM_HEADER:
         return None
-    found = _STREAM_HEADER_VALUE.fullmatch(value or b"")
+    found = STREAM_MARK.fullmatch(value or b"")
     if not found:
         return None
     labels, added, nanos = map(int, found.groups())

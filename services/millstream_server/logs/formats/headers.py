@@ -6,5 +6,3 @@ Headers = Sequence[tuple[str, bytes | None]]
 
 #: Collectors set these headers, which name the source of a line.
 SOURCE_HEADERS = ("service", "host", "file")
-#: Marks a line that was pushed through Loki's API. ``fields.streams`` defines its value.
-STREAM_HEADER = "__stream__"

@@ -5,10 +5,15 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
+from millstream.record.reserved_headers import (
+    CELERY_HEADER,
+    RESERVED_HEADERS,
+    has_reserved_form,
+)
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
-from millstream_server.logs.fields.split_lines import SPLIT_HEADER
-from millstream_server.logs.formats.headers import STREAM_HEADER, Headers
+from millstream_server.logs.formats.headers import Headers
 from millstream_server.logs.formats.table import ALIASES
+from millstream_server.logs.masking.celery_envelopes import outside_reserved_members
 from millstream_server.logs.masking.finder import finder_for
 from millstream_server.logs.masking.findings import Finding, findings_at, replaced
 from millstream_server.logs.masking.format_fields import FormatFields
@@ -17,11 +22,6 @@ from millstream_server.logs.masking.rule import MaskRule
 
 RawHeader = tuple[bytes, bytes | None]
 
-# The headers that Millstream writes, with the form of their values.
-_RESERVED_HEADERS = {
-    STREAM_HEADER.encode(): re.compile(rb"[0-9]{1,6},[0-9],[0-9]{1,6}"),
-    SPLIT_HEADER.encode(): re.compile(rb"[0-9a-f]{16}"),
-}
 # In a query, these names stand for the record's key and for its headers.
 _KEY_FIELD = "key"
 _HEADER_PREFIX = b"headers."
@@ -89,10 +89,11 @@ class RecordMask:
         name, masked = self.masked_header(name, value or b"", may_grow=may_grow)
         return name, None if value is None else masked
 
-    def masked_text(self, text: bytes, *, may_grow: bool) -> bytes:
-        """Return a text without secrets, apart from the fields that only a format supplies."""
+    def masked_text(self, text: bytes, *, may_grow: bool, header: str = "") -> bytes:
+        """Return a text without secrets, apart from the fields that only a format supplies.
+        ``header`` names the header whose value the text is."""
         for _ in range(_PASSES_MAX):
-            findings = self.finder.find(text)
+            findings = self._find(text, header)
             if not findings:
                 break
             text = replaced(self._rule, text, findings, may_grow=may_grow)
@@ -129,12 +130,14 @@ class RecordMask:
 
     def masked_header(self, name: bytes, value: bytes, *, may_grow: bool) -> tuple[bytes, bytes]:
         """Return the name and the value of a header without secrets."""
-        if _is_reserved(name, value):
+        header = name.decode(errors="replace")
+        if has_reserved_form(header, value):
             return name, value
-        masked_name = self.masked_text(name, may_grow=may_grow)
+        is_reserved = header in RESERVED_HEADERS
+        masked_name = name if is_reserved else self.masked_text(name, may_grow=may_grow)
         if self._masks_whole(name, value):
             return masked_name, replaced(self._rule, value, _whole(value), may_grow=may_grow)
-        return masked_name, self.masked_text(value, may_grow=may_grow)
+        return masked_name, self.masked_text(value, may_grow=may_grow, header=header)
 
     def header_name_match(self, name: bytes) -> re.Match[bytes] | None:
         """Return a match if the values of a header may be masked because of its name."""
@@ -151,17 +154,24 @@ class RecordMask:
         for text, own_value in headers:
             name = text.encode(errors="replace")
             content = own_value or b""
-            if not _is_reserved(name, content):
+            if text not in RESERVED_HEADERS:
                 yield from self._in_text(name)
+            if not has_reserved_form(text, content):
                 is_whole = self._masks_whole(name, content)
-                yield from _whole(content) if is_whole else self._in_text(content)
+                yield from _whole(content) if is_whole else self._in_text(content, text)
 
     def _format_fields_in(self, value: bytes, headers: Headers) -> list[Finding]:
         hint = self._format_fields.hint
         return self._format_fields.find(value, headers) if hint and hint.search(value) else []
 
-    def _in_text(self, text: bytes) -> list[Finding]:
-        return self.finder.find(text) if text and self.finder.may_find(text) else []
+    def _in_text(self, text: bytes, header: str = "") -> list[Finding]:
+        return self._find(text, header) if text and self.finder.may_find(text) else []
+
+    def _find(self, text: bytes, header: str) -> list[Finding]:
+        findings = self.finder.find(text)
+        if findings and header == CELERY_HEADER:
+            return outside_reserved_members(text, findings)
+        return findings
 
     def _masks_whole(self, name: bytes, value: bytes) -> bool:
         found = self.header_name_match(name)
@@ -183,8 +193,3 @@ def _is_plain(text: bytes) -> bool:
 
 def _whole(text: bytes) -> list[Finding]:
     return findings_at(text, [(0, len(text))])
-
-
-def _is_reserved(name: bytes, value: bytes) -> bool:
-    form = _RESERVED_HEADERS.get(name)
-    return form is not None and form.fullmatch(value) is not None

@@ -8,8 +8,9 @@ from typing import NamedTuple
 
 import numpy as np
 
+from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.fields.split_lines import KEPT_ID_PREFIX, SPLIT_HEADER
+from millstream_server.logs.fields.split_lines import KEPT_ID_PREFIX
 from millstream_server.policies.rewriting.messages import (
     PolicyRule,
     TopicRules,

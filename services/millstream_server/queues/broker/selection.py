@@ -5,6 +5,7 @@ from typing import Any, Protocol
 
 from millstream.record import queue_headers
 from millstream.record.columns import RecordHeaders
+from millstream.record.reserved_headers import has_reserved_form
 from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.v1 import queue_log_service_pb2 as pb
 from millstream_server.erasure.offsets import ErasedOffsets
@@ -16,8 +17,6 @@ _HEADER_BYTES = 6
 # With the largest record, which is sent alone, these keep a response below the limit of a message.
 _BYTES_MAX = 4 * 1024 * 1024
 _RECORDS_MAX = 10_000
-# A number with more digits may not fit into 63 bits.
-_TIME_DIGITS_MAX = 18
 
 
 class Batches(Protocol):
@@ -173,7 +172,7 @@ def _due_ms(
     batch: IndexedBatch, index: int, headers: Mapping[str, bytes | None], now: Timeline
 ) -> int | None:
     text = headers.get(queue_headers.NOT_BEFORE)
-    if not (text and text.isdigit() and len(text) <= _TIME_DIGITS_MAX):
+    if not (text and has_reserved_form(queue_headers.NOT_BEFORE, text)):
         return None
     sent_ms = batch.timestamp_ms(index)
     return now.due_ms(int(text), sent_ms=sent_ms, appended_ms=batch.append_timestamp_ms)

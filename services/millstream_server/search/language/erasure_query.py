@@ -16,19 +16,17 @@ from enum import IntEnum
 from functools import cached_property
 from typing import NamedTuple
 
+from millstream.record.reserved_headers import RESERVED_HEADERS
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.fields.any_depth import spelled_keys
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS, ParserSet
 from millstream_server.logs.fields.spelling.requirements import Requirements
-from millstream_server.logs.fields.split_lines import SPLIT_HEADER
-from millstream_server.logs.formats.headers import STREAM_HEADER
 from millstream_server.search.language.parser import QueryError, has_blank_value, parse_query
 from millstream_server.search.terms.mentions import Mentions
 from millstream_server.search.terms.operators import AllOf, AnyOf, Not
 from millstream_server.search.terms.term import FieldCondition, Term
 
-_OWN_HEADERS = (STREAM_HEADER, SPLIT_HEADER)
 # These lines have nothing in common, so a term that matches both is true of nearly any line.
 _UNRELATED_LINES = ("x", b"q"), ("y", b"7")
 
@@ -174,7 +172,7 @@ class _Readings:
     def _anywhere(self) -> ParsedLine:
         line = self._line
         texts = [line.text, *spelled_keys(line)]
-        texts += (name for name, _ in line.headers if name not in _OWN_HEADERS)
+        texts += (name for name, _ in line.headers if name not in RESERVED_HEADERS)
         if line.key:
             key = ParsedLine(line.topic, None, line.key, ())
             texts += (key.text, *key.texts())

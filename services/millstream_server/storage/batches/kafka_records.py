@@ -15,10 +15,9 @@ from typing import NamedTuple
 
 from millstream.record import Columns, CorruptRecordsError
 from millstream.record.columns import RecordHeaders
+from millstream.record.reserved_headers import MALFORMED_HEADER
 from millstream.record.wire import encode_varint
 
-# This header is added to a record that could not be parsed. Its value gives the reason.
-MALFORMED_HEADER = "millstream.malformed"
 # The error handler that preserves header names that are not valid UTF-8.
 NAMES_KEPT = "surrogateescape"
 # Headers are limited because an empty header takes two bytes in Kafka's format, but twelve in the

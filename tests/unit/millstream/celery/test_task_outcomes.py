@@ -8,15 +8,18 @@ from celery import signals
 from celery.concurrency import prefork
 
 from millstream.celery._messages import TaskMessage
-from millstream.celery._records import ENVELOPE, Outgoing, encode_envelope
+from millstream.celery._records import Outgoing, encode_envelope
 from millstream.celery._worker import TaskLocks
+from millstream.record.reserved_headers import CELERY_HEADER
 
 
 class Job:
     """Records the outcomes of a task that the cluster would receive."""
 
     value = b"[]"
-    headers = ((ENVELOPE, encode_envelope(Outgoing(b"", None, None, {"task": "t"}, {}), "", "q")),)
+    headers = (
+        (CELERY_HEADER, encode_envelope(Outgoing(b"", None, None, {"task": "t"}, {}), "", "q")),
+    )
     attempt = 1
     lock_lost = False
 

@@ -1,5 +1,6 @@
 """The screen passes only the appends that the worker would leave as they are."""
 
+import tracemalloc
 from collections import Counter
 from itertools import product
 from random import Random
@@ -77,3 +78,16 @@ def test_only_a_single_small_uncompressed_batch_is_screened():
 )
 def test_slow_or_invalid_policies_are_left_to_the_worker(policies):
     assert screen_for(TopicRules("logs", tuple(policies))) is None
+
+
+def test_the_screen_retains_a_bounded_amount_of_header_names():
+    rules = TopicRules("logs", (PolicyRule("p", "", 1.0, MaskRule("p", ("email",), (), (), b"")),))
+    passes(rules, batch_of(PLAIN))
+    tracemalloc.start()
+    try:
+        for number, length in product(range(600), (8_000, 30_000)):
+            passes(rules, batch_of((None, b"", [(str(number).ljust(length, "n"), b"")])))
+        retained_bytes, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert retained_bytes < 3 * 1024 * 1024

@@ -11,6 +11,7 @@ from itertools import chain
 
 import numpy as np
 
+from millstream.record.reserved_headers import STREAM_HEADER
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.header_sets import HeaderSets, item_indexes
 from millstream_server.logs.columns.table import Integers
@@ -24,7 +25,6 @@ from millstream_server.logs.fields.bulk.members.tree import MemberTree, MemberVa
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.listed_names import HEADERS_PREFIX, NAME_LENGTH_MAX
 from millstream_server.logs.fields.members import NESTED, ROOT_KEYS
-from millstream_server.logs.formats.headers import STREAM_HEADER
 
 # A subtree has a fixed cost, which lines with many IDs as their keys would pay for each ID.
 _WALKED_VALUES_MAX = 8

@@ -13,6 +13,7 @@ from typing import NamedTuple
 import msgspec
 import numpy as np
 
+from millstream.record.reserved_headers import STREAM_HEADER
 from millstream_server.logs.columns.buffers import headers_of, listed, slice_codes
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, Mask, as_readings
 from millstream_server.logs.columns.header_sets import DistinctHeaders, HeaderSets
@@ -20,7 +21,7 @@ from millstream_server.logs.columns.lists import mask_of
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.fields import streams
 from millstream_server.logs.fields.streams import DERIVED_FROM, PUSHED_FIELD
-from millstream_server.logs.formats.headers import SOURCE_HEADERS, STREAM_HEADER, Headers
+from millstream_server.logs.formats.headers import SOURCE_HEADERS, Headers
 from millstream_server.logs.formats.level_names import rank_of
 
 Pairs = tuple[tuple[str, str], ...]

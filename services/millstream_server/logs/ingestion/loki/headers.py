@@ -13,8 +13,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain, compress, repeat
 from operator import add, attrgetter, mod
 
+from millstream.record.reserved_headers import STREAM_HEADER
 from millstream_server.logs.fields.streams import DETECTED_LEVEL, PushedStream
-from millstream_server.logs.formats.headers import STREAM_HEADER
 from millstream_server.logs.ingestion.encoded_headers import (
     EncodedHeaders,
     LineHeaders,

@@ -3,10 +3,11 @@
 import re
 from collections.abc import Iterator
 
+from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.fields.fine_time import NANOS_PER_MS
 from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.split_lines import SPLIT_HEADER, new_split_id, pieces_of
+from millstream_server.logs.fields.split_lines import new_split_id, pieces_of
 from millstream_server.logs.fields.streams import (
     DETECTED_LEVEL,
     UNKNOWN_LEVEL,

@@ -5,6 +5,7 @@ from datetime import tzinfo
 from msgspec.structs import replace
 from prometheus_client import CollectorRegistry, Counter
 
+from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream.v1.line_service_pb2 import WriteLinesRequest, WriteLinesResponse
 from millstream_protocol.errors import ServiceError
 from millstream_server.logs.entries.containers import Headers
@@ -12,12 +13,7 @@ from millstream_server.logs.entries.decompression import compression_of
 from millstream_server.logs.entries.reader import ENTRY_BYTES_MAX, EntryReader, TextEntry
 from millstream_server.logs.entries.source_parsers import ParserSource
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
-from millstream_server.logs.fields.split_lines import (
-    SPLIT_HEADER,
-    kept_split_id,
-    pieces_of,
-    split_ids_in,
-)
+from millstream_server.logs.fields.split_lines import kept_split_id, pieces_of, split_ids_in
 from millstream_server.logs.ingestion.encoded_headers import LineHeaders
 from millstream_server.logs.ingestion.line_service import topic_of
 from millstream_server.logs.ingestion.text import upload

@@ -12,6 +12,7 @@ from zlib import crc32
 import numpy as np
 from numpy.typing import NDArray
 
+from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.columns.buffers import listed, taken
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
 from millstream_server.logs.columns.lists import integers_of
@@ -19,7 +20,6 @@ from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.ids import ID_NAMES, normalized_id
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.split_lines import SPLIT_HEADER
 from millstream_server.search.scan.selected_rows import SelectedRows
 
 #: The first of these fields that a line has identifies its group. The last one keeps the pieces of

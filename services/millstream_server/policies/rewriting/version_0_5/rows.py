@@ -5,11 +5,11 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import NDArray
 
+from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.fields.ids import normalized_id
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.split_lines import SPLIT_HEADER
 from millstream_server.logs.fields.version_1.former_line import FormerLine
 from millstream_server.policies.rewriting.sampling.positions import (
     SampledLine,

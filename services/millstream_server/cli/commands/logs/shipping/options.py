@@ -9,9 +9,9 @@ from itertools import chain
 from pathlib import Path
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
+from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.logs.entries.encodings import encoding_named
-from millstream_server.logs.fields.split_lines import SPLIT_HEADER
 from millstream_server.logs.formats.time_zones import zone_named
 
 _FIELD_NAME = re.compile(r"\w[\w./-]*")

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from millstream.record.reserved_headers import STREAM_HEADER
 from millstream_server.logs.columns.cells import Mask, MatchVerdict
 from millstream_server.logs.columns.header_values import HeaderValues
 from millstream_server.logs.columns.table import FieldTable
@@ -26,7 +27,7 @@ from millstream_server.logs.fields.spelling.words import (
     has_word_character,
 )
 from millstream_server.logs.formats.folding import fold
-from millstream_server.logs.formats.headers import SOURCE_HEADERS, STREAM_HEADER
+from millstream_server.logs.formats.headers import SOURCE_HEADERS
 
 _ESCAPE = r"\\[^u]|\\u...."
 _IN_STRING = rf'(?:[^"\\]|{_ESCAPE})'
