@@ -86,6 +86,8 @@ IDENTITY_VERSION = 16
 CLOCK_VERSION = 16
 #: The version from which all nodes know own values, ``@duration_ms`` and sealed format 4.
 FIELDS_VERSION = 16
+#: The version that stores a revision for every item of the catalog.
+REVISIONS_VERSION = 16
 #: The highest version that this software supports.
 LATEST_VERSION = 16
 
