@@ -12,9 +12,10 @@ from operator import or_
 from typing import NamedTuple
 
 from millstream.record import parse_header
+from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
-from millstream_server.policies.rewriting.decisions import DecidedRows, decide_rows
+from millstream_server.policies.rewriting.decisions import DecidedRows, decide_rows, removed_errors
 from millstream_server.policies.rewriting.messages import (
     RewriteResult,
     RuleCount,
@@ -69,6 +70,7 @@ def _rewritten(
     changed = [batch.decoded.header for batch in batches if any(is_affected[batch.rows])]
     rebuilt = dict(zip(changed, records.rebuilt(changed, decided.is_kept), strict=True))
     value_sizes = records.value_sizes()
+    is_error = removed_errors(records, decided.is_kept)
     results = []
     for own in sent:
         own_rows = slice(own[0].rows.start, own[-1].rows.stop)
@@ -76,7 +78,8 @@ def _rewritten(
             results.append(RewriteResult())
             continue
         stored = [data for batch in own for data in rebuilt.get(batch.decoded.header, [batch.data])]
-        results.append(RewriteResult(stored, tuple(_counts(decided, own_rows, value_sizes))))
+        counts = _counts(decided, own_rows, value_sizes, is_error)
+        results.append(RewriteResult(stored, tuple(counts)))
     return results
 
 
@@ -107,8 +110,11 @@ def _decoded(appends: Sequence[Sequence[bytes]]) -> Iterator[list[_SentBatch]]:
         yield own
 
 
-def _counts(decided: DecidedRows, rows: slice, value_sizes: Integers) -> Iterator[RuleCount]:
+def _counts(
+    decided: DecidedRows, rows: slice, value_sizes: Integers, is_error: Mask
+) -> Iterator[RuleCount]:
     for name, is_affected in decided.affected.items():
         sizes = value_sizes[rows][is_affected[rows]].tolist()
         if sizes:
-            yield RuleCount(name, len(sizes), sum(sizes))
+            error_count = is_error[rows][is_affected[rows]].tolist().count(True)
+            yield RuleCount(name, len(sizes), sum(sizes), error_count)

@@ -12,6 +12,7 @@ from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.fields.split_lines import KEPT_ID_PREFIX
 from millstream_server.policies.rewriting.messages import (
+    ERRORS_QUERY,
     PolicyRule,
     TopicRules,
 )
@@ -50,6 +51,11 @@ def decide_rows(rules: TopicRules, records: TaskRecords) -> DecidedRows:
             if _has_any(is_changed):
                 affected[rule.name] = is_changed
     return DecidedRows(is_kept, affected)
+
+
+def removed_errors(records: TaskRecords, is_kept: Mask) -> Mask:
+    """Return the removed rows that are errors. The kept rows are not read."""
+    return _matching(ERRORS_QUERY, records, ~is_kept)
 
 
 def _masked_by(rule: PolicyRule, records: TaskRecords, among: Mask) -> Mask:

@@ -9,6 +9,8 @@ from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.search.terms.mentions import Mentions
 
 WORKER_MODULE = "millstream_server.policies.rewriting.worker"
+#: The lines whose removal is reported.
+ERRORS_QUERY = "level>=error"
 
 
 class PolicyRule(Struct, frozen=True):
@@ -52,6 +54,8 @@ class RuleCount(Struct, frozen=True):
     line_count: int
     #: The size of their values as they were sent.
     size_bytes: int
+    #: The number of removed records that match ``ERRORS_QUERY``.
+    error_count: int = 0
 
 
 class RewriteResult(Struct, frozen=True):
