@@ -1,5 +1,6 @@
 """Finds the parsers that apply to a topic. No I/O."""
 
+from collections.abc import Iterable
 from functools import lru_cache
 
 import msgspec
@@ -54,3 +55,20 @@ def selects(entries: tuple[str, ...], topic_name: str, log_topics: LogTopics) ->
     if LOG_TOPICS in entries and log_topics.includes(topic_name):
         return True
     return any(matching(entry, [topic_name]) for entry in entries)
+
+
+def may_hide_lines(stored: Iterable[ParserRecord], rule: ParserRule) -> bool:
+    """True if a stored parser defines a field of the rule's condition.
+
+    The condition ``host=web1`` tests the host that sent a line. A search for it sees the field
+    that a parser took from ``<host>`` in its text instead, and so it misses lines.
+    """
+    from millstream_server.logs.fields.line_field import LineField
+
+    tested = {
+        name
+        for tests in rule.alternatives
+        for test in tests
+        for name in LineField(test.field).names
+    }
+    return any(name in tested for other in stored for _, name in decode_rule(other.rule).groups)

@@ -5,7 +5,7 @@ loop, and unlike a thread it can be stopped.
 """
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from contextlib import aclosing
 
 import msgspec
@@ -18,7 +18,7 @@ from millstream_protocol.v1.metadata_command_pb2 import ParserRecord
 from millstream_server.catalog.names import invalid
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.catalog.topic_permissions import TopicItemPermissions
-from millstream_server.cluster.topic_parsers import decode_rule, rules_for
+from millstream_server.cluster.topic_parsers import decode_rule, may_hide_lines, rules_for
 from millstream_server.logs.formats.parsers.rule import ParserRule
 from millstream_server.parsers.trial.task import LINES_MAX, SEARCH_STOPPED, TrialLine, TrialTask
 from millstream_server.runtime.rpc.account import SEARCH_TIME
@@ -88,7 +88,7 @@ class Trials:
             return pb.TestParserResponse(warnings=[f"No topic{readable} matches {entries} yet."])
         with self._searches.admitted():
             found = await self._find(request, caller)
-            if _may_hide_lines(image.catalog.parsers.values(), rule):
+            if may_hide_lines(image.catalog.parsers.values(), rule):
                 request.query = ""
                 request.limit = _UNFILTERED_LINES_MAX
                 newest = await self._find(request, caller)
@@ -164,23 +164,6 @@ class Trials:
         finally:
             caller.account.charge(SEARCH_TIME, (self._clock.monotonic_ms() - started_ms) / 1000)
         return pb.TestParserResponse.FromString(result)
-
-
-def _may_hide_lines(stored: Iterable[ParserRecord], rule: ParserRule) -> bool:
-    """True if a stored parser defines a field of the rule's condition.
-
-    The condition ``host=web1`` tests the host that sent a line. A search for it sees the field
-    that a parser took from ``<host>`` in its text instead, and so it misses lines.
-    """
-    from millstream_server.logs.fields.line_field import LineField
-
-    tested = {
-        name
-        for tests in rule.alternatives
-        for test in tests
-        for name in LineField(test.field).names
-    }
-    return any(name in tested for other in stored for _, name in decode_rule(other.rule).groups)
 
 
 def _unconditional(record: ParserRecord) -> ParserRule:

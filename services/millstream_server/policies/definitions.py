@@ -11,6 +11,7 @@ from millstream_server.catalog.names import check_topics, invalid
 from millstream_server.cluster.topic_parsers import rules_for
 from millstream_server.cluster.topic_policies import is_compacted, policies_of, removes_lines
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.logs.formats.parsers.block_text import without_final_breaks
 from millstream_server.logs.formats.parsers.rule import ParserRule
 from millstream_server.logs.masking.rule import MaskRule, check_rule
 from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
@@ -41,7 +42,19 @@ def checked_policy(requested: pb.Policy, image: Image) -> pb.Policy:
             check_rule(mask_rule(policy, b""))
         except ValueError as error:
             raise invalid(str(error)) from None
+        policy.mask.regexes[:] = list(map(normalized_regex, policy.mask.regexes))
     return policy
+
+
+def normalized_regex(regex: str) -> str:
+    """Remove the final line breaks of a mask's expression, unless it is invalid without them."""
+    trimmed = without_final_breaks(regex)
+    if trimmed != regex:
+        try:
+            check_rule(MaskRule("", regexes=(trimmed,)))
+        except ValueError:
+            return regex
+    return trimmed
 
 
 def _check_condition(policy: pb.Policy, image: Image) -> None:

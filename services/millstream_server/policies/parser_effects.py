@@ -112,14 +112,14 @@ class ParserEffects:
         policy = record.policy
         if removes_lines(policy):
             rules = topic_rules(topic, [record], own_parsers)
-            stored = await self._previews.rewritten(rules, lines, self._caller)
+            stored = await self._previews.lines.rewritten(rules, lines, self._caller)
             return [int(line is None) for line in stored]
         tried = deepcopy(record)
         if not policy.mask.fields:  # Only the condition depends on parsers.
             tried.policy.mask.regexes.append(re.escape(_FORMER_VALUE + policy.name))
         rules = topic_rules(topic, [tried], own_parsers)
         restored = [_with_former_values(line, policy.name) for line in lines]
-        stored = await self._previews.rewritten(rules, restored, self._caller)
+        stored = await self._previews.lines.rewritten(rules, restored, self._caller)
         return [(line.value or b"").count(_REPLACEMENT_START) if line else 0 for line in stored]
 
     def _may_stop_removing(self, policy: Policy) -> bool:

@@ -4,12 +4,13 @@ Counting searches give the numbers, so a preview covers its whole time range. An
 finds a few lines, to which a worker applies the policy.
 """
 
-import asyncio
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import aclosing
+from copy import deepcopy
 from itertools import groupby
-from operator import attrgetter
+from operator import itemgetter
+from typing import TYPE_CHECKING
 
 from millstream.v1 import policy_service_pb2 as pb
 from millstream.v1 import search_service_pb2 as search_pb
@@ -17,41 +18,40 @@ from millstream_metadata.metadata_version import FIELDS_VERSION
 from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
 from millstream_server.catalog.names import invalid
 from millstream_server.catalog.store import CatalogStore
+from millstream_server.catalog.topic_permissions import TopicItemPermissions
 from millstream_server.cluster.topic_parsers import rules_for
 from millstream_server.cluster.topic_policies import is_compacted, removes_lines
 from millstream_server.cluster.unconfirmed_policies import is_unconfirmed
 from millstream_server.policies.definitions import mentions_for, query_of, topic_rules
-from millstream_server.policies.records import PlainRecord, rewritten_records
-from millstream_server.policies.rewriting.messages import RewriteWorkers, TopicRules
-from millstream_server.policies.risks import ERRORS_QUERY, error_risk, risks_of
-from millstream_server.runtime.rpc.account import SEARCH_TIME
+from millstream_server.policies.preview_lines import PreviewLines
+from millstream_server.policies.records import PlainRecord
+from millstream_server.policies.rewriting.messages import ERRORS_QUERY, TopicRules
+from millstream_server.policies.risks import definition_warnings, error_risk, risks_of
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.search.gather.scope import ENTRIES_MAX, Scope, names_topic
 from millstream_server.search.service import Searches
+
+if TYPE_CHECKING:
+    from millstream_server.policies.mask_checks.parsers import ParserChecks
 
 GIVEN_LINES_MAX = 1000
 _EXAMPLES_MAX = 5
 # A sample keeps some of the lines that it selects, so more are fetched than shown.
 _FETCHED_LINES_MAX = 50
-_FETCHED_BYTES_MAX = 2 * 1024 * 1024
 _TEXT_LENGTH_MAX = 2000
 # A shortened example begins this far before its first masked value.
 _CONTEXT_LENGTH = 200
-_WORKER_S = 30
 
 
 class PolicyPreviews:
     """The previews of one broker. Each counts as a search. The methods raise ServiceError."""
 
-    def __init__(
-        self, store: CatalogStore, searches: Searches, workers: RewriteWorkers, clock: Clock
-    ) -> None:
+    def __init__(self, store: CatalogStore, searches: Searches, lines: PreviewLines) -> None:
+        self.lines = lines
+        self._store = store
         self._plane = store.authorizer.plane
         self._log_topics = store.log_topics
         self._searches = searches
-        self._workers = workers
-        self._clock = clock
 
     async def on_stored_lines(
         self, record: PolicyRecord, since: str, until: str, caller: Caller
@@ -60,6 +60,7 @@ class PolicyPreviews:
         policy is previewed as if it were confirmed."""
         policy = record.policy
         response = pb.TestPolicyResponse(query=query_of(policy))
+        response.warnings.extend(self._definition_warnings(policy, caller))
         if is_unconfirmed(record):
             response.warnings.append(self._unconfirmed_warning(policy))
             record = PolicyRecord(policy=policy, uses_own_values=True)
@@ -74,6 +75,10 @@ class PolicyPreviews:
                 await self._add_counts(response, policy, request, caller)
                 if any(counts.selected_lines for counts in response.topics):
                     await self._add_examples(response, record, request, caller)
+                if not removes_lines(policy):
+                    await self._add_parser_warnings(response, record, request, caller)
+            if policy.mask.fields and response.tested_lines:
+                await self._add_field_warnings(response, policy, request, caller)
         else:
             readable = " that you may read" if caller.access.enforced else ""
             response.warnings.append(f"No topic{readable} matches {', '.join(policy.topics)} yet.")
@@ -89,38 +94,65 @@ class PolicyPreviews:
         scope = Scope(record.policy.topics, self._log_topics, caller.access)
         names = [topic.name for topic in scope.topics(self._plane.image)]
         records = [PlainRecord(None, text.encode()) for text in texts]
+        warnings = self._definition_warnings(record.policy, caller)
         with self._searches.admitted():
             topic = min(names, default="")
-            stored = await self.rewritten(self._rules(record, topic), records, caller)
+            stored = await self.lines.rewritten(self._rules(record, topic), records, caller)
             dropped = [line for line, after in zip(records, stored, strict=True) if after is None]
             error_count = await self._error_count(dropped, topic, caller) if dropped else 0
+            if not removes_lines(record.policy):
+                warnings += await self._parser_checks(record, caller).on_given_lines(records)
         examples = _examples("", records, stored)
         return pb.TestPolicyResponse(
             tested_lines=len(records),
             affected_lines=len(examples),
             examples=examples[:_EXAMPLES_MAX],
             query=query_of(record.policy),
+            warnings=warnings,
             risks=[error_risk(error_count)] if error_count else [],
         )
 
-    async def rewritten(
-        self, rules: TopicRules, records: Sequence[PlainRecord], caller: Caller
-    ) -> list[PlainRecord | None]:
-        """Like ``rewritten_records``, within a time limit and at the caller's expense."""
-        started_ms = self._clock.monotonic_ms()
-        try:
-            async with asyncio.timeout(_WORKER_S):
-                return await rewritten_records(self._workers, rules, records)
-        except TimeoutError:
-            raise invalid(f"the test took more than {_WORKER_S} seconds") from None
-        finally:
-            caller.account.charge(SEARCH_TIME, (self._clock.monotonic_ms() - started_ms) / 1000)
+    def _definition_warnings(self, policy: pb.Policy, caller: Caller) -> list[str]:
+        old = self._plane.image.catalog.policies.get(policy.name)
+        permissions = TopicItemPermissions(self._store, caller)
+        replaced = old.policy if old and permissions.visible_entries(old.policy) else pb.Policy()
+        return list(definition_warnings(policy, replaced))
+
+    def _parser_checks(self, record: PolicyRecord, caller: Caller) -> "ParserChecks":
+        # Loading the checks would delay the start of every broker.
+        from millstream_server.policies.mask_checks.parsers import ParserChecks
+
+        return ParserChecks(record, self._store, self.lines, caller)
+
+    async def _add_field_warnings(
+        self,
+        response: pb.TestPolicyResponse,
+        policy: pb.Policy,
+        request: search_pb.SearchRequest,
+        caller: Caller,
+    ) -> None:
+        from millstream_server.policies.mask_checks.fields import misspelled_fields
+
+        response.warnings.extend(await misspelled_fields(policy, self._searches, request, caller))
+
+    async def _add_parser_warnings(
+        self,
+        response: pb.TestPolicyResponse,
+        record: PolicyRecord,
+        request: search_pb.SearchRequest,
+        caller: Caller,
+    ) -> None:
+        masked = deepcopy(request)  # The checks append terms, which bind more tightly than OR.
+        masked.query = self._as_policy_reads(f"({response.query})", record.policy)
+        topics = [counts.topic for counts in response.topics if counts.selected_lines]
+        checks = self._parser_checks(record, caller)
+        response.warnings.extend(await checks.on_stored_lines(masked, topics))
 
     async def _error_count(self, records: Sequence[PlainRecord], topic: str, caller: Caller) -> int:
         """Count errors by dropping them in a worker, which also applies the topic's parsers."""
         policy = pb.Policy(name="errors", where=ERRORS_QUERY, drop=pb.DropAction())
         rules = self._rules(PolicyRecord(policy=policy, uses_own_values=True), topic)
-        return (await self.rewritten(rules, records, caller)).count(None)
+        return (await self.lines.rewritten(rules, records, caller)).count(None)
 
     def _as_policy_reads(self, query: str, policy: pb.Policy) -> str:
         """Older leaders know only the reading of a search, which may find further lines."""
@@ -205,39 +237,12 @@ class PolicyPreviews:
         request: search_pb.SearchRequest,
         caller: Caller,
     ) -> None:
-        for topic, hits in groupby(await self._newest(request, caller), attrgetter("topic")):
-            records = list(map(_plain_record, hits))
-            stored = await self.rewritten(self._rules(record, topic), records, caller)
+        newest = await self.lines.newest(request, _FETCHED_LINES_MAX, caller)
+        for topic, lines in groupby(newest, itemgetter(0)):
+            records = [line for _, line in lines]
+            stored = await self.lines.rewritten(self._rules(record, topic), records, caller)
             response.examples.extend(_examples(topic, records, stored))
         del response.examples[_EXAMPLES_MAX:]
-
-    async def _newest(
-        self, request: search_pb.SearchRequest, caller: Caller
-    ) -> list[search_pb.SearchHit]:
-        newest = search_pb.SearchRequest(newest_first=True, limit=_FETCHED_LINES_MAX)
-        newest.MergeFrom(request)
-        hits: list[search_pb.SearchHit] = []
-        size_bytes = 0
-        async with aclosing(self._searches.run(newest, caller)) as responses:
-            async for response in responses:
-                for hit in response.hits:
-                    size_bytes += hit.ByteSize()
-                    if hits and size_bytes > _FETCHED_BYTES_MAX:
-                        return hits
-                    hits.append(hit)
-        return hits
-
-
-def _plain_record(hit: search_pb.SearchHit) -> PlainRecord:
-    record = hit.record
-    return PlainRecord(
-        record.key if record.HasField("key") else None,
-        record.value if record.HasField("value") else None,
-        tuple(
-            (header.name, header.value if header.HasField("value") else None)
-            for header in record.headers
-        ),
-    )
 
 
 def _examples(

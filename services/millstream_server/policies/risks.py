@@ -1,13 +1,19 @@
-"""Finds the reasons to ask a user before a policy removes lines. No I/O."""
+"""Describes the risks of a policy, so that every client shows the same ones. No I/O.
+
+Clients ask for a confirmation of ``TestPolicyResponse.risks``, which fails without a terminal. The
+risks of a mask are therefore ``warnings``, which clients of every version show without asking.
+"""
 
 from collections.abc import Iterator
 
 from millstream.v1 import policy_service_pb2 as pb
 from millstream_server.cluster.topic_policies import removes_lines
+from millstream_server.policies.definitions import normalized_regex
+from millstream_server.policies.rewriting.messages import ERRORS_QUERY
 from millstream_server.runtime.text.quantities import counted
 
-ERRORS_QUERY = "level>=error"
 _NAMED_TOPICS_MAX = 3
+_KEEP_ERRORS = f"To keep errors, add `NOT {ERRORS_QUERY}` to its condition"
 
 
 def risks_of(policy: pb.Policy, preview: pb.TestPolicyResponse) -> Iterator[str]:
@@ -38,7 +44,24 @@ def risks_of(policy: pb.Policy, preview: pb.TestPolicyResponse) -> Iterator[str]
 
 def error_risk(error_count: int, part: str = "") -> str:
     """Return the phrase for dropped errors. ``part`` precedes the count, such as ``90% of``."""
-    return (
-        f"would drop {part}{counted(error_count, 'error line')}. To keep errors, add "
-        f"`NOT {ERRORS_QUERY}` to its condition"
-    )
+    return f"would drop {part}{counted(error_count, 'error line')}. {_KEEP_ERRORS}"
+
+
+def definition_warnings(policy: pb.Policy, replaced: pb.Policy) -> Iterator[str]:
+    """Yield the warnings that need no lines. A user may expect that an edit adds to a mask."""
+    kept = _masked_values(policy.mask)
+    if lost := [value for value in _masked_values(replaced.mask) if value not in kept]:
+        yield f"The policy {policy.name} will no longer mask: {', '.join(lost)}."
+    if any("\n" in regex for regex in policy.mask.regexes):
+        yield (
+            "A regular expression contains a line break, so it matches only text that has one too. "
+            "Write several expressions as a list, or an intended line break as \\n."
+        )
+
+
+def _masked_values(mask: pb.MaskAction) -> list[str]:
+    return [
+        *mask.detectors,
+        *(f"field {name}" for name in mask.fields),
+        *(f"regex {normalized_regex(regex)}" for regex in mask.regexes),
+    ]

@@ -17,6 +17,8 @@ from millstream_server.policies.broker.append_queue import AppendQueue
 from millstream_server.policies.broker.brokers import BROKER_POLICY_SERVICE, PolicyBrokers
 from millstream_server.policies.broker.counts import PolicyCounters
 from millstream_server.policies.definitions import current_rules
+from millstream_server.policies.mask_checks import messages as mask_checks
+from millstream_server.policies.preview_lines import PreviewLines
 from millstream_server.policies.previews import PolicyPreviews
 from millstream_server.policies.records import PlainRecord, failure_of, rewritten_records
 from millstream_server.policies.rewriting.messages import (
@@ -50,6 +52,9 @@ class BrokerPolicies:
         self._preview_workers = workers or WorkerPool(
             "policy-preview", WORKER_MODULE, 1, _PREVIEW_NICENESS, idle_s=_PREVIEW_IDLE_S
         )
+        self._check_workers = WorkerPool(
+            "policy-check", mask_checks.WORKER_MODULE, 1, _PREVIEW_NICENESS, idle_s=_PREVIEW_IDLE_S
+        )
         self.counters = PolicyCounters()
         self._queue = AppendQueue(self._workers, self.counters)
         self._topic_ids: set[bytes] = set()
@@ -65,7 +70,8 @@ class BrokerPolicies:
         self._cluster = context.cluster
         self._log_topics = context.config.log_topics
         self._brokers = PolicyBrokers(context.node_id, context.cluster, peers, self.counters)
-        self.previews = PolicyPreviews(catalog, searches, self._preview_workers, context.clock)
+        lines = PreviewLines(searches, self._preview_workers, self._check_workers, context.clock)
+        self.previews = PolicyPreviews(catalog, searches, lines)
         self._servicer = PolicyServicer(catalog, self._brokers, self.previews, context.clock)
 
     def register(self, table: CallTable) -> None:
@@ -134,6 +140,7 @@ class BrokerPolicies:
         await self._queue.close()
         await self._workers.close()
         await self._preview_workers.close()
+        await self._check_workers.close()
 
     def _rules_of(self, topic_id: bytes) -> TopicRules:
         if topic_id not in self._topic_ids:

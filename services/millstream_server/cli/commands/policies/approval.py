@@ -6,10 +6,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from millstream_server.cli.commands.policies import reports
-from millstream_server.cli.commands.policies.misspelled_fields import (
-    misspelled_fields,
-    stored_field_names,
-)
 from millstream_server.cli.commands.policies.time_limits import remaining_s
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.wrapping import terminal_width, wrapped_for
@@ -40,8 +36,6 @@ def preview(
     output = invocation.output
     trial = None
     try:
-        if action == "updated":
-            _warn_about_unmasked(invocation, admin.describe_policy(policy.name).policy, policy)
         since: str | None = "1d"
         trial = admin.test_policy(policy, since=since, timeout=remaining_s(deadline_s))
         if not trial.tested_lines:
@@ -49,13 +43,12 @@ def preview(
             trial = admin.test_policy(policy, timeout=remaining_s(deadline_s))
         _print_trial(invocation, policy, trial, since)
         risks = trial.risks
-        if policy.mask_fields and trial.topics:
-            with suppress(MillstreamError):  # The preview is valid without this advice.
-                topics = list(trial.topics)
-                known = stored_field_names(invocation, topics, policy.where, since, deadline_s)
-                reports.warn(output, misspelled_fields(policy, known))
     except MillstreamError as error:
         reports.warn(output, [f"The policy cannot be previewed: {error.message}."])
+        if action == "updated":
+            # A test of a given line compares the definitions without searching.
+            with suppress(MillstreamError):
+                reports.warn(output, admin.test_policy(policy, lines=[""]).warnings)
         risks = () if policy.masks else ("could not be tested on all lines",)
     reports.warn(output, (f"The policy {policy.name} {risk}." for risk in risks))
     return Preview(trial, bool(risks))
@@ -66,14 +59,6 @@ def confirm(invocation: Invocation, names: Sequence[str]) -> None:
     if names and not invocation.dry_run:
         noun = "policy" if len(names) == 1 else "policies"
         invocation.confirm(f"Dropped lines are lost. Apply the {noun} {', '.join(names)}?")
-
-
-def _warn_about_unmasked(invocation: Invocation, old: "Policy", new: "Policy") -> None:
-    """A user may expect that ``--mask`` adds to the detectors."""
-    kept = reports.masked_values(new)
-    if lost := [value for value in reports.masked_values(old) if value not in kept]:
-        warning = f"The policy {old.name} will no longer mask: {', '.join(lost)}."
-        reports.warn(invocation.output, [warning])
 
 
 def _print_trial(

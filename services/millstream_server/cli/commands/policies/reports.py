@@ -123,7 +123,7 @@ def effect_of(policy: "Policy", trial: "PolicyTrial", source: str) -> str:
     )
 
 
-def masked_values(policy: "Policy") -> list[str]:
+def _masked_values(policy: "Policy") -> list[str]:
     """Name each detector, field and expression of a mask."""
     return [
         *policy.mask,
@@ -166,7 +166,7 @@ def _percentage(part: int, whole: int) -> str:
 
 def _action(policy: "Policy") -> str:
     if policy.masks:
-        return f"{'hash' if policy.hash else 'mask'} {', '.join(masked_values(policy))}"
+        return f"{'hash' if policy.hash else 'mask'} {', '.join(_masked_values(policy))}"
     if policy.sample is not None:
         return f"keep {100 * policy.sample:g}%"
     return "drop" if policy.drop else "unknown to this release"

@@ -3,6 +3,7 @@
 import re
 from typing import Literal
 
+from millstream_server.logs.formats.parsers.block_text import without_final_breaks
 from millstream_server.logs.formats.parsers.errors import FormatError
 from millstream_server.logs.formats.parsers.expressions import RuleBuilder, time_shape
 from millstream_server.logs.formats.parsers.logback import logback_rule
@@ -53,6 +54,7 @@ def compile_format(
         raise FormatError(f"a format has at most {_FORMAT_LENGTH_MAX} characters")
     if len(time_layout) > _LAYOUT_LENGTH_MAX:
         raise FormatError(f"a time layout has at most {_LAYOUT_LENGTH_MAX} characters")
+    time_layout = without_final_breaks(time_layout)
     time_shape(time_layout)  # Not every notation uses the layout, and so checks it.
     builder = RuleBuilder(time_layout)
     if syntax == "pattern":

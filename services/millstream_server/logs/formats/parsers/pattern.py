@@ -6,6 +6,7 @@ tabs, because programs pad their columns.
 
 import re
 
+from millstream_server.logs.formats.parsers.block_text import without_final_breaks
 from millstream_server.logs.formats.parsers.errors import error_at
 from millstream_server.logs.formats.parsers.expressions import (
     ANY,
@@ -22,7 +23,7 @@ _SKIPPED = "_"
 
 def pattern_rule(text: str, builder: RuleBuilder, *, is_anchored: bool) -> ParserRule:
     """Return the rule for a pattern. Without anchors, a field at either end takes one word."""
-    tokens = _checked_tokens(text.rstrip("\r\n"))
+    tokens = _checked_tokens(without_final_breaks(text))
     if not is_anchored:
         return builder.rule(_unanchored(tokens, builder))
     parts = [_line_field(each["name"], builder) if each["name"] else _text(each) for each in tokens]

@@ -2,6 +2,7 @@
 
 import re
 
+from millstream_server.logs.formats.parsers.block_text import without_final_breaks
 from millstream_server.logs.formats.parsers.errors import FormatError
 from millstream_server.logs.formats.parsers.expressions import RuleBuilder, literal
 from millstream_server.logs.formats.parsers.rule import ParserRule
@@ -38,11 +39,13 @@ def regex_rule(text: str, builder: RuleBuilder) -> ParserRule:
             return "(?:"
         if token["quoted"] is not None:
             return literal(token["quoted"])
+        if token[0] == "\\\n":  # An escaped line break is not the end of a block.
+            return r"\n"
         if token[0] == r"\C":
             raise FormatError(r"\C could split a character; use a dot instead")
         return r"(?:\r?(?m:$))" if token[0] == "$" else token[0]
 
-    return builder.rule(_TOKEN.sub(translated, text))
+    return builder.rule(without_final_breaks(_TOKEN.sub(translated, text)))
 
 
 def check_expression(expression: str, source: str) -> None:

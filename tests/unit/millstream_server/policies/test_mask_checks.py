@@ -1,0 +1,106 @@
+"""A preview warns about the parsers that a mask would break, and about its other mistakes."""
+
+import json
+from itertools import count
+
+import pytest
+
+from millstream import Admin, NewTopic, Parser, Policy, Producer
+from millstream.testing import Cluster
+from millstream_server.policies.mask_checks import parsers
+
+pytestmark = pytest.mark.slow
+
+TILLS = r"^(?P<client>[\d.]+) (?P<level>\w) (?P<order>\d+)"
+SALE = "203.0.113.7 E 17"
+LOST = "client, level, order"
+NUMBERS = count()
+
+
+@pytest.fixture(scope="module")
+def address():
+    with Cluster() as cluster:
+        yield cluster.bootstrap_servers
+
+
+@pytest.fixture(scope="module")
+def admin(address):
+    with Admin(bootstrap_servers=address) as admin:
+        yield admin
+
+
+@pytest.fixture
+def topic(admin):
+    return admin.create_topics([NewTopic(f"logs.{next(NUMBERS)}", 1)])[0].name
+
+
+def send(address, topic, lines, service="till"):
+    with Producer(bootstrap_servers=address) as producer:
+        for line in lines:
+            producer.send(topic, line, headers={"service": service})
+
+
+@pytest.mark.parametrize(
+    ("definition", "line", "fields"),
+    [
+        ({"regex": TILLS}, SALE, LOST),
+        ({"regex": f"(?i){TILLS}$"}, f"{SALE}\n  at pay()", LOST),
+        ({"regex": TILLS}, json.dumps({"log": f"{SALE}\n", "stream": "stdout"}), LOST),
+        ({"regex": TILLS + r"(?: \w+=\d+)?" * 90}, SALE, LOST),
+        ({"regex": r"^[\d.]+ (?P<level>\w) "}, SALE, "level"),
+        ({"regex": r"(?P<client>[\d.]+)", "where": "service=till"}, SALE, "client"),
+        ({"pattern": "<client>-<order>"}, "203.0.113.7-17", "client, order"),
+        ({"pattern": "<order>|<_>", "where": "peer=203.*"}, "17| peer=203.0.113.7", "order"),
+        ({"pattern": "<client> E <order>"}, SALE, None),
+        ({"regex": r"^(?P<order>\d+)\|(?P<message>.*)"}, "17|from 203.0.113.7", None),
+    ],
+)
+def test_a_broken_parser_is_named_even_if_its_lines_are_rare(
+    admin, address, topic, monkeypatch, definition, line, fields
+):
+    monkeypatch.setattr(parsers, "_COMPARED_LINES_MAX", 5)
+    admin.apply_parsers([Parser("tills", topics=[topic], **definition)])
+    others = ["level=info client=198.51.100.1 order=3"] * 100
+    send(address, topic, [line])
+    send(address, topic, others, service="shop")
+    policy = Policy("p", topic, mask=["ip-address", "email"])
+    for trial in (admin.test_policy(policy), admin.test_policy(policy, lines=[*others, line])):
+        assert trial.risks == ()
+        assert len(trial.warnings) == bool(fields)
+        for warning in trial.warnings:
+            assert "would break the parser tills" in warning
+            assert f"fields: {fields}." in warning
+
+
+def test_a_mask_of_a_parsers_field_is_checked_within_its_condition(admin, address, topic):
+    admin.apply_parsers([Parser("tills", topics=[topic], regex=TILLS)])
+    send(address, topic, [SALE])
+    for where, is_broken in (("order=17 OR order=18", True), ("order=18", False)):
+        trial = admin.test_policy(Policy("p", topic, where=where, mask_fields="client"))
+        assert any("break the parser tills" in each for each in trial.warnings) == is_broken
+
+
+def test_given_lines_are_checked_against_the_parsers_of_future_topics(admin):
+    admin.apply_parsers([Parser("tills", topics=["future.b"], regex=TILLS)])
+    for topics, warning_count in (("future.*", 1), ("future.a", 0)):
+        trial = admin.test_policy(Policy("p", topics, mask="ip-address"), lines=[SALE])
+        assert len(trial.warnings) == warning_count
+
+
+def test_a_preview_names_the_parsers_that_it_had_no_time_for(admin, address, topic, monkeypatch):
+    monkeypatch.setattr(parsers, "_CHECKS_S", 0)
+    admin.apply_parsers([Parser("tills", topics=[topic], regex=TILLS)])
+    send(address, topic, [SALE])
+    trial = admin.test_policy(Policy("p", topic, mask="ip-address"))
+    assert trial.affected_lines == 1
+    assert "not checked against these parsers: tills" in trial.warnings[0]
+
+
+def test_the_server_reports_unmasked_values_and_misspelled_fields(admin, address, topic):
+    send(address, topic, ['{"user": {"password": "x"}}'])
+    admin.create_policy(Policy("edited", topic, mask=["email", "jwt"]))
+    trial = admin.test_policy(Policy("edited", topic, mask="jwt", mask_fields="pasword"))
+    assert trial.warnings == (
+        "The policy edited will no longer mask: email.",
+        "No searched line has the field pasword. Did you mean password?",
+    )
