@@ -8,11 +8,15 @@ _NO_LINES = "No policy has affected a line"
 
 def graphs() -> list[Panel]:
     failures = rate(metric("policy_failed_appends_total"))
+    errors = top_rates("policy", metric("policy_dropped_errors_total"))
     return [
         graph(
             "Lines by policy",
             f"Lines per second that are masked or dropped, for the {TOP} busiest policies.",
-            {"{{policy}}": top_rates("policy", metric("policy_records_total"))},
+            {
+                "{{policy}}": top_rates("policy", metric("policy_records_total")),
+                "{{policy}}: dropped errors": f"{errors} > 0",
+            },
         ).no_value(_NO_LINES),
         graph(
             "Bytes by policy",

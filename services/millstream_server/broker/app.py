@@ -177,7 +177,7 @@ class BrokerApp:
         self.archive = BrokerArchive(config.archive, files, random, archive_store)
         self.backup = BrokerBackup(random)
         self._erasure = BrokerErasure(random)
-        self.policies = BrokerPolicies(policy_workers)
+        self.policies = BrokerPolicies(policy_workers, clock)
         self._queues = BrokerQueues()
         self._disk: Disk | None = None
         # Each stage of startup adds the step that undoes it. Unlike an exit stack, ``stop`` skips
@@ -428,7 +428,9 @@ class BrokerApp:
         ReplicationServicer(self._leader, self.replicas.context).register(table)
         table.add(
             MONITORING_SERVICE,
-            MonitoringServicer(self._cluster, self._peers, self._evaluation, self.replicas.context),
+            MonitoringServicer(
+                self._cluster, self._peers, self._evaluation, self.policies, self.replicas.context
+            ),
         )
         table.add(MARKER_SERVICE, MarkerServicer(self.replicas))
         table.add(USAGE_SERVICE, self._usage)

@@ -12,6 +12,8 @@ from millstream_server.policies.definitions import normalized_regex
 from millstream_server.policies.rewriting.messages import ERRORS_QUERY
 from millstream_server.runtime.text.quantities import counted
 
+#: A policy counts as dropping errors for this long after it has removed one.
+RECENT_MINUTES = 15
 _NAMED_TOPICS_MAX = 3
 _KEEP_ERRORS = f"To keep errors, add `NOT {ERRORS_QUERY}` to its condition"
 
@@ -45,6 +47,30 @@ def risks_of(policy: pb.Policy, preview: pb.TestPolicyResponse) -> Iterator[str]
 def error_risk(error_count: int, part: str = "") -> str:
     """Return the phrase for dropped errors. ``part`` precedes the count, such as ``90% of``."""
     return f"would drop {part}{counted(error_count, 'error line')}. {_KEEP_ERRORS}"
+
+
+def stored_risks(stored: pb.StoredPolicy) -> Iterator[str]:
+    """Yield the phrases of ``StoredPolicy.risks``, given its other fields."""
+    if stored.counts.recent_error_lines:
+        yield dropping_risk(stored.counts.recent_error_lines)
+    if stored.skipped_topics:
+        yield f"skips these compacted topics: {', '.join(stored.skipped_topics)}"
+    if stored.unconfirmed:
+        yield (
+            "keeps every line that version 0.5.0 would have kept. To review the effect of the "
+            f"corrected fields, run `millstream policy confirm {stored.policy.name}`"
+        )
+    if any(normalized_regex(regex) != regex for regex in stored.policy.mask.regexes):
+        yield (
+            "may mask nothing, because a regular expression ends with a line break. To remove the "
+            "line break, apply or save the policy again"
+        )
+
+
+def dropping_risk(error_count: int) -> str:
+    """Return the phrase for a policy that has recently removed errors."""
+    lines = counted(error_count, "error line")
+    return f"has dropped {lines} in the last {RECENT_MINUTES} minutes. {_KEEP_ERRORS}"
 
 
 def definition_warnings(policy: pb.Policy, replaced: pb.Policy) -> Iterator[str]:

@@ -331,7 +331,10 @@ type StoredPolicy struct {
 	// that version 0.5.0 would have kept, until it is confirmed or gets another condition.
 	Unconfirmed bool `protobuf:"varint,7,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	// Increases with every change, also if the policy is deleted and recreated. Zero before metadata version 16.
-	Revision      uint64 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision uint64 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The ways in which the policy may do more or less than intended. Each continues the words "The policy", such as "skips these
+	// compacted topics: users". Empty from brokers of version 0.5.0.
+	Risks         []string `protobuf:"bytes,9,rep,name=risks,proto3" json:"risks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -422,15 +425,25 @@ func (x *StoredPolicy) GetRevision() uint64 {
 	return 0
 }
 
+func (x *StoredPolicy) GetRisks() []string {
+	if x != nil {
+		return x.Risks
+	}
+	return nil
+}
+
 // The records that a policy has changed or removed.
 type PolicyCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of records.
 	Lines uint64 `protobuf:"varint,1,opt,name=lines,proto3" json:"lines,omitempty"`
 	// The size of their values as they were sent.
-	SizeBytes     uint64 `protobuf:"varint,2,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SizeBytes uint64 `protobuf:"varint,2,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	// The number of records with `level>=error` that the current definition has removed in the last 15 minutes. Leaders of version 0.5.0
+	// do not count them.
+	RecentErrorLines uint64 `protobuf:"varint,3,opt,name=recent_error_lines,json=recentErrorLines,proto3" json:"recent_error_lines,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PolicyCounts) Reset() {
@@ -473,6 +486,13 @@ func (x *PolicyCounts) GetLines() uint64 {
 func (x *PolicyCounts) GetSizeBytes() uint64 {
 	if x != nil {
 		return x.SizeBytes
+	}
+	return 0
+}
+
+func (x *PolicyCounts) GetRecentErrorLines() uint64 {
+	if x != nil {
+		return x.RecentErrorLines
 	}
 	return 0
 }
@@ -957,7 +977,8 @@ type TestPolicyResponse struct {
 	// A query that finds the lines that the policy selects. For a mask, it finds the lines that still have a value to mask, so it also
 	// suits an erasure. Like every search, it also finds the lines that only mention a value of the condition.
 	Query string `protobuf:"bytes,4,opt,name=query,proto3" json:"query,omitempty"`
-	// Sentences for people, for example about a field that no line has.
+	// Sentences for people, which need no confirmation. They report, for example, a field that no line has, a parser that a mask would
+	// break, and the values that only the stored policy of this name masks.
 	Warnings []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// The partitions from which no lines could be read.
 	Failures []*SearchFailure `protobuf:"bytes,6,rep,name=failures,proto3" json:"failures,omitempty"`
@@ -1326,7 +1347,7 @@ const file_millstream_v1_policy_service_proto_rawDesc = "" +
 	"DropAction\"-\n" +
 	"\fSampleAction\x12\x1d\n" +
 	"\n" +
-	"kept_share\x18\x01 \x01(\x01R\tkeptShare\"\xb1\x02\n" +
+	"kept_share\x18\x01 \x01(\x01R\tkeptShare\"\xc7\x02\n" +
 	"\fStoredPolicy\x12-\n" +
 	"\x06policy\x18\x01 \x01(\v2\x15.millstream.v1.PolicyR\x06policy\x12\x1d\n" +
 	"\n" +
@@ -1337,11 +1358,13 @@ const file_millstream_v1_policy_service_proto_rawDesc = "" +
 	"\x06counts\x18\x05 \x01(\v2\x1b.millstream.v1.PolicyCountsR\x06counts\x12%\n" +
 	"\x0eskipped_topics\x18\x06 \x03(\tR\rskippedTopics\x12 \n" +
 	"\vunconfirmed\x18\a \x01(\bR\vunconfirmed\x12\x1a\n" +
-	"\brevision\x18\b \x01(\x04R\brevision\"C\n" +
+	"\brevision\x18\b \x01(\x04R\brevision\x12\x14\n" +
+	"\x05risks\x18\t \x03(\tR\x05risks\"q\n" +
 	"\fPolicyCounts\x12\x14\n" +
 	"\x05lines\x18\x01 \x01(\x04R\x05lines\x12\x1d\n" +
 	"\n" +
-	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\"\xb9\x02\n" +
+	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\x12,\n" +
+	"\x12recent_error_lines\x18\x03 \x01(\x04R\x10recentErrorLines\"\xb9\x02\n" +
 	"\x14ApplyPoliciesRequest\x121\n" +
 	"\bpolicies\x18\x01 \x03(\v2\x15.millstream.v1.PolicyR\bpolicies\x12\x1f\n" +
 	"\vcreate_only\x18\x02 \x01(\bR\n" +

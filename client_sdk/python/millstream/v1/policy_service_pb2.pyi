@@ -168,6 +168,7 @@ class StoredPolicy(_message.Message):
     SKIPPED_TOPICS_FIELD_NUMBER: _builtins.int
     UNCONFIRMED_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
+    RISKS_FIELD_NUMBER: _builtins.int
     updated_by: _builtins.str
     """The principal that last changed it, such as `User:alice`."""
     updated_ms: _builtins.int
@@ -192,6 +193,12 @@ class StoredPolicy(_message.Message):
     def skipped_topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The compacted topics that the policy names, and therefore skips."""
 
+    @_builtins.property
+    def risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The ways in which the policy may do more or less than intended. Each continues the words "The policy", such as "skips these
+        compacted topics: users". Empty from brokers of version 0.5.0.
+        """
+
     def __init__(
         self,
         *,
@@ -203,10 +210,11 @@ class StoredPolicy(_message.Message):
         skipped_topics: _abc.Iterable[_builtins.str] | None = ...,
         unconfirmed: _builtins.bool = ...,
         revision: _builtins.int = ...,
+        risks: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "policy", b"policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "editable", b"editable", "policy", b"policy", "revision", b"revision", "skipped_topics", b"skipped_topics", "unconfirmed", b"unconfirmed", "updated_by", b"updated_by", "updated_ms", b"updated_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "editable", b"editable", "policy", b"policy", "revision", b"revision", "risks", b"risks", "skipped_topics", b"skipped_topics", "unconfirmed", b"unconfirmed", "updated_by", b"updated_by", "updated_ms", b"updated_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -220,19 +228,25 @@ class PolicyCounts(_message.Message):
 
     LINES_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    RECENT_ERROR_LINES_FIELD_NUMBER: _builtins.int
     lines: _builtins.int
     """The number of records."""
     size_bytes: _builtins.int
     """The size of their values as they were sent."""
+    recent_error_lines: _builtins.int
+    """The number of records with `level>=error` that the current definition has removed in the last 15 minutes. Leaders of version 0.5.0
+    do not count them.
+    """
     def __init__(
         self,
         *,
         lines: _builtins.int = ...,
         size_bytes: _builtins.int = ...,
+        recent_error_lines: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["lines", b"lines", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["lines", b"lines", "recent_error_lines", b"recent_error_lines", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -526,7 +540,9 @@ class TestPolicyResponse(_message.Message):
 
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Sentences for people, for example about a field that no line has."""
+        """Sentences for people, which need no confirmation. They report, for example, a field that no line has, a parser that a mask would
+        break, and the values that only the stored policy of this name masks.
+        """
 
     @_builtins.property
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[_search_service_pb2.SearchFailure]:

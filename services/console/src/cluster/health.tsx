@@ -32,7 +32,10 @@ export function UnknownHealth({ reason }: { reason: string }) {
 }
 
 export function Health({ health }: { health: DescribeHealthResponse }) {
-  const tone = healthTone(health.status);
+  // The status stays OK for the sake of scripts, but a person should notice the loss.
+  const dropsErrors = health.findings.some(({ code }) => code === "POLICY_DROPS_ERRORS");
+  const isOk = health.status === HealthStatus.OK;
+  const tone = isOk && dropsErrors ? "warning" : healthTone(health.status);
   const Icon = ICONS[tone];
   const first = headline(health);
   const others = health.findings

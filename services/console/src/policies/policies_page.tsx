@@ -8,11 +8,11 @@ import { UserName } from "../access/user_name";
 import { useMay } from "../api/permissions";
 import { href } from "../route";
 import { escaped, oneLine } from "../text/escapes";
-import { bytes, count, counted, listed } from "../text/numbers";
+import { bytes, count, counted } from "../text/numbers";
 import { ago } from "../text/times";
 import { Button } from "../ui/button";
 import { Badge, Card, Page } from "../ui/layout";
-import { Loaded, Warnings } from "../ui/states";
+import { Loaded, Warnings, withCode } from "../ui/states";
 import { type Column, Table } from "../ui/table";
 import { DeleteDialog } from "./delete_dialog";
 import { draftOf, NEW_DRAFT } from "./model/definition";
@@ -26,7 +26,7 @@ const TEXT_LENGTH_MAX = 300;
 const COLUMNS: Column<Row>[] = [
   {
     title: "Name",
-    cell: ({ policy: { name, topics, where }, skippedTopics, unconfirmed }) => (
+    cell: ({ policy: { name, topics, where }, risks }) => (
       <span className="described">
         <a className="name" href={href("logs", "", { topics: topics.join(","), q: where })}>
           {name}
@@ -34,18 +34,11 @@ const COLUMNS: Column<Row>[] = [
         <small>
           {oneLine(where, TEXT_LENGTH_MAX) || "All lines"} in {escaped(topics.join(", "))}
         </small>
-        {unconfirmed && (
-          <small className="policy-caveat">
-            Keeps every line that version 0.5.0 would have kept. To review the effect of the
-            corrected fields, run <code>millstream policy confirm {name}</code>.
+        {risks.map((risk) => (
+          <small key={risk} className="policy-caveat">
+            {withCode(`This policy ${risk}.`)}
           </small>
-        )}
-        {skippedTopics.length > 0 && (
-          <small className="policy-caveat">
-            Skips the compacted {skippedTopics.length > 1 ? "topics" : "topic"}{" "}
-            {listed(skippedTopics)}
-          </small>
-        )}
+        ))}
       </span>
     ),
     sortKey: ({ policy }) => policy.name,

@@ -15,13 +15,14 @@ const TEXT_LENGTH_MAX = 160;
 const EXAMPLES_MAX = 3;
 const VERBS = { mask: "masked values in", drop: "dropped", sample: "dropped about" };
 
-export function usePreview(policy: Policy) {
+export function usePreview(policy: Policy, isStored = false) {
   const { action } = policy;
   const isEmptyMask = action.case === "mask" && !maskedValues(action.value).length;
   // Typing the name must not repeat the searches, so the examples show MASKED-NAME.
-  const unnamed = { ...policy, name: "NAME" };
-  const isSettled = useIsSettled(JSON.stringify(unnamed), TYPING_PAUSE_MS);
-  const query = usePolicyPreview(unnamed, isSettled && !isEmptyMask);
+  // The server compares an edited policy with the stored one of its name.
+  const tried = isStored ? policy : { ...policy, name: "NAME" };
+  const isSettled = useIsSettled(JSON.stringify(tried), TYPING_PAUSE_MS);
+  const query = usePolicyPreview(tried, isSettled && !isEmptyMask);
   const isPending = query.isPending || query.isPlaceholderData;
 
   /** Returns the reasons why the user must confirm the policy. Each continues "This policy". */

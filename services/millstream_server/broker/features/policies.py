@@ -5,6 +5,7 @@ from typing import Protocol
 
 from millstream_protocol.errors import ServiceError
 from millstream_server.broker.state.appends import Append
+from millstream_server.cluster.health_rules import Finding
 
 
 class PolicyFeature(Protocol):
@@ -19,3 +20,6 @@ class PolicyFeature(Protocol):
     def rewrite(self, append: Append, done: Callable[[ServiceError | None], None]) -> None:
         """Replace the validated batches of an append, and then call ``done``. The appends are
         completed in the order of these calls."""
+
+    async def findings(self, may_describe: Callable[[str], bool]) -> list[Finding]:
+        """Report the policies that are dropping errors on any broker, in the accepted topics."""

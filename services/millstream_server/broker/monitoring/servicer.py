@@ -18,6 +18,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as usage_pb
 from millstream_server.alerts.evaluator.evaluation import AlertEvaluator
 from millstream_server.broker.disk_space.servicer import is_limited_topic
+from millstream_server.broker.features.policies import PolicyFeature
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.queue_listing import list_queues
 from millstream_server.broker.monitoring import queue_health
@@ -62,9 +63,11 @@ class MonitoringServicer:
         plane: MetadataPlane,
         peers: Peers,
         alerts: AlertEvaluator,
+        policies: PolicyFeature,
         context: BrokerContext,
     ) -> None:
         self._alerts = alerts
+        self._policies = policies
         self._context = context
         self._plane = plane
         self._peers = peers
@@ -80,11 +83,14 @@ class MonitoringServicer:
         """Return the problems of the cluster. Only the reports of the other nodes are cached, so
         a script that has just stopped a node does not see a healthy cluster."""
         self._check_image()
-        reports, alerts, queues = await asyncio.gather(
-            self._health_reports.get(), self._alerts.overview(), self._queues.get()
+        may_name = partial(caller.access.permits, TOPIC)
+        reports, alerts, queues, of_policies = await asyncio.gather(
+            self._health_reports.get(),
+            self._alerts.overview(),
+            self._queues.get(),
+            self._policies.findings(may_name),
         )
         image = await self._images.image()
-        may_name = partial(caller.access.permits, TOPIC)
         archive_reports = {node_id: usage.archive for node_id, usage in reports.usage.items()}
         of_archive = self._context.archiving.findings(image, archive_reports, may_name)
         enforced = caller.access.enforced
@@ -101,7 +107,7 @@ class MonitoringServicer:
                 node_id for node_id, usage in reports.usage.items() if usage.distrusts_clock
             )
         further = [*of_clocks, *of_archive, *backups.findings, *of_alerts, *of_queues]
-        further += policy_findings(image)
+        further += [*of_policies, *policy_findings(image)]
         response = health_response(cluster_facts(image, reports), caller.access, further)
         if backups.at_risk_ms is not None:
             response.backup_age_ms = backups.at_risk_ms

@@ -135,7 +135,7 @@ class AppendQueue:
         if result.batches is not None:
             append.batches = [IncomingBatch(data, parse_header(data)) for data in result.batches]
             append.was_converted = append.from_kafka
-            append.done = partial(self._count, waiting.rules.topic, result.counts, append.done)
+            append.done = partial(self._count, waiting.rules, result.counts, append.done)
         return None
 
     def _finish(self, error: ServiceError | None) -> None:
@@ -147,7 +147,7 @@ class AppendQueue:
 
     def _count(
         self,
-        topic_name: str,
+        rules: TopicRules,
         counts: Sequence[RuleCount],
         done: AppendDone,
         append: Append,
@@ -155,7 +155,7 @@ class AppendQueue:
     ) -> None:
         """Count only the records that were appended, so that a retry does not count again."""
         if append.appended_at_s:
-            self._counters.add(topic_name, counts)
+            self._counters.add(rules, counts)
         done(append, error)
 
     def _note_failure(self, topic_name: str, problem: str) -> None:

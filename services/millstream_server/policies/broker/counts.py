@@ -1,41 +1,68 @@
 """Counts the records that the policies have affected on this broker."""
 
 from collections import Counter
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 
 from prometheus_client.core import CounterMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from millstream.v1.policy_service_pb2 import PolicyCounts
 from millstream_protocol.v1.broker_policy_service_pb2 import TopicPolicyCounts
-from millstream_server.policies.rewriting.messages import RuleCount
+from millstream_server.policies.dropped_errors import RecentCount
+from millstream_server.policies.rewriting.messages import PolicyRule, RuleCount, TopicRules
+from millstream_server.runtime.system.interfaces import Clock
 
 
 class PolicyCounters(Collector):
     """The counts since the broker's start, by the names of the policy and the topic."""
 
-    def __init__(self) -> None:
+    def __init__(self, clock: Clock, rules_of: Callable[[str], Container[PolicyRule]]) -> None:
+        """``rules_of`` returns the rules that now apply to the topic with a name."""
+        self._clock = clock
+        self._rules_of = rules_of
         self._lines: Counter[tuple[str, str]] = Counter()
         self._bytes: Counter[tuple[str, str]] = Counter()
+        self._errors: Counter[tuple[str, str]] = Counter()
+        # With the rule that removed them, because an append can complete after a change of it.
+        self._recent_errors: dict[tuple[str, str], tuple[PolicyRule, RecentCount]] = {}
         #: The appends that were rejected because their policies could not be applied.
         self.failed_appends = 0
 
-    def add(self, topic_name: str, counts: Iterable[RuleCount]) -> None:
+    def add(self, rules: TopicRules, counts: Iterable[RuleCount]) -> None:
         """Count the records of one append."""
         for count in counts:
-            self._lines[count.name, topic_name] += count.line_count
-            self._bytes[count.name, topic_name] += count.size_bytes
+            key = count.name, rules.topic
+            self._lines[key] += count.line_count
+            self._bytes[key] += count.size_bytes
+            self._errors[key] += count.error_count
+            if count.error_count:
+                self._add_recent_errors(rules, count)
+
+    def _add_recent_errors(self, rules: TopicRules, count: RuleCount) -> None:
+        key = count.name, rules.topic
+        rule = next(rule for rule in rules.rules if rule.name == count.name)
+        counted_rule, recent = self._recent_errors.get(key, (None, None))
+        if recent is None or counted_rule != rule:
+            recent = RecentCount()
+            self._recent_errors[key] = rule, recent
+        recent.add(count.error_count, self._clock.monotonic_ms())
 
     def keep_only(self, policy_names: Container[str], topic_names: Container[str]) -> None:
         """Forget the policies and the topics that have been deleted."""
         for policy, topic in list(self._lines):
             if policy not in policy_names or topic not in topic_names:
                 del self._lines[policy, topic], self._bytes[policy, topic]
+                del self._errors[policy, topic]
+                self._recent_errors.pop((policy, topic), None)
 
     def messages(self) -> Iterator[TopicPolicyCounts]:
         """Yield the counts of each policy and topic."""
         for (policy, topic), line_count in self._lines.items():
             counts = PolicyCounts(lines=line_count, size_bytes=self._bytes[policy, topic])
+            if (policy, topic) in self._recent_errors:
+                rule, recent = self._recent_errors[policy, topic]
+                if rule in self._rules_of(topic):
+                    counts.recent_error_lines = recent.total(self._clock.monotonic_ms())
             yield TopicPolicyCounts(policy=policy, topic=topic, counts=counts)
 
     def describe(self) -> Iterable[Metric]:
@@ -53,6 +80,11 @@ class PolicyCounters(Collector):
             "millstream_policy_bytes",
             "The size of the values of `millstream_policy_records_total`, as they were sent.",
             self._bytes,
+        )
+        yield _by_policy(
+            "millstream_policy_dropped_errors",
+            "Records with `level>=error` that a policy has dropped or left out of its sample.",
+            self._errors,
         )
         yield CounterMetricFamily(
             "millstream_policy_failed_appends",

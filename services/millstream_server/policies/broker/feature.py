@@ -11,24 +11,28 @@ from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.state.appends import Append
 from millstream_server.catalog.store import CatalogStore
-from millstream_server.cluster.topic_policies import policies_of
+from millstream_server.cluster.health_rules import Finding
+from millstream_server.cluster.topic_policies import policies_of, removes_lines
 from millstream_server.logs.ingestion.whole_lines import WholeLine
 from millstream_server.policies.broker.append_queue import AppendQueue
 from millstream_server.policies.broker.brokers import BROKER_POLICY_SERVICE, PolicyBrokers
 from millstream_server.policies.broker.counts import PolicyCounters
 from millstream_server.policies.definitions import current_rules
+from millstream_server.policies.dropped_errors import error_findings
 from millstream_server.policies.mask_checks import messages as mask_checks
 from millstream_server.policies.preview_lines import PreviewLines
 from millstream_server.policies.previews import PolicyPreviews
 from millstream_server.policies.records import PlainRecord, failure_of, rewritten_records
 from millstream_server.policies.rewriting.messages import (
     WORKER_MODULE,
+    PolicyRule,
     RewriteResult,
     RewriteWorkers,
     TopicRules,
 )
 from millstream_server.policies.servicer import POLICY_SERVICE, PolicyServicer
 from millstream_server.runtime.rpc.table import CallTable
+from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.runtime.system.worker_pool import WorkerPool
 from millstream_server.search.service import Searches
 
@@ -45,7 +49,7 @@ _LINE_TIMEOUT_S = 60
 class BrokerPolicies:
     """Implements ``PolicyFeature`` and ``LinePolicies``."""
 
-    def __init__(self, workers: RewriteWorkers | None) -> None:
+    def __init__(self, workers: RewriteWorkers | None, clock: Clock) -> None:
         """``workers`` replaces the worker processes."""
         self._workers = workers or WorkerPool("policy", WORKER_MODULE, 1, niceness=0)
         # Any reader may preview a slow expression, which must not delay writes.
@@ -55,7 +59,7 @@ class BrokerPolicies:
         self._check_workers = WorkerPool(
             "policy-check", mask_checks.WORKER_MODULE, 1, _PREVIEW_NICENESS, idle_s=_PREVIEW_IDLE_S
         )
-        self.counters = PolicyCounters()
+        self.counters = PolicyCounters(clock, self._rules_by_name)
         self._queue = AppendQueue(self._workers, self.counters)
         self._topic_ids: set[bytes] = set()
         self.topic_ids: Container[bytes] = self._topic_ids
@@ -124,7 +128,7 @@ class BrokerPolicies:
         rules = self._rules_of(topic_id)
         records = [PlainRecord(*line)]
         # The leader counts nothing, because it finds nothing left to change in the pieces.
-        count = partial(self.counters.add, rules.topic)
+        count = partial(self.counters.add, rules)
         try:
             async with asyncio.timeout(_LINE_TIMEOUT_S):
                 [stored] = await rewritten_records(self._workers, rules, records, count)
@@ -135,12 +139,24 @@ class BrokerPolicies:
             return None
         return WholeLine(stored.key, stored.value or b"", stored.headers)
 
+    async def findings(self, may_describe: Callable[[str], bool]) -> list[Finding]:
+        """Ask all brokers for the errors that they have recently dropped."""
+        records = self._cluster.image.catalog.policies.values()
+        if not any(removes_lines(record.policy) for record in records):
+            return []
+        counts, _ = await self._brokers.counts()  # A silent broker has a finding of its own.
+        return list(error_findings(counts, may_describe))
+
     async def close(self) -> None:
         """Reject the appends that still wait, and stop the workers."""
         await self._queue.close()
         await self._workers.close()
         await self._preview_workers.close()
         await self._check_workers.close()
+
+    def _rules_by_name(self, topic_name: str) -> tuple[PolicyRule, ...]:
+        topic = self._cluster.image.topic(topic_name)
+        return self._rules_of(topic.topic_id).rules if topic else ()
 
     def _rules_of(self, topic_id: bytes) -> TopicRules:
         if topic_id not in self._topic_ids:

@@ -65,6 +65,8 @@ def info_of(stored: pb.StoredPolicy, warnings: Iterable[str]) -> PolicyInfo:
         warnings=tuple(warnings),
         unconfirmed=stored.unconfirmed,
         revision=stored.revision,
+        recent_error_lines=stored.counts.recent_error_lines,
+        risks=tuple(stored.risks),
     )
 
 

@@ -77,6 +77,10 @@ class PolicyInfo:
     unconfirmed: bool = False
     # Pass it to `apply_policies` or `delete_policy` to detect a concurrent change.
     revision: int = field(default=0, compare=False)
+    # The errors that its current definition has removed in the last 15 minutes.
+    recent_error_lines: int = 0
+    # The ways in which it may do more or less than intended, worded like `PolicyTrial.risks`.
+    risks: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +120,7 @@ class PolicyTrial:
     query: str
     # False if some partitions could not be read. The warnings name them.
     is_complete: bool
+    # The risks that need no confirmation, such as a parser that a mask would break.
     warnings: tuple[str, ...]
     # The counts of each topic that has tested lines. Empty if lines were passed to `test_policy`.
     topics: Mapping[str, PolicyTopicCounts]

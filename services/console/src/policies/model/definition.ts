@@ -48,6 +48,12 @@ export function percentText(share: number): string {
   return String(shifted(share, 2));
 }
 
+/** Version 0.5.0 stored the line break that ends a YAML block. An escape would make it permanent. */
+function oneLineRegex(regex: string): string {
+  const trimmed = regex.replace(/([^\\\r\n])[\r\n]+$/, "$1");
+  return trimmed.replaceAll("\r", "\\r").replaceAll("\n", "\\n");
+}
+
 export function draftOf({ name, topics, where, action }: Policy): Draft {
   const draft = { ...NEW_DRAFT, name, topics: topics.join(", "), where };
   if (action.case === "sample") {
@@ -55,7 +61,7 @@ export function draftOf({ name, topics, where, action }: Policy): Draft {
   }
   if (action.case !== "mask") return { ...draft, action: "drop" };
   const { detectors, fields, regexes, hash } = action.value;
-  const lines = regexes.map((regex) => regex.replaceAll("\r", "\\r").replaceAll("\n", "\\n"));
+  const lines = regexes.map(oneLineRegex);
   return { ...draft, detectors, fields: joinNames(fields), regexes: lines.join("\n"), hash };
 }
 
