@@ -23,8 +23,8 @@ test.each([DROP, MASK, sample(0.07), sample(1e-9), sample(0.999)])(
   (action) => expect(policyOf(draftOf(policy(action)))).toEqual(policy(action)),
 );
 
-test("a line break in an expression does not split it", () => {
-  const draft = draftOf(policy({ case: "mask", value: { regexes: ["a\nb"] } }));
+test("a line break in an expression does not split it, and a final one is removed", () => {
+  const draft = draftOf(policy({ case: "mask", value: { regexes: ["a\nb\n"] } }));
   expect(policyOf(draft).action.value).toMatchObject({ regexes: ["a\\nb"] });
 });
 

@@ -3,7 +3,8 @@
 import pytest
 
 from millstream.v1 import policy_service_pb2 as pb
-from millstream_server.policies.risks import risks_of
+from millstream_server.policies.definitions import normalized_regex
+from millstream_server.policies.risks import definition_warnings, risks_of, stored_risks
 
 DROP = pb.Policy(where="noise", drop={})
 
@@ -44,3 +45,23 @@ def test_an_unread_partition_is_a_risk():
     preview = preview_of(1)
     preview.failures.add(topic="logs.0")
     assert list(risks_of(DROP, preview)) == ["could not be tested on all lines"]
+
+
+@pytest.mark.parametrize(
+    ("regex", "stored"),
+    [("a+\r\n\n", "a+"), ("a \n", "a "), (r"a\n", r"a\n"), ("a\\\n", "a\\\n"), (".*\n", ".*\n")],
+)
+def test_an_expression_loses_its_final_line_breaks_unless_it_needs_them(regex, stored):
+    assert normalized_regex(regex) == stored
+
+
+def test_a_stored_final_line_break_is_reported_and_its_removal_is_no_loss():
+    old = pb.Policy(mask={"regexes": ["a+\n"]})
+    [risk] = stored_risks(pb.StoredPolicy(policy=old))
+    assert "ends with a line break" in risk
+    assert list(definition_warnings(pb.Policy(mask={"regexes": ["a+"]}), old)) == []
+
+
+def test_two_expressions_in_one_block_are_reported():
+    [warning] = definition_warnings(pb.Policy(mask={"regexes": ["a+\nb+"]}), pb.Policy())
+    assert "several expressions as a list" in warning

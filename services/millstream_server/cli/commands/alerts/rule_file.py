@@ -21,6 +21,7 @@ from millstream_server.cli.commands.alerts.options import (
 from millstream_server.cli.invocation.durations import duration_ms, duration_or_zero_ms
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.yaml_file import YamlMapping
+from millstream_server.logs.formats.parsers.block_text import without_final_breaks
 
 _Names = str | tuple[str, ...]
 #: YAML reads a zero without a unit as a number.
@@ -134,7 +135,7 @@ class DeclaredRule(YamlMapping, frozen=True):
             above=self.above,
             window_ms=duration_ms(f"{named}: within", self.within),
             statistic=self.stats,
-            group_by=split(self.by) if isinstance(self.by, str) else self.by,
+            group_by=listed_names(self.by),
             baseline_ms=duration_ms(f"{named}: baseline", self.baseline) if self.baseline else None,
             for_ms=duration_or_zero_ms(f"{named}: for", str(self.fire_after)),
             keep_firing_ms=duration_or_zero_ms(f"{named}: keepFiring", str(self.keep_firing)),
@@ -167,6 +168,11 @@ class RuleFile(YamlMapping, frozen=True):
         return self.source or os.fsencode(os.path.abspath(file))[-TEXT_BYTES_MAX:].decode(
             errors="ignore"
         )
+
+
+def listed_names(names: _Names) -> tuple[str, ...]:
+    """Split a text at its commas. The items of a list keep their commas and spaces."""
+    return tuple(split(names) if isinstance(names, str) else map(without_final_breaks, names))
 
 
 def _secret(

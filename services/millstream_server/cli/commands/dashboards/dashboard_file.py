@@ -5,7 +5,7 @@ from typing import Annotated, Self
 from msgspec import Meta
 
 from millstream import Dashboard, DashboardPanel
-from millstream_server.cli.commands.alerts.options import split
+from millstream_server.cli.commands.alerts.rule_file import listed_names
 from millstream_server.cli.invocation.yaml_file import YamlMapping
 
 _Names = str | tuple[str, ...]
@@ -46,12 +46,12 @@ class DeclaredPanel(YamlMapping, frozen=True):
         return DashboardPanel(
             self.title,
             self.kind,
-            _listed(self.topics),
+            listed_names(self.topics),
             self.query,
-            statistic=self.stats,
-            group_by=_listed(self.by),
+            statistic=self.stats.strip(),
+            group_by=listed_names(self.by),
             top=self.top,
-            columns=_listed(self.columns),
+            columns=listed_names(self.columns),
             only_new=self.only_new,
             new_since=self.new_since,
         )
@@ -83,11 +83,7 @@ class DashboardFile(YamlMapping, frozen=True):
     dashboards: tuple[DeclaredDashboard, ...] = ()
 
 
-def _listed(names: _Names) -> tuple[str, ...]:
-    return tuple(split(names)) if isinstance(names, str) else names
-
-
 def _spelled(names: tuple[str, ...]) -> _Names:
     """Return one text, unless a name has a comma or a space that the text would lose."""
     text = ", ".join(names)
-    return text if _listed(text) == names else names
+    return text if listed_names(text) == names else names
