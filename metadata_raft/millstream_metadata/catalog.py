@@ -18,6 +18,8 @@ from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 #: The number of former definitions of policies that searches can mention.
 ENDED_POLICIES_MAX = 200
+#: The revision of an item that has not changed since an upgrade or a restore.
+FIRST_REVISION = 1
 
 
 class StoredDestination(Struct, frozen=True):
@@ -98,6 +100,12 @@ class Catalog(Struct, frozen=True):
     #: The oldest first.
     ended_policies: tuple[pb.EndedPolicy, ...] = ()
     dashboards: Mapping[str, Dashboard] = field(default_factory=dict)
+    #: By collection and name.
+    item_revisions: Mapping[tuple[str, str], int] = field(default_factory=dict)
+
+    def revision_of(self, collection: str, name: str) -> int:
+        """Return the revision of an item that exists."""
+        return self.item_revisions.get((collection, name), FIRST_REVISION)
 
     def changed(self, change: pb.ChangeCatalog) -> "Catalog":
         """Return the catalog after a change."""
@@ -109,6 +117,12 @@ class Catalog(Struct, frozen=True):
         ended_policies = (*self.ended_policies, *map(deepcopy, change.ended_policies))
         destinations = {added.name: StoredDestination.of(added) for added in change.destinations}
         dashboards = {dashboard.name: deepcopy(dashboard) for dashboard in change.dashboards}
+        removed = [(one.collection, one.name) for one in change.item_revisions if not one.revision]
+        revisions = {
+            (one.collection, one.name): one.revision
+            for one in change.item_revisions
+            if one.revision
+        }
         return Catalog(
             change.revision,
             updated(self.rules, change.removed_rules, rules),
@@ -118,6 +132,7 @@ class Catalog(Struct, frozen=True):
             updated(self.policies, change.removed_policies, policies),
             ended_policies[-ENDED_POLICIES_MAX:],
             updated(self.dashboards, change.removed_dashboards, dashboards),
+            updated(self.item_revisions, removed, revisions),
         )
 
     def with_mutes_shifted(self, shift_ms: int) -> "Catalog":
@@ -151,4 +166,17 @@ class Catalog(Struct, frozen=True):
             policies=[self.policies[name] for name in sorted(self.policies)],
             ended_policies=self.ended_policies,
             dashboards=[self.dashboards[name] for name in sorted(self.dashboards)],
+            item_revisions=[
+                pb.ItemRevision(collection=collection, name=name, revision=revision)
+                for (collection, name), revision in sorted(self.item_revisions.items())
+            ],
         )
+
+    def snapshot_for_import(self) -> pb.ChangeCatalog:
+        """Return the snapshot for a new cluster. Its counter starts again, so it would repeat the
+        revisions that the items have here."""
+        change = self.snapshot()
+        del change.item_revisions[:]
+        for dashboard in change.dashboards:
+            dashboard.revision = FIRST_REVISION
+        return change

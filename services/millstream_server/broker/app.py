@@ -391,7 +391,7 @@ class BrokerApp:
         )
 
     def _attach_alerts(self, authorizer: Authorizer) -> None:
-        self._catalog = CatalogStore(authorizer, self._config.log_topics)
+        self._catalog = CatalogStore(authorizer, self._config.log_topics, self._clock)
         self._evaluation = AlertEvaluator(
             AlertContext(
                 config=self._config.alerts,
@@ -437,10 +437,10 @@ class BrokerApp:
         table.add(DISK_SERVICE, self._disk_servicer)
         table.add(ALERT_EVALUATOR_SERVICE, self._evaluation)
         table.add(ALERT_SERVICE, AlertServicer(self._catalog, self._evaluation, self._clock))
-        table.add(SAVED_SEARCH_SERVICE, SavedSearchServicer(self._catalog, self._clock))
-        table.add(DASHBOARD_SERVICE, DashboardServicer(self._catalog, self._clock))
+        table.add(SAVED_SEARCH_SERVICE, SavedSearchServicer(self._catalog))
+        table.add(DASHBOARD_SERVICE, DashboardServicer(self._catalog))
         trials = Trials(self._catalog, self.search.searches, self._trial_workers, self._clock)
-        parsers = ParserServicer(self._catalog, trials, self.policies.previews, self._clock)
+        parsers = ParserServicer(self._catalog, trials, self.policies.previews)
         table.add(PARSER_SERVICE, parsers)
 
     async def start(self) -> None:

@@ -1,7 +1,9 @@
 """Checks the names and topics of items. Every check raises ServiceError INVALID_REQUEST."""
 
 import re
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext
 
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
@@ -17,6 +19,15 @@ def invalid(problem: str) -> ServiceError:
     return ServiceError(Reason.INVALID_REQUEST, problem)
 
 
+@contextmanager
+def about(item: str) -> Iterator[None]:
+    """Prefix the message of a ServiceError with the item that caused it."""
+    try:
+        yield
+    except ServiceError as error:
+        raise ServiceError(error.reason, f"{item}: {error.message}", error.metadata) from None
+
+
 def printable_name(name: str) -> str:
     """Return a name for an error or the audit log. An invalid name may be a misplaced URL."""
     return name if re.fullmatch(_NAME, name) else "(invalid name)"
@@ -29,6 +40,16 @@ def check_name(noun: str, name: str) -> None:
             f"the name of a {noun} must begin with a letter or a digit, and can have up to "
             f"{NAME_LENGTH_MAX} of the characters a-z A-Z 0-9 . _ -"
         )
+
+
+def check_names(noun: str, names: Iterable[str]) -> None:
+    """Check the names of one request, which must differ."""
+    counts = Counter(names)
+    for number, (name, count) in enumerate(counts.items(), 1):
+        with about(f"{noun} number {number}") if len(counts) > 1 else nullcontext():
+            check_name(noun, name)
+        if count > 1:
+            raise invalid(f"the {noun} {name} is declared {count} times")
 
 
 def check_title(subject: str, text: str) -> None:

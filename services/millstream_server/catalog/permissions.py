@@ -6,7 +6,7 @@ from functools import cached_property
 from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata.image import Image
 from millstream_metadata.security.acl_index import AclIndex, allows
-from millstream_metadata.security.principals import NO_GROUPS, principal_text
+from millstream_metadata.security.principals import ANONYMOUS, NO_GROUPS, principal_text
 from millstream_metadata.security_state import USER_PREFIX
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.callers import Caller
@@ -88,6 +88,11 @@ class CatalogPermissions:
                 Reason.PERMISSION_DENIED,
                 f"{item} belongs to another user; only its owner or an administrator may change it",
             )
+
+    def owner_after_edit(self, owner: str) -> str:
+        """Return the owner of a search or dashboard that the caller stores. A new item, and an
+        item from before security was turned on, become the caller's."""
+        return self.principal if owner in ("", ANONYMOUS) else owner
 
     def check_reader(self, topics: Iterable[str]) -> None:
         """Raise ServiceError PERMISSION_DENIED unless the caller may store an item. The token of a

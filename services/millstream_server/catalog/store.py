@@ -5,6 +5,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import TypeVar
 
+from msgspec import Struct, field
+
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import ALERTS_VERSION, FIRST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
@@ -14,6 +16,7 @@ from millstream_server.catalog.limits import check_limits
 from millstream_server.catalog.permissions import CatalogPermissions
 from millstream_server.cluster.serving.watch_streams import out_of_touch
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.security.authorization.authorizer import Authorizer
 
@@ -23,18 +26,37 @@ _RAISE_S = 3.0
 _Response = TypeVar("_Response")
 
 
+class CatalogTransaction(Struct, frozen=True):
+    """One caller's view of one image, and the change that is planned on it."""
+
+    store: "CatalogStore"
+    caller: Caller
+    permissions: CatalogPermissions
+    image: Image
+    now_ms: int
+    change: ChangeCatalog = field(default_factory=ChangeCatalog)
+
+
 class CatalogStore:
     """Runs on the event loop."""
 
-    def __init__(self, authorizer: Authorizer, log_topics: LogTopics) -> None:
+    def __init__(self, authorizer: Authorizer, log_topics: LogTopics, clock: Clock) -> None:
         self.authorizer = authorizer
         self.log_topics = log_topics
         self._plane = authorizer.plane
+        self.clock = clock
         self._changing = asyncio.Lock()
 
-    def permissions(self, caller: Caller) -> CatalogPermissions:
-        """Return the caller's permissions under the ACLs of the node's image."""
-        return CatalogPermissions(caller, self.authorizer.index, self.log_topics, self._plane.image)
+    def begin(self, caller: Caller, image: Image) -> CatalogTransaction:
+        """Return a transaction on an image, under the node's current ACLs."""
+        permissions = CatalogPermissions(
+            caller, self.authorizer.index, self.log_topics, self._plane.image
+        )
+        return CatalogTransaction(self, caller, permissions, image, self.clock.wall_ms())
+
+    async def read(self, caller: Caller) -> CatalogTransaction:
+        """Return a transaction on ``newest_image`` that is never committed."""
+        return self.begin(caller, await self.newest_image())
 
     async def newest_image(self) -> Image:
         """Return the image for a read, which may be stale while the quorum is unreachable."""
@@ -43,7 +65,7 @@ class CatalogStore:
 
     async def change(
         self,
-        plan: Callable[[Image, ChangeCatalog], Awaitable[_Response]],
+        plan: Callable[[CatalogTransaction], Awaitable[_Response]],
         caller: Caller,
         *,
         validate_only: bool = False,
@@ -53,9 +75,10 @@ class CatalogStore:
         async with self._changing:
             for _ in range(_ATTEMPTS_MAX):
                 image = await self._current_image()
-                change = ChangeCatalog()
-                response = await plan(image, change)
-                permissions = self.permissions(caller)
+                transaction = self.begin(caller, image)
+                response = await plan(transaction)
+                change = transaction.change
+                permissions = transaction.permissions
                 limited_owner = None if permissions.is_admin else permissions.principal
                 check_limits(image.catalog, change, limited_owner)
                 if validate_only or not change.ByteSize():

@@ -1,23 +1,25 @@
 """The public ``PolicyService``."""
 
-import asyncio
 import secrets
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
+from functools import partial
 from typing import Any, Protocol
 
 from millstream.v1 import policy_service_pb2 as pb
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import (
+    POLICIES_VERSION,
     check_policies_allowed,
     check_policy_confirmations_allowed,
 )
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.broker_policy_service_pb2 import TopicPolicyCounts
-from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog, PolicyRecord
+from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
+from millstream_server.catalog.items import Action, delete_item
 from millstream_server.catalog.limits import POLICIES_MAX, POLICY_TOPICS_MAX
 from millstream_server.catalog.names import check_name, invalid, printable_name
-from millstream_server.catalog.store import CatalogStore
-from millstream_server.catalog.topic_permissions import TopicItemPermissions
+from millstream_server.catalog.store import CatalogStore, CatalogTransaction
+from millstream_server.catalog.topic_items import TopicItems
 from millstream_server.cluster.topic_policies import is_compacted, names_topic_of, removes_lines
 from millstream_server.cluster.unconfirmed_policies import is_unconfirmed, would_use_own_values
 from millstream_server.logs.masking.detectors import DETECTORS
@@ -55,6 +57,48 @@ class ApplyingBrokers(Protocol):
         """Return the counts of all brokers, and the reason for each broker that did not respond."""
 
 
+class _Policies(TopicItems[pb.Policy, PolicyRecord]):
+    noun = "policy"
+    collection = "policies"
+    metadata_version = POLICIES_VERSION
+    items_max = POLICIES_MAX
+
+    def __init__(self, transaction: CatalogTransaction, method: str, confirm: bool = False) -> None:
+        super().__init__(transaction, method)
+        self._confirm = confirm
+
+    def delete(self, name: str, revision: int = 0) -> None:
+        super().delete(name, revision)
+        self._note_end(self.stored[name])
+
+    def _record_of(self, definition: pb.Policy) -> PolicyRecord:
+        return PolicyRecord(policy=checked_policy(definition, self.image))
+
+    def _definition_of(self, record: PolicyRecord) -> pb.Policy:
+        return record.policy
+
+    def _put(self, wanted: PolicyRecord, old: PolicyRecord | None) -> bool:
+        confirms = self._confirm and old is not None and is_unconfirmed(old)
+        if old:
+            if old.policy == wanted.policy and not confirms:
+                return False
+            self._note_end(old)
+        self.transaction.change.policies.add(
+            policy=wanted.policy,
+            hash_key=old.hash_key if old else secrets.token_bytes(_HASH_KEY_BYTES),
+            updated_by=self.permissions.principal,
+            updated_ms=self.transaction.now_ms,
+            uses_own_values=confirms or would_use_own_values(wanted.policy, self.image),
+        )
+        return True
+
+    def _note_end(self, old: PolicyRecord) -> None:
+        if removes_lines(old.policy):
+            self.transaction.change.ended_policies.add(
+                policy=old.policy, start_ms=old.updated_ms, end_ms=self.transaction.now_ms
+            )
+
+
 class PolicyServicer:
     """Stores policies in the catalog."""
 
@@ -64,46 +108,26 @@ class PolicyServicer:
         self._store = store
         self._brokers = brokers
         self._previews = previews
-        self._clock = clock
 
     async def apply(
         self, request: pb.ApplyPoliciesRequest, caller: Caller
     ) -> pb.ApplyPoliciesResponse:
         """Create and replace policies atomically, and wait until the brokers apply them."""
-        policies = await self._checked(request.policies, caller)
+        records = await _Policies(await self._store.read(caller), "ApplyPolicies").compile(
+            request.policies
+        )
 
-        async def plan(image: Image, change: ChangeCatalog) -> pb.ApplyPoliciesResponse:
-            check_policies_allowed(image.metadata_version)
-            permissions = TopicItemPermissions(self._store, caller)
+        async def plan(transaction: CatalogTransaction) -> dict[str, Action]:
             if request.confirm:
-                check_policy_confirmations_allowed(image.metadata_version)
-            response = pb.ApplyPoliciesResponse()
-            for policy in policies:
-                old = image.catalog.policies.get(policy.name)
-                confirms = request.confirm and old is not None and is_unconfirmed(old)
-                if old is None:
-                    response.created.append(policy.name)
-                elif request.create_only:
-                    raise ServiceError(
-                        Reason.RESOURCE_ALREADY_EXISTS, f"the policy {policy.name} already exists"
-                    )
-                elif old.policy == policy and not confirms:
-                    continue
-                else:
-                    permissions.check_change(old.policy, "ApplyPolicies", is_stored=True)
-                    response.updated.append(policy.name)
-                    self._note_end(old, change)
-                change.policies.add(
-                    policy=policy,
-                    hash_key=old.hash_key if old else secrets.token_bytes(_HASH_KEY_BYTES),
-                    updated_by=permissions.principal,
-                    updated_ms=self._clock.wall_ms(),
-                    uses_own_values=confirms or would_use_own_values(policy, image),
-                )
-            return response
+                check_policy_confirmations_allowed(transaction.image.metadata_version)
+            policies = _Policies(transaction, "ApplyPolicies", request.confirm)
+            return await policies.apply(records, request.revisions, create_only=request.create_only)
 
-        response = await self._store.change(plan, caller, validate_only=request.validate_only)
-        if policies and not request.validate_only:
+        actions = await self._store.change(plan, caller, validate_only=request.validate_only)
+        response = pb.ApplyPoliciesResponse(
+            created=Action.CREATED.names_in(actions), updated=Action.UPDATED.names_in(actions)
+        )
+        if records and not request.validate_only:
             response.warnings.extend(map(_fenced_warning, await self._brokers.confirm()))
         return response
 
@@ -111,42 +135,31 @@ class PolicyServicer:
         self, request: pb.DeletePolicyRequest, caller: Caller
     ) -> pb.DeletePolicyResponse:
         """Delete a policy, and wait until the brokers no longer apply it."""
-
-        async def plan(image: Image, change: ChangeCatalog) -> pb.DeletePolicyResponse:
-            check_policies_allowed(image.metadata_version)
-            permissions = TopicItemPermissions(self._store, caller)
-            old = _visible_record(image, request.name, permissions)
-            permissions.check_change(old.policy, "DeletePolicy", is_stored=True)
-            change.removed_policies.append(request.name)
-            self._note_end(old, change)
-            return pb.DeletePolicyResponse()
-
-        response = await self._store.change(plan, caller)
+        kind = partial(_Policies, method="DeletePolicy")
+        await delete_item(self._store, kind, request.name, request.revision, caller)
         await self._brokers.confirm()
-        return response
+        return pb.DeletePolicyResponse()
 
     async def list_policies(
         self, request: pb.ListPoliciesRequest, caller: Caller
     ) -> pb.ListPoliciesResponse:
         """Return the visible policies, without the topics that the caller may not describe."""
-        image = await self._store.newest_image()
+        policies = _Policies(await self._store.read(caller), "ListPolicies")
         response = pb.ListPoliciesResponse()
         for name, detector in DETECTORS.items():
             response.detectors.add(name=name, description=detector.description)
-        permissions = TopicItemPermissions(self._store, caller)
-        for _, record in sorted(image.catalog.policies.items()):
-            if entries := permissions.visible_entries(record.policy):
-                stored = response.policies.add(
-                    policy=record.policy,
-                    updated_by=record.updated_by,
-                    updated_ms=record.updated_ms,
-                    editable=permissions.may_change(record.policy),
-                    counts=pb.PolicyCounts(),
-                    unconfirmed=is_unconfirmed(record),
-                    skipped_topics=self._skipped_topics(image, record.policy, caller),
-                )
-                stored.policy.topics[:] = entries
-            await asyncio.sleep(0)  # each pattern may be matched with all topics
+        async for record in policies.listed():
+            stored = response.policies.add(
+                policy=record.policy,
+                updated_by=record.updated_by,
+                updated_ms=record.updated_ms,
+                editable=policies.permissions.may_change(record.policy),
+                counts=pb.PolicyCounts(),
+                unconfirmed=is_unconfirmed(record),
+                skipped_topics=self._skipped_topics(policies.image, record.policy, caller),
+                revision=policies.revision(record.policy.name),
+            )
+            stored.policy.topics[:] = policies.permissions.visible_entries(record.policy)
         if response.policies:
             await self._add_counts(response, caller)
         return response
@@ -169,9 +182,9 @@ class PolicyServicer:
         self, request: pb.HashValueRequest, caller: Caller
     ) -> pb.HashValueResponse:
         """Return the replacement of a value."""
-        image = await self._store.newest_image()
-        permissions = TopicItemPermissions(self._store, caller)
-        record = _visible_record(image, request.name, permissions)
+        policies = _Policies(await self._store.read(caller), "HashValue")
+        permissions = policies.permissions
+        record = policies.visible(request.name)
         if not permissions.may_read_all(record.policy):
             raise ServiceError(
                 Reason.PERMISSION_DENIED,
@@ -182,33 +195,6 @@ class PolicyServicer:
             raise invalid(f"the policy {request.name} does not replace values with hashes")
         rule = mask_rule(record.policy, record.hash_key)
         return pb.HashValueResponse(replacement=replacement_of(rule, request.value))
-
-    async def _checked(self, requested: Sequence[pb.Policy], caller: Caller) -> list[pb.Policy]:
-        """Check the definitions of a request, and authorize their topics."""
-        if len(requested) > POLICIES_MAX:
-            raise invalid(f"a cluster can have at most {POLICIES_MAX} policies")
-        image = await self._store.newest_image()  # An ACL may have been created on another node.
-        permissions = TopicItemPermissions(self._store, caller)
-        policies: dict[str, pb.Policy] = {}
-        for policy in requested:
-            check_name("policy", policy.name)
-            if policy.name in policies:
-                raise invalid(f"the policy {policy.name} is declared more than once")
-            try:
-                policies[policy.name] = checked_policy(policy, image)
-            except ServiceError as error:
-                raise ServiceError(error.reason, f"policy {policy.name}: {error.message}") from None
-            permissions.check_change(policies[policy.name], "ApplyPolicies", is_stored=False)
-            await asyncio.sleep(0)
-        entries = sorted({entry for policy in policies.values() for entry in policy.topics})
-        caller.add_to_audit({"topics": listed(entries)})
-        return list(policies.values())
-
-    def _note_end(self, old: PolicyRecord, change: ChangeCatalog) -> None:
-        if removes_lines(old.policy):
-            change.ended_policies.add(
-                policy=old.policy, start_ms=old.updated_ms, end_ms=self._clock.wall_ms()
-            )
 
     def _skipped_topics(self, image: Image, policy: pb.Policy, caller: Caller) -> list[str]:
         return sorted(
@@ -228,13 +214,6 @@ class PolicyServicer:
                 totals[own.policy].size_bytes += own.counts.size_bytes
         for node_id, failure in sorted(failures.items()):
             response.warnings.append(f"The counts lack broker {node_id}, which {failure}.")
-
-
-def _visible_record(image: Image, name: str, permissions: TopicItemPermissions) -> PolicyRecord:
-    record = image.catalog.policies.get(name)
-    if record is None or not permissions.visible_entries(record.policy):
-        raise ServiceError(Reason.UNKNOWN_RESOURCE, f"there is no policy {printable_name(name)}")
-    return record
 
 
 def _fenced_warning(node_id: int) -> str:

@@ -1,9 +1,9 @@
 """Admin operations on alerts and saved searches."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from copy import deepcopy
-from dataclasses import asdict, fields
+from dataclasses import fields
 from typing import Any
 
 from millstream._admin.alerts import messages, methods
@@ -16,7 +16,7 @@ from millstream._admin.alerts.types import (
     AlertRule,
     SavedSearch,
 )
-from millstream._admin.catalog_calls import Feature, call_for
+from millstream._admin.catalog_calls import Feature, call_for, known_revisions
 from millstream._admin.operation import Operation
 from millstream._admin.quorum import WITHOUT_DURATION, describe_quorum
 from millstream._client.methods import Method
@@ -47,13 +47,18 @@ async def apply_alerts(
     take_ownership: bool,
     create_only: bool,
     validate_only: bool,
+    rule_revisions: Mapping[str, int] | None,
+    destination_revisions: Mapping[str, int] | None,
 ) -> list[AlertChange]:
     """Create and replace rules and destinations atomically, and return the outcome for each."""
     rule_messages = list(map(messages.rule_message, rules))
     await _check_derived_fields(operation, rule_messages)
+    rule_revisions = known_revisions(rule_revisions)
+    destination_revisions = known_revisions(destination_revisions)
+    is_conditional = create_only or rule_revisions or destination_revisions
     response = await _apply(
         operation,
-        methods.CREATE if create_only else methods.APPLY,
+        methods.APPLY_ONCE if is_conditional else methods.APPLY,
         rules=rule_messages,
         destinations=list(map(messages.destination_message, destinations)),
         source=source,
@@ -61,6 +66,8 @@ async def apply_alerts(
         take_ownership=take_ownership,
         create_only=create_only,
         validate_only=validate_only,
+        rule_revisions=rule_revisions,
+        destination_revisions=destination_revisions,
     )
     return messages.changes_of(response)
 
@@ -96,24 +103,32 @@ async def test_alert(
     )
 
 
-async def mute_alert(operation: Operation, name: str, duration_ms: int, reason: str) -> int:
+async def mute_alert(
+    operation: Operation, name: str, duration_ms: int, reason: str, revision: int
+) -> int:
     """Suppress the notifications of a rule, and return the time at which the mute expires."""
     if not duration_ms:
         raise InvalidRequestError("the duration of a mute must be greater than 0")
     muted = await call_for(
-        _ALERTS, operation, methods.MUTE, name=name, duration_ms=duration_ms, reason=reason
+        _ALERTS,
+        operation,
+        methods.MUTE,
+        name=name,
+        revision=revision,
+        duration_ms=duration_ms,
+        reason=reason,
     )
     return muted.muted_until_ms
 
 
-async def unmute_alert(operation: Operation, name: str) -> None:
+async def unmute_alert(operation: Operation, name: str, revision: int) -> None:
     """Let a rule notify again."""
-    await call_for(_ALERTS, operation, methods.MUTE, name=name)
+    await call_for(_ALERTS, operation, methods.MUTE, name=name, revision=revision)
 
 
-async def delete_alert(operation: Operation, name: str) -> None:
+async def delete_alert(operation: Operation, name: str, revision: int) -> None:
     """Delete a rule."""
-    await call_for(_ALERTS, operation, methods.DELETE, name=name)
+    await call_for(_ALERTS, operation, methods.DELETE, name=name, revision=revision)
 
 
 async def list_alert_history(
@@ -136,7 +151,10 @@ async def list_alert_history(
 async def list_alert_destinations(operation: Operation) -> list[AlertDestination]:
     """Return the destinations without their URLs and headers, sorted by name."""
     response = await call_for(_ALERTS, operation, methods.LIST_DESTINATIONS)
-    return list(map(messages.destination_of, response.destinations))
+    return [
+        messages.destination_of(message, response.revisions[message.name])
+        for message in response.destinations
+    ]
 
 
 async def test_alert_destination(operation: Operation, name: str) -> str | None:
@@ -144,29 +162,38 @@ async def test_alert_destination(operation: Operation, name: str) -> str | None:
     return (await call_for(_ALERTS, operation, methods.TEST_DESTINATION, name=name)).error or None
 
 
-async def delete_alert_destination(operation: Operation, name: str) -> None:
+async def delete_alert_destination(operation: Operation, name: str, revision: int) -> None:
     """Delete a destination."""
-    await call_for(_ALERTS, operation, methods.DELETE_DESTINATION, name=name)
+    await call_for(_ALERTS, operation, methods.DELETE_DESTINATION, name=name, revision=revision)
 
 
-async def save_search(operation: Operation, search: SavedSearch, replace: bool) -> None:
+async def save_search(
+    operation: Operation, search: SavedSearch, replace: bool, revision: int
+) -> None:
     """Store a search, which the console then lists."""
-    message = messages.build(saved.SavedSearch, **asdict(search))
-    await call_for(_ALERTS, operation, methods.SAVE_SEARCH, search=message, replace=replace)
+    message = messages.build(saved.SavedSearch, **_search_values(search))
+    await call_for(
+        _ALERTS, operation, methods.SAVE_SEARCH, search=message, replace=replace, revision=revision
+    )
 
 
 async def list_saved_searches(operation: Operation) -> list[SavedSearch]:
     """Return the saved searches that the client may see, sorted by name."""
-    names = [field.name for field in fields(SavedSearch)]
+    response = await call_for(_ALERTS, operation, methods.LIST_SEARCHES)
     return [
-        SavedSearch(**{name: getattr(search, name) for name in names})
-        for search in (await call_for(_ALERTS, operation, methods.LIST_SEARCHES)).searches
+        SavedSearch(**_search_values(search), revision=response.revisions[search.name])
+        for search in response.searches
     ]
 
 
-async def delete_saved_search(operation: Operation, name: str) -> None:
+async def delete_saved_search(operation: Operation, name: str, revision: int) -> None:
     """Delete a saved search."""
-    await call_for(_ALERTS, operation, methods.DELETE_SEARCH, name=name)
+    await call_for(_ALERTS, operation, methods.DELETE_SEARCH, name=name, revision=revision)
+
+
+def _search_values(search: SavedSearch | saved.SavedSearch) -> dict[str, Any]:
+    names = (field.name for field in fields(SavedSearch) if field.name != "revision")
+    return {name: getattr(search, name) for name in names}
 
 
 async def _check_derived_fields(operation: Operation, rules: Iterable[pb.AlertRule]) -> None:

@@ -762,12 +762,16 @@ class AsyncAdmin:
         take_ownership: bool = False,
         create_only: bool = False,
         validate_only: bool = False,
+        rule_revisions: Mapping[str, int] | None = None,
+        destination_revisions: Mapping[str, int] | None = None,
     ) -> list[AlertChange]:
         """Create and replace rules and destinations atomically, and return the outcome for each.
 
         Only administrators may pass destinations. One without a name is added to all ``rules``.
         A replaced rule keeps its mute, and its owner unless ``take_ownership`` is set. ``prune``
         deletes your other rules that were created with the same ``source``, such as a file's name.
+
+        The revisions detect concurrent changes, as in ``apply_policies``.
         """
         return await _alerts.apply_alerts(
             self._operation(),
@@ -778,6 +782,8 @@ class AsyncAdmin:
             take_ownership=take_ownership,
             create_only=create_only,
             validate_only=validate_only,
+            rule_revisions=rule_revisions,
+            destination_revisions=destination_revisions,
         )
 
     async def list_alerts(self) -> list[AlertInfo]:
@@ -803,17 +809,19 @@ class AsyncAdmin:
         """
         return await _alerts.test_alert(self._operation(timeout), rule, since, until)
 
-    async def mute_alert(self, name: str, duration_ms: int, *, reason: str = "") -> int:
+    async def mute_alert(
+        self, name: str, duration_ms: int, *, reason: str = "", revision: int = 0
+    ) -> int:
         """Suppress the notifications of a rule, and return the time at which the mute expires."""
-        return await _alerts.mute_alert(self._operation(), name, duration_ms, reason)
+        return await _alerts.mute_alert(self._operation(), name, duration_ms, reason, revision)
 
-    async def unmute_alert(self, name: str) -> None:
+    async def unmute_alert(self, name: str, *, revision: int = 0) -> None:
         """Let a rule notify again."""
-        await _alerts.unmute_alert(self._operation(), name)
+        await _alerts.unmute_alert(self._operation(), name, revision)
 
-    async def delete_alert(self, name: str) -> None:
+    async def delete_alert(self, name: str, *, revision: int = 0) -> None:
         """Delete a rule. Its history and its destinations remain. Raises UnknownResourceError."""
-        await _alerts.delete_alert(self._operation(), name)
+        await _alerts.delete_alert(self._operation(), name, revision)
 
     async def list_alert_history(
         self, name: str = "", *, since: Time | None = None, limit: int = 100
@@ -829,28 +837,42 @@ class AsyncAdmin:
         """Send a test notification. Return None if it was delivered, and otherwise the reason."""
         return await _alerts.test_alert_destination(self._operation(), name)
 
-    async def delete_alert_destination(self, name: str) -> None:
+    async def delete_alert_destination(self, name: str, *, revision: int = 0) -> None:
         """Delete a destination. Raises InvalidRequestError while a rule uses it."""
-        await _alerts.delete_alert_destination(self._operation(), name)
+        await _alerts.delete_alert_destination(self._operation(), name, revision)
 
-    async def save_search(self, search: SavedSearch, *, replace: bool = False) -> None:
+    async def save_search(
+        self, search: SavedSearch, *, replace: bool = False, revision: int = 0
+    ) -> None:
         """Store a search, which the console then lists. Raises ResourceAlreadyExistsError."""
-        await _alerts.save_search(self._operation(), search, replace)
+        await _alerts.save_search(self._operation(), search, replace, revision)
 
     async def list_saved_searches(self) -> list[SavedSearch]:
         """Return the saved searches that you may see, sorted by name."""
         return await _alerts.list_saved_searches(self._operation())
 
-    async def delete_saved_search(self, name: str) -> None:
+    async def delete_saved_search(self, name: str, *, revision: int = 0) -> None:
         """Delete a saved search. Raises UnknownResourceError."""
-        await _alerts.delete_saved_search(self._operation(), name)
+        await _alerts.delete_saved_search(self._operation(), name, revision)
 
     async def apply_dashboards(
-        self, dashboards: Iterable[Dashboard], *, validate_only: bool = False
+        self,
+        dashboards: Iterable[Dashboard],
+        *,
+        validate_only: bool = False,
+        create_only: bool = False,
+        revisions: Mapping[str, int] | None = None,
     ) -> list[DashboardChange]:
-        """Create and replace dashboards, either all or none, and return the effect on each."""
+        """Create and replace dashboards, either all or none, and return the effect on each.
+
+        ``revisions`` detects concurrent changes, as in ``apply_policies``.
+        """
         return await _dashboards.apply_dashboards(
-            self._operation(), dashboards, validate_only=validate_only
+            self._operation(),
+            dashboards,
+            validate_only=validate_only,
+            create_only=create_only,
+            revisions=revisions,
         )
 
     async def list_dashboards(self) -> list[Dashboard]:
@@ -861,9 +883,9 @@ class AsyncAdmin:
         """Return a dashboard. Raises UnknownResourceError."""
         return await _dashboards.describe_dashboard(self._operation(), name)
 
-    async def delete_dashboard(self, name: str) -> None:
+    async def delete_dashboard(self, name: str, *, revision: int = 0) -> None:
         """Delete a dashboard. Raises UnknownResourceError."""
-        await _dashboards.delete_dashboard(self._operation(), name)
+        await _dashboards.delete_dashboard(self._operation(), name, revision)
 
     async def create_parser(self, parser: Parser, *, validate_only: bool = False) -> None:
         """Create a parser, which also applies to existing lines. It needs ALTER on all topics that
@@ -873,12 +895,23 @@ class AsyncAdmin:
         )
 
     async def apply_parsers(
-        self, parsers: Iterable[Parser], *, validate_only: bool = False
+        self,
+        parsers: Iterable[Parser],
+        *,
+        validate_only: bool = False,
+        revisions: Mapping[str, int] | None = None,
     ) -> dict[str, str]:
         """Create and replace parsers atomically. Returns "created", "updated" or "unchanged" for
-        each name."""
+        each name.
+
+        ``revisions`` detects concurrent changes, as in ``apply_policies``.
+        """
         return await _parsers.apply_parsers(
-            self._operation(), parsers, create_only=False, validate_only=validate_only
+            self._operation(),
+            parsers,
+            create_only=False,
+            validate_only=validate_only,
+            revisions=revisions,
         )
 
     async def list_parsers(self, *, topic: str = "") -> list[ParserInfo]:
@@ -910,9 +943,9 @@ class AsyncAdmin:
         """Like ``preview_parsers``, for ``delete_parser``."""
         return await _parsers.preview_parser_deletion(self._operation(), name)
 
-    async def delete_parser(self, name: str) -> None:
+    async def delete_parser(self, name: str, *, revision: int = 0) -> None:
         """Delete a parser. Raises UnknownResourceError."""
-        await _parsers.delete_parser(self._operation(), name)
+        await _parsers.delete_parser(self._operation(), name, revision)
 
     async def create_policy(
         self, policy: Policy, *, validate_only: bool = False, timeout: float | None = None
@@ -935,15 +968,22 @@ class AsyncAdmin:
         validate_only: bool = False,
         confirm: bool = False,
         timeout: float | None = None,
+        revisions: Mapping[str, int] | None = None,
     ) -> PolicyChanges:
         """Create and replace policies atomically, and wait as ``create_policy`` does. ``confirm``
-        clears ``PolicyInfo.unconfirmed``, so first look at the effect with ``test_policy``."""
+        clears ``PolicyInfo.unconfirmed``, so first look at the effect with ``test_policy``.
+
+        To edit a stored policy, pass ``revisions={info.name: info.revision}``. If it was changed or
+        deleted since you read it, the call changes nothing and raises VersionConflictError. The
+        revision 0, which a cluster reports until its upgrade from 0.5.0 is finished, is ignored.
+        """
         return await _policies.apply_policies(
             self._operation(timeout),
             policies,
             create_only=False,
             validate_only=validate_only,
             confirm=confirm,
+            revisions=revisions,
         )
 
     async def list_policies(self) -> list[PolicyInfo]:
@@ -971,10 +1011,12 @@ class AsyncAdmin:
         """
         return await _policies.test_policy(self._operation(timeout), policy, since, until, lines)
 
-    async def delete_policy(self, name: str, *, timeout: float | None = None) -> None:
+    async def delete_policy(
+        self, name: str, *, timeout: float | None = None, revision: int = 0
+    ) -> None:
         """Delete a policy and the key of its hashes, and wait for the brokers like
         ``create_policy``. Raises UnknownResourceError."""
-        await _policies.delete_policy(self._operation(timeout), name)
+        await _policies.delete_policy(self._operation(timeout), name, revision)
 
     async def list_detectors(self) -> dict[str, str]:
         """Return the names that ``Policy.mask`` accepts, each with a description."""

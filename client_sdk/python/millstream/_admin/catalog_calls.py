@@ -1,6 +1,6 @@
 """The steps that the calls for alerts, dashboards, parsers, policies and queues share."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
 from millstream._admin.alerts.messages import build
@@ -42,6 +42,13 @@ async def call_for(
             f"{feature.name} need brokers that are newer than version "
             f"{feature.last_version_without} ({error.message})"
         ) from None
+
+
+def known_revisions(revisions: Mapping[str, int] | None) -> dict[str, int]:
+    """Omit the zeros that a broker of version 0.5.0 lists, because it would reject the field."""
+    if not isinstance(revisions, Mapping | None):
+        raise InvalidRequestError("revisions must map the name of each item to its revision")
+    return {name: revision for name, revision in (revisions or {}).items() if revision}
 
 
 def actions_by_name(

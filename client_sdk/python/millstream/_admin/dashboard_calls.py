@@ -1,11 +1,11 @@
 """Admin operations on dashboards."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict, fields
 from typing import Any
 
 from millstream._admin.alerts.messages import build
-from millstream._admin.catalog_calls import Feature, call_for
+from millstream._admin.catalog_calls import Feature, call_for, known_revisions
 from millstream._admin.dashboards.types import Dashboard, DashboardChange, DashboardPanel
 from millstream._admin.operation import Operation
 from millstream._client.methods import method_of
@@ -16,6 +16,7 @@ _DASHBOARDS = Feature("dashboards", "0.4.0")
 _APPLY = method_of(pb.ApplyDashboardsRequest, pb.ApplyDashboardsResponse)
 _LIST = method_of(pb.ListDashboardsRequest, pb.ListDashboardsResponse)
 # A retry would fail if the first attempt has succeeded.
+_APPLY_ONCE = method_of(pb.ApplyDashboardsRequest, pb.ApplyDashboardsResponse, idempotent=False)
 _DELETE = method_of(pb.DeleteDashboardRequest, pb.DeleteDashboardResponse, idempotent=False)
 _KINDS = {
     name.removeprefix("DASHBOARD_PANEL_KIND_").lower(): number
@@ -26,12 +27,27 @@ _KIND_NAMES = {number: name for name, number in _KINDS.items()}
 
 
 async def apply_dashboards(
-    operation: Operation, dashboards: Iterable[Dashboard], *, validate_only: bool
+    operation: Operation,
+    dashboards: Iterable[Dashboard],
+    *,
+    create_only: bool,
+    validate_only: bool,
+    revisions: Mapping[str, int] | None,
 ) -> list[DashboardChange]:
     """Create and replace dashboards atomically, and return the outcome for each."""
-    messages = list(map(_dashboard_message, dashboards))
+    revisions = known_revisions(revisions)
+    messages = [_dashboard_message(one, revisions.get(one.name, 0)) for one in dashboards]
+    if surplus := revisions.keys() - {message.name for message in messages}:
+        raise InvalidRequestError(
+            f"the dashboard {min(surplus)!r} has a revision, but no definition"
+        )
     response = await call_for(
-        _DASHBOARDS, operation, _APPLY, dashboards=messages, validate_only=validate_only
+        _DASHBOARDS,
+        operation,
+        _APPLY_ONCE if create_only or revisions else _APPLY,
+        dashboards=messages,
+        create_only=create_only,
+        validate_only=validate_only,
     )
     return [
         DashboardChange(change.name, change.action, tuple(change.removed_panels))
@@ -55,18 +71,19 @@ async def describe_dashboard(operation: Operation, name: str) -> Dashboard:
     return (await list_dashboards(operation, name))[0]
 
 
-async def delete_dashboard(operation: Operation, name: str) -> None:
+async def delete_dashboard(operation: Operation, name: str, revision: int) -> None:
     """Delete a dashboard."""
-    await call_for(_DASHBOARDS, operation, _DELETE, name=name)
+    await call_for(_DASHBOARDS, operation, _DELETE, name=name, revision=revision)
 
 
-def _dashboard_message(dashboard: Dashboard) -> pb.Dashboard:
+def _dashboard_message(dashboard: Dashboard, revision: int) -> pb.Dashboard:
     return build(
         pb.Dashboard,
         name=dashboard.name,
         panels=list(map(_panel_message, dashboard.panels)),
         since=dashboard.since,
         filter=dashboard.filter,
+        revision=revision,
     )
 
 

@@ -1,8 +1,14 @@
 """The calls of ``ParserService``."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
-from millstream._admin.catalog_calls import Feature, actions_by_name, call_for, lines_to_test
+from millstream._admin.catalog_calls import (
+    Feature,
+    actions_by_name,
+    call_for,
+    known_revisions,
+    lines_to_test,
+)
 from millstream._admin.operation import Operation
 from millstream._admin.parsers import messages
 from millstream._admin.parsers.types import Parser, ParserInfo, ParserTrial, PolicyEffect
@@ -17,22 +23,29 @@ _LIST = method_of(pb.ListParsersRequest, pb.ListParsersResponse)
 _TEST = method_of(pb.TestParserRequest, pb.TestParserResponse)
 _PREVIEW_DELETION = method_of(pb.DeleteParserRequest, pb.DeleteParserResponse)
 # A retry could fail because the first attempt has succeeded.
-_CREATE = method_of(pb.ApplyParsersRequest, pb.ApplyParsersResponse, idempotent=False)
+_APPLY_ONCE = method_of(pb.ApplyParsersRequest, pb.ApplyParsersResponse, idempotent=False)
 _DELETE = method_of(pb.DeleteParserRequest, pb.DeleteParserResponse, idempotent=False)
 
 
 async def apply_parsers(
-    operation: Operation, parsers: Iterable[Parser], *, create_only: bool, validate_only: bool
+    operation: Operation,
+    parsers: Iterable[Parser],
+    *,
+    create_only: bool,
+    validate_only: bool,
+    revisions: Mapping[str, int] | None = None,
 ) -> dict[str, str]:
     """Create and replace parsers atomically, and return the outcome for each name."""
     definitions = list(map(messages.parser_message, parsers))
+    revisions = known_revisions(revisions)
     response = await call_for(
         _FEATURE,
         operation,
-        _CREATE if create_only else _APPLY,
+        _APPLY_ONCE if create_only or revisions else _APPLY,
         parsers=definitions,
         create_only=create_only,
         validate_only=validate_only,
+        revisions=revisions,
     )
     names = (definition.name for definition in definitions)
     return actions_by_name(names, response.created, response.updated)
@@ -88,6 +101,6 @@ async def preview_parser_deletion(operation: Operation, name: str) -> list[Polic
     return list(map(messages.effect_of, response.policy_effects))
 
 
-async def delete_parser(operation: Operation, name: str) -> None:
+async def delete_parser(operation: Operation, name: str, revision: int) -> None:
     """Delete a parser."""
-    await call_for(_FEATURE, operation, _DELETE, name=name)
+    await call_for(_FEATURE, operation, _DELETE, name=name, revision=revision)

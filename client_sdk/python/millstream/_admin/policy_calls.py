@@ -1,8 +1,14 @@
 """The calls of ``PolicyService``."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
-from millstream._admin.catalog_calls import Feature, actions_by_name, call_for, lines_to_test
+from millstream._admin.catalog_calls import (
+    Feature,
+    actions_by_name,
+    call_for,
+    known_revisions,
+    lines_to_test,
+)
 from millstream._admin.operation import Operation
 from millstream._admin.policies import messages
 from millstream._admin.policies.types import Policy, PolicyChanges, PolicyInfo, PolicyTrial
@@ -20,7 +26,9 @@ _HASH = method_of(pb.HashValueRequest, pb.HashValueResponse)
 _TEST = method_of(pb.TestPolicyRequest, pb.TestPolicyResponse, slow=True)
 _APPLY = method_of(pb.ApplyPoliciesRequest, pb.ApplyPoliciesResponse, slow=True)
 # A retry could fail because the first attempt has succeeded.
-_CREATE = method_of(pb.ApplyPoliciesRequest, pb.ApplyPoliciesResponse, idempotent=False, slow=True)
+_APPLY_ONCE = method_of(
+    pb.ApplyPoliciesRequest, pb.ApplyPoliciesResponse, idempotent=False, slow=True
+)
 _DELETE = method_of(pb.DeletePolicyRequest, pb.DeletePolicyResponse, idempotent=False, slow=True)
 
 
@@ -31,9 +39,11 @@ async def apply_policies(
     create_only: bool,
     validate_only: bool,
     confirm: bool = False,
+    revisions: Mapping[str, int] | None = None,
 ) -> PolicyChanges:
     """Create and replace policies atomically."""
     definitions = list(map(messages.policy_message, policies))
+    revisions = known_revisions(revisions)
     if confirm:
         await _check_upgraded(operation, "confirmations of policies")
     elif any(has_duration(definition.where, ()) for definition in definitions):
@@ -41,11 +51,12 @@ async def apply_policies(
     response = await call_for(
         _FEATURE,
         operation,
-        _CREATE if create_only else _APPLY,
+        _APPLY_ONCE if create_only or revisions else _APPLY,
         policies=definitions,
         create_only=create_only,
         validate_only=validate_only,
         confirm=confirm,
+        revisions=revisions,
     )
     names = (definition.name for definition in definitions)
     actions = actions_by_name(names, response.created, response.updated)
@@ -95,9 +106,9 @@ async def test_policy(
     return messages.trial_of(response)
 
 
-async def delete_policy(operation: Operation, name: str) -> None:
+async def delete_policy(operation: Operation, name: str, revision: int) -> None:
     """Delete a policy."""
-    await call_for(_FEATURE, operation, _DELETE, name=name)
+    await call_for(_FEATURE, operation, _DELETE, name=name, revision=revision)
 
 
 async def hash_value(operation: Operation, name: str, value: str) -> str:

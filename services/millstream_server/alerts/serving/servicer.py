@@ -10,20 +10,24 @@ from millstream_metadata.catalog import StoredDestination
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import check_single_sign_on_allowed
 from millstream_metadata.security.principals import check_text, principal_text
-from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.controller_service_pb2 import AlterSecurity, ExecuteRequest
-from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord, ChangeCatalog
+from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
 from millstream_server.alerts.evaluator.evaluation import AlertEvaluator
 from millstream_server.alerts.owners import owner_of
+from millstream_server.alerts.serving.applying import apply_alerts
+from millstream_server.alerts.serving.destinations import Destinations
+from millstream_server.alerts.serving.rules import Rules
 from millstream_server.alerts.serving.validation import (
     DAY_MS,
     check_supported,
     checked_rule,
     time_range,
 )
+from millstream_server.catalog.items import delete_item
 from millstream_server.catalog.names import invalid, printable_name
 from millstream_server.catalog.permissions import CatalogPermissions
-from millstream_server.catalog.store import CatalogStore
+from millstream_server.catalog.store import CatalogStore, CatalogTransaction
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
     CLUSTER,
@@ -58,15 +62,14 @@ class AlertServicer:
 
     async def apply(self, request: pb.ApplyAlertsRequest, caller: Caller) -> pb.ApplyAlertsResponse:
         """Create, replace and prune rules and destinations."""
-        from millstream_server.alerts.serving.applying import ApplyPlan
 
-        async def plan(image: Image, change: ChangeCatalog) -> pb.ApplyAlertsResponse:
-            now_ms = self._clock.wall_ms()
-            response = await ApplyPlan(request, caller, self._store, image, now_ms).fill(change)
+        async def plan(transaction: CatalogTransaction) -> pb.ApplyAlertsResponse:
+            response = await apply_alerts(transaction, request)
+            pruned = listed(transaction.change.removed_rules)
             names = listed(destination.name for destination in response.destinations)
-            caller.add_to_audit({"destinations": names, "pruned": listed(change.removed_rules)})
+            caller.add_to_audit({"destinations": names, "pruned": pruned})
             if request.rules and not request.validate_only:
-                await self._store_groups(caller, image, now_ms)
+                await self._store_groups(caller, transaction.image, transaction.now_ms)
             return response
 
         response = await self._store.change(plan, caller, validate_only=request.validate_only)
@@ -106,25 +109,20 @@ class AlertServicer:
         self, request: pb.DeleteAlertRuleRequest, caller: Caller
     ) -> pb.DeleteAlertRuleResponse:
         """Delete a rule."""
-
-        async def plan(image: Image, change: ChangeCatalog) -> pb.DeleteAlertRuleResponse:
-            _editable_rule(image, request.name, self._store.permissions(caller))
-            change.removed_rules.append(request.name)
-            return pb.DeleteAlertRuleResponse()
-
-        return await self._store.change(plan, caller)
+        await delete_item(self._store, Rules, request.name, request.revision, caller)
+        return pb.DeleteAlertRuleResponse()
 
     async def mute_rule(
         self, request: pb.MuteAlertRuleRequest, caller: Caller
     ) -> pb.MuteAlertRuleResponse:
-        """Mute or unmute a rule."""
+        """Mute or unmute a rule. An edit keeps the mute, so the revision stays the same."""
         if request.duration_ms > _MUTE_MS_MAX:
             raise invalid("a rule can be muted for at most a year")
         check_text("the reason", request.reason)
 
-        async def plan(image: Image, change: ChangeCatalog) -> pb.MuteAlertRuleResponse:
-            record = change.rules.add()
-            record.CopyFrom(_editable_rule(image, request.name, self._store.permissions(caller)))
+        async def plan(transaction: CatalogTransaction) -> pb.MuteAlertRuleResponse:
+            record = transaction.change.rules.add()
+            record.CopyFrom(Rules(transaction).editable(request.name, request.revision))
             until_ms = request.duration_ms and self._clock.wall_ms() + request.duration_ms
             record.muted_until_ms = until_ms
             record.mute_reason = request.reason
@@ -138,19 +136,21 @@ class AlertServicer:
         """Return the visible rules with their states."""
         before = (await self._store.newest_image()).catalog.rules
         statuses = await self._evaluation.statuses()
-        image = self._store.authorizer.plane.image
-        permissions = self._store.permissions(caller)
+        transaction = self._store.begin(caller, self._store.authorizer.plane.image)
+        rules = Rules(transaction)
         if request.name:
-            _visible_rule(image, request.name, permissions)
+            records = [rules.visible(request.name)]
+        else:
+            records = [record async for record in rules.listed()]
         response = pb.ListAlertsResponse()
-        now_ms = self._clock.wall_ms()
-        for name in [request.name] if request.name else sorted(image.catalog.rules):
-            record = image.catalog.rules[name]
-            if permissions.may_see(principal_text(record.owner.user), record.rule.topics):
-                # If the rule was replaced meanwhile, the status may be that of other topics.
-                is_same = name in before and before[name].updated_ms == record.updated_ms
-                status = statuses.get(name) if is_same else None
-                response.alerts.append(_alert(record, status, permissions, now_ms))
+        for record in records:
+            name = record.rule.name
+            # If the rule was replaced meanwhile, the status may be that of other topics.
+            is_same = name in before and before[name].updated_ms == record.updated_ms
+            status = statuses.get(name) if is_same else None
+            alert = _alert(record, status, transaction.permissions, transaction.now_ms)
+            alert.revision = rules.revision(name)
+            response.alerts.append(alert)
         return response
 
     async def test_rule(
@@ -162,7 +162,7 @@ class AlertServicer:
             rule = checked_rule(request.rule)
             check_supported(rule, image.metadata_version)
         elif request.name:
-            rule = _visible_rule(image, request.name, self._store.permissions(caller)).rule
+            rule = Rules(self._store.begin(caller, image)).visible(request.name).rule
             await caller.access.check(_searched([rule]))
         else:
             raise invalid("set either a name or a rule")
@@ -184,8 +184,7 @@ class AlertServicer:
         if limit > _EVENTS_MAX:
             raise invalid(f"limit: at most {_EVENTS_MAX} events can be returned")
         since_ms, _ = time_range(request.since, "", self._clock.wall_ms())
-        await self._store.newest_image()
-        permissions = self._store.permissions(caller)
+        permissions = (await self._store.read(caller)).permissions
 
         def is_visible(event: pb.AlertEvent) -> bool:
             return request.name in ("", event.rule) and permissions.may_see_results(
@@ -200,58 +199,29 @@ class AlertServicer:
     ) -> pb.ListAlertDestinationsResponse:
         """Return all destinations, without their secrets. The call needs no permission, so only
         administrators get the addresses and templates."""
-        destinations = (await self._store.newest_image()).catalog.destinations
+        destinations = Destinations(await self._store.read(caller))
         response = pb.ListAlertDestinationsResponse()
-        is_admin = self._store.permissions(caller).is_admin
-        for name, known in sorted(destinations.items()):
+        is_admin = destinations.transaction.permissions.is_admin
+        async for known in destinations.listed():
+            name = known.name
             visible = known.without_secrets() if is_admin else StoredDestination(name, known.kind)
             response.destinations.append(visible.message())
+            response.revisions[name] = destinations.revision(name)
         return response
 
     async def delete_destination(
         self, request: pb.DeleteAlertDestinationRequest, caller: Caller
     ) -> pb.DeleteAlertDestinationResponse:
         """Delete a destination that no rule uses."""
-
-        async def plan(image: Image, change: ChangeCatalog) -> pb.DeleteAlertDestinationResponse:
-            name = _destination(image, request.name).name
-            records = image.catalog.rules.values()
-            if used := [record.rule.name for record in records if name in record.rule.destinations]:
-                rules = ", ".join(listed(sorted(used)))
-                raise invalid(f"change or delete the rules that notify {name} first: {rules}")
-            change.removed_destinations.append(name)
-            return pb.DeleteAlertDestinationResponse()
-
-        return await self._store.change(plan, caller)
+        await delete_item(self._store, Destinations, request.name, request.revision, caller)
+        return pb.DeleteAlertDestinationResponse()
 
     async def test_destination(
         self, request: pb.TestAlertDestinationRequest, caller: Caller
     ) -> pb.TestAlertDestinationResponse:
         """Send a test notification from this broker."""
-        destination = _destination(await self._store.newest_image(), request.name)
+        destination = Destinations(await self._store.read(caller)).visible(request.name)
         return pb.TestAlertDestinationResponse(error=await self._evaluation.send_test(destination))
-
-
-def _visible_rule(image: Image, name: str, permissions: CatalogPermissions) -> AlertRuleRecord:
-    record = image.catalog.rules.get(name)
-    if record and permissions.may_see(principal_text(record.owner.user), record.rule.topics):
-        return record
-    visible = "" if permissions.is_admin else f" that {permissions.principal} may see"
-    raise ServiceError(
-        Reason.UNKNOWN_RESOURCE, f"there is no alert rule {printable_name(name)}{visible}"
-    )
-
-
-def _editable_rule(image: Image, name: str, permissions: CatalogPermissions) -> AlertRuleRecord:
-    record = _visible_rule(image, name, permissions)
-    permissions.check_change(f"rule {name}", principal_text(record.owner.user), record.rule.topics)
-    return record
-
-
-def _destination(image: Image, name: str) -> StoredDestination:
-    if destination := image.catalog.destinations.get(name):
-        return destination
-    raise ServiceError(Reason.UNKNOWN_RESOURCE, f"there is no destination {printable_name(name)}")
 
 
 def _alert(

@@ -82,7 +82,7 @@ class ClusterImport:
             backup = None if starts_empty else self._backups.get(topic.topic_id)
             creation = creation_of(self._restore, topic, backup, self._changes(topic))
             yield request(create_restored_topic=creation)
-        for number, catalog in enumerate(_pieces(self.original.catalog.snapshot()), 1):
+        for number, catalog in enumerate(_pieces(self.original.catalog.snapshot_for_import()), 1):
             catalog.revision = image.catalog.revision + number
             yield request(alter_catalog=controller_pb.AlterCatalog(change=catalog))
         origin.is_imported = True

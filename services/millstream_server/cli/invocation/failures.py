@@ -39,6 +39,7 @@ _ADVICE = {
     "DISK_FULL": "free disk space on the broker, or reduce the retention",
     "RECORD_TOO_LARGE": "send smaller records, or raise the topic's max.message.bytes (15 MiB at "
     "most) with `millstream topic alter-config`",
+    "VERSION_CONFLICT": "check the current state, and run the same command again",
     "COORDINATOR_LOADING": "try again in a moment",
     "OFFSET_OUT_OF_RANGE": "start at `-o start`, or at an offset that is still in the log",
 }

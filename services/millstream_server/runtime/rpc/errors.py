@@ -52,10 +52,10 @@ def add_advice(results: Iterable[Any]) -> None:
 
 
 def status_of(error: ServiceError) -> status_pb2.Status:
-    """The gRPC status of an error, with details."""
+    """The gRPC status of an error, with details. Its metadata may override the retry advice."""
     status = status_pb2.Status(code=error.reason.grpc_code, message=error.message)
     advice = errors_pb2.RetryAdvice.Name(error.reason.retry).removeprefix(_ADVICE_PREFIX)
-    metadata = {**error.metadata, "retry": advice}
+    metadata = {"retry": advice, **error.metadata}
     if error.indeterminate:
         metadata["indeterminate"] = "true"
     if error.retry_after_ms:

@@ -48,10 +48,11 @@ def destination_message(destination: AlertDestination) -> pb.AlertDestination:
     """Raises InvalidRequestError."""
     kind = _number(pb.AlertDestinationKind, destination.kind)
     values = {field.name: getattr(destination, field.name) for field in fields(destination)}
+    del values["revision"]
     return build(pb.AlertDestination, **{**values, "kind": kind})
 
 
-def destination_of(message: pb.AlertDestination) -> AlertDestination:
+def destination_of(message: pb.AlertDestination, revision: int) -> AlertDestination:
     """Convert a listed destination."""
     return AlertDestination(
         message.name,
@@ -60,6 +61,7 @@ def destination_of(message: pb.AlertDestination) -> AlertDestination:
         sender=message.sender,
         body_template=message.body_template,
         content_type=message.content_type,
+        revision=revision,
     )
 
 
@@ -95,6 +97,7 @@ def info_of(alert: pb.Alert) -> AlertInfo:
         updated_ms=alert.updated_ms,
         pending=tuple(map(_firing_of, status.pending)),
         pending_total=status.pending_total,
+        revision=alert.revision,
     )
 
 

@@ -15,7 +15,7 @@ LIST_DESTINATIONS = method_of(
 )
 LIST_SEARCHES = method_of(saved.ListSavedSearchesRequest, saved.ListSavedSearchesResponse)
 # A retry could notify twice, or fail because the first attempt has succeeded.
-CREATE = method_of(alert.ApplyAlertsRequest, alert.ApplyAlertsResponse, idempotent=False)
+APPLY_ONCE = method_of(alert.ApplyAlertsRequest, alert.ApplyAlertsResponse, idempotent=False)
 DELETE = method_of(alert.DeleteAlertRuleRequest, alert.DeleteAlertRuleResponse, idempotent=False)
 DELETE_DESTINATION = method_of(
     alert.DeleteAlertDestinationRequest, alert.DeleteAlertDestinationResponse, idempotent=False

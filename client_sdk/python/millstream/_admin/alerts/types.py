@@ -79,6 +79,8 @@ class AlertDestination:
     body_template: str = ""
     content_type: str = ""
     headers: Mapping[str, str] = field(default_factory=dict, repr=False, hash=False)
+    # Pass it to `apply_alerts` or `delete_alert_destination` to detect a concurrent change.
+    revision: int = field(default=0, compare=False)
 
     def __post_init__(self) -> None:
         make_tuple(self, "recipients")
@@ -122,6 +124,8 @@ class AlertInfo:
     updated_ms: int
     pending: tuple[AlertFiring, ...] = ()
     pending_total: int = 0
+    # Pass it to `apply_alerts` or `delete_alert` to detect a concurrent change.
+    revision: int = field(default=0, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,7 +197,7 @@ class AlertEvent:
 class SavedSearch:
     """A search with a name. ``view`` holds parameters of the console's URL, such as "tab=chart".
 
-    The cluster sets ``owner`` and ``updated_ms``.
+    The cluster sets ``owner``, ``updated_ms`` and ``revision``.
     """
 
     name: str
@@ -205,6 +209,8 @@ class SavedSearch:
     view: str = ""
     owner: str = field(default="", compare=False)
     updated_ms: int = field(default=0, compare=False)
+    # Pass it to `save_search` or `delete_saved_search` to detect a concurrent change.
+    revision: int = field(default=0, compare=False)
 
     def __post_init__(self) -> None:
         make_tuple(self, "topics")

@@ -51,6 +51,8 @@ class Dashboard:
     updated_ms: int = field(default=0, compare=False)
     built_in: bool = field(default=False, compare=False)
     hidden_panels: int = field(default=0, compare=False)
+    # Pass it to `apply_dashboards` or `delete_dashboard` to detect a concurrent change.
+    revision: int = field(default=0, compare=False)
 
     def __post_init__(self) -> None:
         make_tuple(self, "panels")

@@ -60,6 +60,7 @@ def info_of(stored: pb.StoredParser) -> ParserInfo:
         updated_ms=stored.updated_ms,
         editable=stored.editable,
         rule=stored.rule,
+        revision=stored.revision,
     )
 
 

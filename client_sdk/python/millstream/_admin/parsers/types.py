@@ -61,6 +61,8 @@ class ParserInfo:
     # The compiled definition, with which brokers and `millstream ship` read lines. Its format is
     # internal, and may change in any release.
     rule: str = field(repr=False)
+    # Pass it to `apply_parsers` or `delete_parser` to detect a concurrent change.
+    revision: int = field(default=0, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ from millstream_server.cli.invocation.output import Output
 from millstream_server.cluster.health_rules import describe_ownerless_rules
 
 if TYPE_CHECKING:
-    from millstream import Admin, AlertChange, AlertRule
+    from millstream import Admin, AlertChange, AlertInfo
 
 
 def adopt(
@@ -43,7 +43,7 @@ def adopt(
         raise UsageError("name the rules, or pass --all for all rules without an owner")
     with invocation.admin() as admin:
         if not everything:
-            rules = [admin.describe_alert(name).rule for name in dict.fromkeys(names or ())]
+            rules = [admin.describe_alert(name) for name in dict.fromkeys(names or ())]
             changes = _adopt_rules(invocation, admin, rules)
         elif admin.describe_caller().principal == ANONYMOUS:
             raise CommandError("an anonymous client cannot be an owner: log in as an administrator")
@@ -69,16 +69,21 @@ def note_ownerless(output: Output, admin: "Admin") -> None:
         output.note(f"warning: {describe_ownerless_rules(count)}")
 
 
-def _ownerless_rules(admin: "Admin") -> list["AlertRule"]:
-    return [alert.rule for alert in admin.list_alerts() if alert.owner == ANONYMOUS]
+def _ownerless_rules(admin: "Admin") -> list["AlertInfo"]:
+    return [alert for alert in admin.list_alerts() if alert.owner == ANONYMOUS]
 
 
 def _adopt_rules(
-    invocation: Invocation, admin: "Admin", rules: list["AlertRule"]
+    invocation: Invocation, admin: "Admin", rules: list["AlertInfo"]
 ) -> list["AlertChange"]:
     if not rules:
         return []
-    return admin.apply_alerts(rules, take_ownership=True, validate_only=invocation.dry_run)
+    return admin.apply_alerts(
+        [info.rule for info in rules],
+        rule_revisions={info.name: info.revision for info in rules},
+        take_ownership=True,
+        validate_only=invocation.dry_run,
+    )
 
 
 def _adopt_searches(invocation: Invocation, admin: "Admin") -> list["AlertChange"]:
@@ -88,7 +93,7 @@ def _adopt_searches(invocation: Invocation, admin: "Admin") -> list["AlertChange
     searches = [search for search in admin.list_saved_searches() if search.owner == ANONYMOUS]
     if searches and not invocation.dry_run:
         for search in searches:
-            admin.save_search(search, replace=True)
+            admin.save_search(search, replace=True, revision=search.revision)
         if any(search.owner == ANONYMOUS for search in admin.list_saved_searches()):
             raise CommandError(
                 "all rules have an owner now, but brokers of version 0.4.0 cannot adopt saved "
@@ -111,6 +116,10 @@ def _adopt_dashboards(invocation: Invocation, admin: "Admin") -> list["AlertChan
             problem = "it still has no owner, because you may not see all of its panels"
             changes.append(AlertChange("dashboard", dashboard.name, "unchanged", (problem,)))
         else:
-            admin.apply_dashboards([dashboard], validate_only=invocation.dry_run)
+            admin.apply_dashboards(
+                [dashboard],
+                revisions={dashboard.name: dashboard.revision},
+                validate_only=invocation.dry_run,
+            )
             changes.append(AlertChange("dashboard", dashboard.name, "updated", ()))
     return changes

@@ -257,12 +257,12 @@ def delete(invocation: Invocation, name: options.Name) -> None:
     Its history and its destinations remain.
     """
     with invocation.admin() as admin:
-        admin.describe_alert(name)
+        stored = admin.describe_alert(name)
         if invocation.dry_run:
             invocation.output.note(f"would delete rule {name}")
             return
         invocation.confirm(f"Delete the alert rule {name}?")
-        admin.delete_alert(name)
+        admin.delete_alert(name, revision=stored.revision)
     invocation.output.note(f"rule {name} deleted")
     invocation.output.show({"name": name})
 

@@ -96,7 +96,8 @@ def delete(invocation: Invocation, name: _Name) -> None:
         invocation.output.note(f"would delete destination {name}")
         return
     with invocation.admin() as admin:
+        revisions = {one.name: one.revision for one in admin.list_alert_destinations()}
         invocation.confirm(f"Delete the destination {name}?")
-        admin.delete_alert_destination(name)
+        admin.delete_alert_destination(name, revision=revisions.get(name, 0))
     invocation.output.note(f"destination {name} deleted")
     invocation.output.show({"name": name})

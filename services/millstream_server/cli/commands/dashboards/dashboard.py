@@ -146,13 +146,14 @@ def delete(
 ) -> None:
     """Delete a dashboard."""
     with invocation.admin() as admin:
-        if admin.describe_dashboard(name).built_in:
+        stored = admin.describe_dashboard(name)
+        if stored.built_in:
             raise UsageError(f"the dashboard {name} is built in, and cannot be deleted")
         if invocation.dry_run:
             invocation.output.note(f"would delete dashboard {name}")
             return
         invocation.confirm(f"Delete the dashboard {name}?")
-        admin.delete_dashboard(name)
+        admin.delete_dashboard(name, revision=stored.revision)
     invocation.output.note(f"dashboard {name} deleted")
     invocation.output.show({"name": name})
 

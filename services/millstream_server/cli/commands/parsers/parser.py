@@ -98,7 +98,9 @@ def alter(
         stored = admin.describe_parser(name)
         parser = replace(stored.parser, **formats, **settings)
         _confirm_policy_effects(invocation, parser)
-        action = admin.apply_parsers([parser], validate_only=invocation.dry_run)[name]
+        action = admin.apply_parsers(
+            [parser], validate_only=invocation.dry_run, revisions={name: stored.revision}
+        )[name]
         if formats:
             warn_about_rules(invocation.output, admin, stored, fields_of(parser))
     _show_change(invocation, parser, action)
@@ -207,14 +209,15 @@ def delete(invocation: Invocation, name: options.Name) -> None:
     from millstream_server.cli.commands.parsers.affected_rules import warn_about_rules
 
     with invocation.admin() as admin:
-        warn_about_rules(invocation.output, admin, admin.describe_parser(name))
+        stored = admin.describe_parser(name)
+        warn_about_rules(invocation.output, admin, stored)
         with _with_test_timeout(invocation).admin() as patient:
             warn_about_policies(invocation.output, patient.preview_parser_deletion(name))
         if invocation.dry_run:
             invocation.output.note(f"would delete parser {name}")
             return
         invocation.confirm(f"Delete the parser {name}?")
-        admin.delete_parser(name)
+        admin.delete_parser(name, revision=stored.revision)
     invocation.output.note(f"parser {name} deleted")
     invocation.output.show({"name": name})
 

@@ -91,9 +91,10 @@ def alter(
     if not selection and not action:
         raise UsageError("nothing to change: pass an option such as --mask or --where")
     with invocation.admin() as admin:
-        policy = replace(admin.describe_policy(name).policy, **selection, **action)
+        stored = admin.describe_policy(name)
+        policy = replace(stored.policy, **selection, **action)
         options.check_has_action(policy)
-        _store(invocation, admin, policy, replaces=True)
+        _store(invocation, admin, policy, replaces=True, revision=stored.revision)
 
 
 def delete(invocation: Invocation, name: options.Name) -> None:
@@ -103,21 +104,23 @@ def delete(invocation: Invocation, name: options.Name) -> None:
     `millstream policy hash` can no longer find the values in its stored lines.
     """
     with invocation.admin() as admin:
-        policy = admin.describe_policy(name).policy
+        stored = admin.describe_policy(name)
         if invocation.dry_run:
             invocation.output.note(f"would delete policy {name}")
             return
-        loss = " and the key of its hashes" if policy.hash else ""
+        loss = " and the key of its hashes" if stored.policy.hash else ""
         invocation.confirm(f"Delete the policy {name}{loss}?")
-        admin.delete_policy(name, timeout=limit_s(invocation, CHANGE_S))
+        admin.delete_policy(name, revision=stored.revision, timeout=limit_s(invocation, CHANGE_S))
     invocation.output.note(f"policy {name} deleted")
     invocation.output.show({"name": name})
 
 
-def _store(invocation: Invocation, admin: "Admin", policy: "Policy", *, replaces: bool) -> None:
+def _store(
+    invocation: Invocation, admin: "Admin", policy: "Policy", *, replaces: bool, revision: int = 0
+) -> None:
     """Validate, preview, confirm and store a policy."""
     store = (
-        partial(admin.apply_policies, [policy])
+        partial(admin.apply_policies, [policy], revisions={policy.name: revision})
         if replaces
         else partial(admin.create_policy, policy)
     )

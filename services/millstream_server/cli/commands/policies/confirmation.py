@@ -32,7 +32,9 @@ def confirm(
     output = invocation.output
     with invocation.admin() as admin:
         infos = [admin.describe_policy(name)] if name else admin.list_policies()
-        policies = [info.policy for info in infos if info.unconfirmed and (name or info.editable)]
+        infos = [info for info in infos if info.unconfirmed and (name or info.editable)]
+        policies = [info.policy for info in infos]
+        revisions = {info.name: info.revision for info in infos}
         names = [policy.name for policy in policies]
         # This also reports an unfinished upgrade, in which an older broker lists no such policies.
         changes = admin.apply_policies(policies, confirm=True, validate_only=True)
@@ -46,7 +48,9 @@ def confirm(
             approval.confirm(invocation, names)
             if not invocation.dry_run:
                 timeout_s = limit_s(invocation, CHANGE_S)
-                changes = admin.apply_policies(policies, confirm=True, timeout=timeout_s)
+                changes = admin.apply_policies(
+                    policies, confirm=True, revisions=revisions, timeout=timeout_s
+                )
             reports.note_changes(invocation, changes)
         else:
             output.note("There is nothing to confirm.")

@@ -1,0 +1,146 @@
+"""The alert rules in the catalog."""
+
+import secrets
+from collections.abc import Iterator
+from copy import deepcopy
+
+from millstream.v1 import alert_service_pb2 as pb
+from millstream_metadata.security.principals import principal_text
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
+from millstream_server.alerts.owners import owner_caller, owner_of, rule_reader
+from millstream_server.alerts.serving.validation import check_supported
+from millstream_server.catalog.items import Items
+from millstream_server.catalog.names import about, invalid
+from millstream_server.catalog.store import CatalogTransaction
+from millstream_server.runtime.rpc.access import TOPIC
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.search.gather.request import check_query
+from millstream_server.search.gather.scope import Scope, names_topic
+
+
+class Rules(Items[pb.AlertRule, AlertRuleRecord]):
+    """``request`` has the options with which rules are applied."""
+
+    noun = "alert rule"
+    collection = "rules"
+
+    def __init__(
+        self, transaction: CatalogTransaction, request: pb.ApplyAlertsRequest | None = None
+    ) -> None:
+        super().__init__(transaction)
+        #: For each applied rule.
+        self.warnings: dict[str, list[str]] = {}
+        self._request = request or pb.ApplyAlertsRequest()
+        self._owner = owner_of(transaction.caller, self.image.security)
+        self._permissions = transaction.permissions
+        added = (destination.name for destination in transaction.change.destinations)
+        self._destinations = {*self.image.catalog.destinations, *added}
+
+    def pruned(self) -> list[str]:
+        """Return the names of the caller's rules that the request's source no longer has."""
+        kept = {rule.name for rule in self._request.rules}
+        return sorted(
+            name
+            for name, record in self.stored.items()
+            if name not in kept
+            and record.source == self._request.source
+            and record.owner.user == self._owner.user
+            and self._permissions.may_change(self._permissions.principal, record.rule.topics)
+        )
+
+    def _is_visible(self, item: AlertRuleRecord) -> bool:
+        return self._permissions.may_see(principal_text(item.owner.user), item.rule.topics)
+
+    def _check_wanted(self, wanted: pb.AlertRule) -> None:
+        with about(f"rule {wanted.name}"):
+            self._permissions.check_reader(wanted.topics)
+            check_supported(wanted, self.image.metadata_version)
+            for name in wanted.destinations:
+                if name not in self._destinations:
+                    known = ", ".join(sorted(self._destinations)[:20]) or "none"
+                    raise invalid(f"there is no destination {name}; the cluster has: {known}")
+
+    def _check_change(self, item: AlertRuleRecord) -> None:
+        owner = principal_text(item.owner.user)
+        self._permissions.check_change(f"rule {item.rule.name}", owner, item.rule.topics)
+
+    def _put(self, wanted: pb.AlertRule, old: AlertRuleRecord | None) -> bool:
+        if old is None:
+            new = AlertRuleRecord(
+                rule=wanted,
+                rule_id=secrets.token_hex(8),
+                owner=self._owner,
+                source=self._request.source,
+                created_ms=self.transaction.now_ms,
+                updated_ms=self.transaction.now_ms,
+            )
+        else:
+            with about(f"rule {wanted.name}"):
+                new = self._replacement(old, wanted)
+        self.warnings[wanted.name] = list(self._warnings(new))
+        if new == old:
+            return False
+        self.transaction.change.rules.append(new)
+        return True
+
+    def _replacement(self, old: AlertRuleRecord, rule: pb.AlertRule) -> AlertRuleRecord:
+        request = self._request
+        permissions = self._permissions
+        owner = self._owner
+        if not request.take_ownership and owner.user != old.owner.user:
+            owner = old.owner
+            if rule != old.rule and not permissions.may_read_all(rule.topics):
+                raise ServiceError(
+                    Reason.PERMISSION_DENIED,
+                    f"it searches as {principal_text(owner.user)}, and {permissions.principal} "
+                    "may not read all of its topics; take it over with `millstream alert adopt`",
+                )
+        new = deepcopy(old)
+        if (
+            rule != old.rule
+            or owner.user != old.owner.user
+            or owner.has_stored_credentials != old.owner.has_stored_credentials
+            or owner.is_provider_user != old.owner.is_provider_user
+        ):
+            new.rule.CopyFrom(rule)
+            new.owner.CopyFrom(owner)
+            new.updated_ms = max(self.transaction.now_ms, old.updated_ms + 1)
+        return new
+
+    def _warnings(self, record: AlertRuleRecord) -> Iterator[str]:
+        from millstream_server.search.standing.reading.topics import RULE_OWNER
+
+        rule = record.rule
+        owner = principal_text(record.owner.user)
+        yield from (hint.text for hint in check_query(rule.query))
+        takes_over = self._request.prune or record != self.stored.get(rule.name)
+        if takes_over and record.source and self._request.source not in ("", record.source):
+            yield (
+                f"The rule was created by {record.source}, which can still prune it. To move the "
+                "rule, delete it and apply this file again."
+            )
+        if not rule.destinations:
+            yield "The rule has no destination, so it notifies nobody."
+        if not self._permissions.may_see_results(owner, rule.topics):
+            return
+        try:
+            access = self._reader_of(record).access
+            for name in filter(names_topic, rule.topics):
+                if not access.permits(TOPIC, name):
+                    yield f"The rule's owner {owner} may not read the topic {name}."
+            scope = Scope(rule.topics, self.transaction.store.log_topics, access)
+            scope.check(self.image, owner, with_patterns=True)
+            yield from (hint.text for hint in scope.hints(self.image, owner))
+            yield from scope.permission_warnings(self.image, RULE_OWNER)
+        except ServiceError as error:
+            yield f"{error.message[0].upper()}{error.message[1:]}."
+
+    def _reader_of(self, record: AlertRuleRecord) -> Caller:
+        authorizer = self.transaction.store.authorizer
+        # The caller's own groups may not be stored yet.
+        login = self.transaction.caller.login
+        knows_groups = login is not None and not login.omits_groups
+        if knows_groups and record.owner.is_provider_user and record.owner == self._owner:
+            return rule_reader(self.transaction.caller, authorizer)
+        return owner_caller(record.owner, authorizer, self.transaction.now_ms)
