@@ -35,6 +35,7 @@ from tests.compatibility.stored_parsers import store_parsers
 from tests.compatibility.stored_policies import store_policies
 from tests.compatibility.stored_pushed import store_pushed
 from tests.compatibility.stored_queues import store_queue
+from tests.compatibility.stored_revisions import store_revisions
 from tests.compatibility.stored_sealed import store_sealed
 from tests.compatibility.stored_security import jwt_settings, store_security
 from tests.compatibility.stored_transactions import store_transactions
@@ -123,6 +124,7 @@ def keep(name: str, working: Path, provider: ScriptedProvider) -> None:
         store_security(node.address, stored, provider)
         store_alerts(node.address, stored)
         store_dashboards(node.address, stored)
+        store_revisions(node.address, stored)
         stored["remembers_retention"] = True
         until_compacted(working / "data" / "log")
         store_queue(node.address)

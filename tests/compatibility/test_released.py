@@ -28,6 +28,7 @@ from tests.compatibility.stored_parsers import check_parsers
 from tests.compatibility.stored_policies import check_policies
 from tests.compatibility.stored_pushed import check_pushed
 from tests.compatibility.stored_queues import check_queue
+from tests.compatibility.stored_revisions import check_revisions
 from tests.compatibility.stored_sealed import check_sealed, seal_topics
 from tests.compatibility.stored_security import check_security
 from tests.compatibility.stored_transactions import check_outcomes, check_transactions
@@ -155,6 +156,8 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
             voters = {one.node_id: one.address for one in admin.describe_quorum().nodes}
             assert admin.describe_configs(["plain"])["plain"]["retention.ms"].value == "-1"
         assert voters == {1: node.address}
+        if revisions := stored.get("revisions"):
+            check_revisions(node.address, revisions)
         if security := stored.get("security"):
             check_security(node.address, security)
         if alerts := stored.get("alerts"):

@@ -120,3 +120,17 @@ def test_policies_are_stored_from_metadata_version_12():
     catalog = decode_image(encode_image(image)).catalog
     assert not catalog.policies
     assert [(one.policy.name, one.end_ms) for one in catalog.ended_policies] == [("health", 9)]
+
+
+def test_a_snapshot_keeps_the_revisions_of_items_and_an_import_resets_them():
+    mine = {"collection": "searches", "name": "mine"}
+    items = {"searches": [{"name": "mine"}], "dashboards": [{"name": "Shop", "revision": 5}]}
+    image, _ = alter(
+        upgraded(images.image_with(1)), 1, item_revisions=[mine | {"revision": 7}], **items
+    )
+    assert decode_image(encode_image(image)).catalog.revision_of("searches", "mine") == 7
+    imported = image.catalog.snapshot_for_import()
+    assert not imported.item_revisions
+    assert imported.dashboards[0].revision == 1
+    image, _ = alter(image, 2, removed_searches=["mine"], item_revisions=[mine])
+    assert not image.catalog.item_revisions

@@ -1,11 +1,12 @@
 /** The receivers of notifications. Only administrators change them, and no user sees their URLs. */
 
-import { type AlertDestination, AlertDestinationKind } from "@millstream/v1/alert_service_pb";
+import { AlertDestinationKind } from "@millstream/v1/alert_service_pb";
 import { AclOperation } from "@millstream/v1/security_service_pb";
 import { Pencil, Plus, Send, Trash2 } from "lucide-react";
 import { type ReactNode, useState } from "react";
 import { alerts } from "../api/clients";
 import { useMay } from "../api/permissions";
+import { revisionsOf } from "../api/revisions";
 import { counted } from "../text/numbers";
 import { Button } from "../ui/button";
 import { FormDialog } from "../ui/dialog";
@@ -14,10 +15,10 @@ import { Card, Links } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { type Column, Table } from "../ui/table";
 import { DestinationFields, destinationOf, KIND_TITLES } from "./destination_fields";
-import { useAlerts, useDestinations } from "./queries";
+import { type StoredDestination, useAlerts, useDestinations } from "./queries";
 
 interface DialogProps {
-  destination: AlertDestination;
+  destination: StoredDestination;
   onClose: () => void;
 }
 
@@ -32,7 +33,7 @@ export function Destinations() {
   const rules = useAlerts().data?.map(({ rule }) => rule);
   const [dialog, setDialog] = useState<ReactNode>();
   const close = () => setDialog(undefined);
-  const columns: Column<AlertDestination>[] = [
+  const columns: Column<StoredDestination>[] = [
     { title: "Name", cell: ({ name }) => <b className="wrap">{name}</b> },
     { title: "Kind", cell: ({ kind }) => KIND_TITLES[kind] },
     {
@@ -49,7 +50,7 @@ export function Destinations() {
       minor: true,
     },
   ];
-  const actions: Column<AlertDestination> = {
+  const actions: Column<StoredDestination> = {
     title: "Actions",
     cell: (destination) =>
       ACTIONS.map(({ verb, icon, Dialog }) => (
@@ -93,7 +94,7 @@ function EditDialog({
   destination,
   onClose,
 }: {
-  destination?: AlertDestination;
+  destination?: StoredDestination;
   onClose: () => void;
 }) {
   async function save(form: FormData) {
@@ -101,6 +102,7 @@ function EditDialog({
     await alerts.applyAlerts({
       destinations: [{ name, ...destinationOf(form) }],
       createOnly: !destination,
+      destinationRevisions: revisionsOf(name, destination?.revision),
     });
     return `Saved the destination ${name}.`;
   }
@@ -134,9 +136,9 @@ function TestDialog({ destination: { name, kind }, onClose }: DialogProps) {
   );
 }
 
-function DeleteDialog({ destination: { name }, onClose }: DialogProps) {
+function DeleteDialog({ destination: { name, revision }, onClose }: DialogProps) {
   async function remove() {
-    await alerts.deleteAlertDestination({ name });
+    await alerts.deleteAlertDestination({ name, revision });
     return `Deleted the destination ${name}.`;
   }
   return (

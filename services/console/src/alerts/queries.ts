@@ -1,10 +1,12 @@
 /** The reads that the alert pages and the navigation share. */
 
-import type { Alert, AlertRule } from "@millstream/v1/alert_service_pb";
+import type { Alert, AlertDestination, AlertRule } from "@millstream/v1/alert_service_pb";
 import { useQuery } from "@tanstack/react-query";
 import { alerts } from "../api/clients";
+import { listedRevision } from "../api/revisions";
 
 export type StoredAlert = Alert & { rule: AlertRule };
+export type StoredDestination = AlertDestination & { revision?: bigint };
 
 /** All visible rules, or the rule with a name. */
 export function useAlerts(name = "", options: { refetchInterval?: number } = {}) {
@@ -19,7 +21,9 @@ export function useAlerts(name = "", options: { refetchInterval?: number } = {})
 export function useDestinations() {
   return useQuery({
     queryKey: ["destinations"],
-    queryFn: async ({ signal }) =>
-      (await alerts.listAlertDestinations({}, { signal })).destinations,
+    async queryFn({ signal }): Promise<StoredDestination[]> {
+      const { destinations, revisions } = await alerts.listAlertDestinations({}, { signal });
+      return destinations.map((one) => ({ ...one, revision: listedRevision(revisions, one.name) }));
+    },
   });
 }

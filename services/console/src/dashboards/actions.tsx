@@ -26,6 +26,8 @@ interface Props {
 export function DashboardActions({ dashboard, scope, isEditing, onEditing, editButton }: Props) {
   const { name } = dashboard;
   const [dialog, setDialog] = useState<"copy" | "default" | "delete">();
+  // The page keeps reloading the dashboard, but the user deletes the revision that they saw.
+  const [revision, setRevision] = useState<bigint>();
   const close = () => setDialog(undefined);
   const isRelative = !scope.until && ageMs(scope.since);
   const opening = { filter: scope.query, since: isRelative ? scope.since : dashboard.since };
@@ -42,8 +44,13 @@ export function DashboardActions({ dashboard, scope, isEditing, onEditing, editB
     return "Saved the default.";
   }
 
+  function askToDelete() {
+    setRevision(dashboard.revision);
+    setDialog("delete");
+  }
+
   async function remove() {
-    await dashboards.deleteDashboard({ name });
+    await dashboards.deleteDashboard({ name, revision });
     navigate(href("dashboards"));
     return `Deleted the dashboard ${name}.`;
   }
@@ -55,7 +62,7 @@ export function DashboardActions({ dashboard, scope, isEditing, onEditing, editB
           <Button icon={Pin} onClick={() => setDialog("default")}>
             Set default
           </Button>
-          <Button icon={Trash2} onClick={() => setDialog("delete")}>
+          <Button icon={Trash2} onClick={askToDelete}>
             Delete
           </Button>
         </>

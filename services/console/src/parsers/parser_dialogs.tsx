@@ -12,11 +12,17 @@ import { PolicyEffects, useCheckedSave } from "./policy_effects";
 
 const LAST_WEEK = { topics: [], query: "", since: "7d", until: "" };
 
-export function EditDialog({ parser, onClose }: { parser?: Parser; onClose: () => void }) {
+interface Props {
+  parser?: Parser;
+  revision?: bigint;
+  onClose: () => void;
+}
+
+export function EditDialog({ parser, revision, onClose }: Props) {
   const [draft, setDraft] = useState(() => (parser ? draftOf(parser) : newDraft()));
   const { effects, save } = useCheckedSave(draft);
   async function submit() {
-    if (!(await save(parserOf(draft), !parser))) return undefined;
+    if (!(await save(parserOf(draft), !parser, revision))) return undefined;
     return `${parser ? "Saved" : "Created"} the parser ${draft.name}.`;
   }
   return (
@@ -41,7 +47,7 @@ export function EditDialog({ parser, onClose }: { parser?: Parser; onClose: () =
   );
 }
 
-export function DeleteDialog({ parser, onClose }: { parser: Parser; onClose: () => void }) {
+export function DeleteDialog({ parser, revision, onClose }: Required<Props>) {
   const { name } = parser;
   const check = useQuery({
     queryKey: ["parser deletion", name],
@@ -51,7 +57,7 @@ export function DeleteDialog({ parser, onClose }: { parser: Parser; onClose: () 
     gcTime: 0,
   });
   async function remove() {
-    await parsers.deleteParser({ name });
+    await parsers.deleteParser({ name, revision });
     return `Deleted the parser ${name}.`;
   }
   return (

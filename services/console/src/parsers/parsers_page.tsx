@@ -74,7 +74,7 @@ export function ParsersPage() {
   const close = () => setDialog(undefined);
   const actions: Column<Row> = {
     title: "Actions",
-    cell: ({ parser, editable }) =>
+    cell: ({ parser, revision, editable }) =>
       editable &&
       ACTIONS.map(({ verb, icon, Dialog }) => (
         <Button
@@ -82,7 +82,7 @@ export function ParsersPage() {
           kind="quiet"
           icon={icon}
           label={`${verb} ${parser.name}`}
-          onClick={() => setDialog(<Dialog parser={parser} onClose={close} />)}
+          onClick={() => setDialog(<Dialog parser={parser} revision={revision} onClose={close} />)}
         />
       )),
     numeric: true,

@@ -3,6 +3,7 @@
 import type { Parser, PolicyEffect } from "@millstream/v1/parser_service_pb";
 import { useEffect, useRef, useState } from "react";
 import { parsers } from "../api/clients";
+import { revisionsOf } from "../api/revisions";
 import { Notice } from "../ui/states";
 import { effectText } from "./model/policy_effects";
 
@@ -34,8 +35,12 @@ export function useCheckedSave(draft: unknown) {
   const [shown, setShown] = useState<{ key: string; effects: PolicyEffect[] }>();
   const effects = shown?.key === key ? shown.effects : [];
 
-  async function save(parser: Parser, createOnly: boolean): Promise<boolean> {
-    const request = { parsers: [parser], createOnly };
+  async function save(parser: Parser, createOnly: boolean, revision?: bigint): Promise<boolean> {
+    const request = {
+      parsers: [parser],
+      createOnly,
+      revisions: revisionsOf(parser.name, revision),
+    };
     if (!effects.length) {
       const { policyEffects } = await parsers.applyParsers({ ...request, validateOnly: true });
       setShown({ key, effects: policyEffects });

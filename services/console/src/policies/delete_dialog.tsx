@@ -4,10 +4,16 @@ import type { Policy } from "@millstream/v1/policy_service_pb";
 import { policies } from "../api/clients";
 import { FormDialog } from "../ui/dialog";
 
-export function DeleteDialog({ policy, onClose }: { policy: Policy; onClose: () => void }) {
+interface Props {
+  policy: Policy;
+  revision: bigint;
+  onClose: () => void;
+}
+
+export function DeleteDialog({ policy, revision, onClose }: Props) {
   const { name, action } = policy;
   async function remove() {
-    await policies.deletePolicy({ name });
+    await policies.deletePolicy({ name, revision });
     return `Deleted the policy ${name}.`;
   }
   return (

@@ -89,7 +89,7 @@ export function PoliciesPage() {
   const close = () => setDialog(undefined);
   const actions: Column<Row> = {
     title: "Actions",
-    cell: ({ policy, editable }) =>
+    cell: ({ policy, revision, editable }) =>
       editable && (
         <span className="policy-buttons">
           <Button
@@ -97,14 +97,23 @@ export function PoliciesPage() {
             icon={Pencil}
             label={`Edit ${policy.name}`}
             onClick={() =>
-              setDialog(<PolicyDialog initial={draftOf(policy)} isStored onClose={close} />)
+              setDialog(
+                <PolicyDialog
+                  initial={draftOf(policy)}
+                  isStored
+                  revision={revision}
+                  onClose={close}
+                />,
+              )
             }
           />
           <Button
             kind="quiet"
             icon={Trash2}
             label={`Delete ${policy.name}`}
-            onClick={() => setDialog(<DeleteDialog policy={policy} onClose={close} />)}
+            onClick={() =>
+              setDialog(<DeleteDialog policy={policy} revision={revision} onClose={close} />)
+            }
           />
         </span>
       ),

@@ -3,6 +3,7 @@
 import type { Policy } from "@millstream/v1/policy_service_pb";
 import { useState } from "react";
 import { policies } from "../api/clients";
+import { revisionsOf } from "../api/revisions";
 import { FormDialog } from "../ui/dialog";
 import { Notice, withCode } from "../ui/states";
 import { type Draft, policyOf } from "./model/definition";
@@ -15,16 +16,18 @@ interface Props {
   initial: Draft;
   /** The dialog replaces the stored policy of this name. */
   isStored?: boolean;
+  revision?: bigint;
   onClose: () => void;
 }
 
-export function PolicyDialog({ initial, isStored = false, onClose }: Props) {
+export function PolicyDialog({ initial, isStored = false, revision, onClose }: Props) {
   const [saved, setSaved] = useState<{ policy: Policy; warnings: string[] }>();
   const confirmation = (policy: Policy) =>
     `${isStored ? "Saved" : "Created"} the policy ${policy.name}`;
 
   async function save(policy: Policy) {
-    const request = { policies: [policy], createOnly: !isStored };
+    const revisions = revisionsOf(policy.name, revision);
+    const request = { policies: [policy], createOnly: !isStored, revisions };
     const { warnings } = await policies.applyPolicies(request);
     if (policy.action.case !== "mask" && !warnings.length) return `${confirmation(policy)}.`;
     setSaved({ policy, warnings });
@@ -38,7 +41,7 @@ export function PolicyDialog({ initial, isStored = false, onClose }: Props) {
   );
 }
 
-interface FormProps extends Required<Props> {
+interface FormProps extends Required<Omit<Props, "revision">> {
   save: (policy: Policy) => Promise<string | undefined>;
 }
 

@@ -95,6 +95,9 @@ export function FormDialog({ action, submit, confirm, disabled, children, ...dia
           <Notice tone="bad">
             {escaped(failure.message)}
             {failure.indeterminate && " The change may have taken effect."}
+            {failure.reason === "VERSION_CONFLICT" &&
+              !failure.retriable &&
+              " Copy any input that you need, and close this dialog to see the current state."}
           </Notice>
         )}
         <footer>

@@ -9,14 +9,15 @@ import { parseDuration } from "../wording";
 
 interface Props {
   name: string;
+  revision?: bigint;
   onClose: () => void;
 }
 
-export function MuteDialog({ name, onClose }: Props) {
+export function MuteDialog({ name, revision, onClose }: Props) {
   async function mute(form: FormData) {
     const durationMs = parseDuration(textOf(form, "duration"), "Mute for");
     const reason = textOf(form, "reason");
-    const { mutedUntilMs } = await alerts.muteAlertRule({ name, durationMs, reason });
+    const { mutedUntilMs } = await alerts.muteAlertRule({ name, revision, durationMs, reason });
     return `Muted ${name} until ${dateTime(mutedUntilMs)}.`;
   }
   return (
@@ -34,9 +35,9 @@ export function MuteDialog({ name, onClose }: Props) {
   );
 }
 
-export function UnmuteDialog({ name, onClose }: Props) {
+export function UnmuteDialog({ name, revision, onClose }: Props) {
   async function unmute() {
-    await alerts.muteAlertRule({ name, durationMs: 0n });
+    await alerts.muteAlertRule({ name, revision, durationMs: 0n });
     return `Unmuted ${name}.`;
   }
   return (
@@ -46,9 +47,9 @@ export function UnmuteDialog({ name, onClose }: Props) {
   );
 }
 
-export function DeleteDialog({ name, onClose }: Props) {
+export function DeleteDialog({ name, revision, onClose }: Props) {
   async function remove() {
-    await alerts.deleteAlertRule({ name });
+    await alerts.deleteAlertRule({ name, revision });
     navigate(href("alerts"));
     return `Deleted the rule ${name}.`;
   }

@@ -6,6 +6,7 @@ import { AclOperation } from "@millstream/v1/security_service_pb";
 import { useState } from "react";
 import { alerts } from "../../api/clients";
 import { useMay } from "../../api/permissions";
+import { revisionsOf } from "../../api/revisions";
 import { href, navigate } from "../../route";
 import { FormDialog } from "../../ui/dialog";
 import { Input, Select, TextArea } from "../../ui/fields";
@@ -26,7 +27,9 @@ interface Search {
   newPatterns?: boolean;
 }
 
-type Props = ({ search: Search } | { stored: AlertRule }) & { onClose: () => void };
+type Props = ({ search: Search } | { stored: AlertRule; revision?: bigint }) & {
+  onClose: () => void;
+};
 
 const KINDS = [
   [AlertKind.THRESHOLD, "A value is above a threshold"],
@@ -53,7 +56,8 @@ export function RuleDialog(props: Props) {
   async function save(form: FormData) {
     const rule = ruleOf(form);
     const destinations = form.has("url") ? [destinationOf(form)] : [];
-    await alerts.applyAlerts({ rules: [rule], destinations, createOnly: isNew });
+    const ruleRevisions = isNew ? {} : revisionsOf(rule.name, props.revision);
+    await alerts.applyAlerts({ rules: [rule], ruleRevisions, destinations, createOnly: isNew });
     navigate(href("alerts", rule.name));
     return `${isNew ? "Created" : "Saved"} the rule ${rule.name}.`;
   }

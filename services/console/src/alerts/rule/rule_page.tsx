@@ -27,7 +27,8 @@ const PARENT = { page: "alerts", title: "Alerts" };
 export function RulePage({ name }: { name: string }) {
   const query = useAlerts(name);
   const [dialog, setDialog] = useState<ReactNode>();
-  if (useFailure(query)?.reason === "UNKNOWN_RESOURCE") {
+  // An open dialog keeps its input, even if a colleague deletes the rule.
+  if (useFailure(query)?.reason === "UNKNOWN_RESOURCE" && !dialog) {
     return (
       <Page title={name} parent={PARENT}>
         <Empty icon={SearchX} title="There is no such rule">
@@ -38,8 +39,9 @@ export function RulePage({ name }: { name: string }) {
     );
   }
   const alert = query.data?.[0];
-  const props = { name, onClose: () => setDialog(undefined) };
-  const edit = (rule: AlertRule) => setDialog(<RuleDialog stored={rule} onClose={props.onClose} />);
+  const props = { name, revision: alert?.revision, onClose: () => setDialog(undefined) };
+  const edit = (rule: AlertRule) =>
+    setDialog(<RuleDialog stored={rule} revision={props.revision} onClose={props.onClose} />);
   const actions = alert?.editable && (
     <>
       <Button icon={Pencil} onClick={() => edit(alert.rule)}>

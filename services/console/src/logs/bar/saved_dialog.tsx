@@ -7,6 +7,7 @@ import { useState } from "react";
 import { useDisplayName } from "../../access/user_name";
 import { savedSearches } from "../../api/clients";
 import { failureOf } from "../../api/failure";
+import { listedRevision } from "../../api/revisions";
 import { href, useRoute } from "../../route";
 import { escaped } from "../../text/escapes";
 import { Button } from "../../ui/button";
@@ -47,6 +48,9 @@ export function SavedDialog({ onClose }: { onClose: () => void }) {
   const list = useQuery({
     queryKey: ["saved searches"],
     queryFn: ({ signal }) => savedSearches.listSavedSearches({}, { signal }),
+    // A change applies to the revision that the user has seen, so only a change reloads the list.
+    refetchInterval: false,
+    refetchOnWindowFocus: false,
     gcTime: 0,
   });
   const change = useMutation({
@@ -58,13 +62,19 @@ export function SavedDialog({ onClose }: { onClose: () => void }) {
 
   async function save() {
     const view = new URLSearchParams(viewParams(params)).toString();
-    await savedSearches.saveSearch({ search: { name, ...specOf(params), view }, replace });
+    const revision = listedRevision(list.data?.revisions, name);
+    await savedSearches.saveSearch({
+      search: { name, ...specOf(params), view },
+      replace,
+      revision,
+    });
     toast(`Saved the search ${escaped(name)}.`);
     onClose();
   }
 
   function entry(saved: SavedSearch) {
-    const remove = () => savedSearches.deleteSavedSearch({ name: saved.name });
+    const revision = listedRevision(list.data?.revisions, saved.name);
+    const remove = () => savedSearches.deleteSavedSearch({ name: saved.name, revision });
     const owner = `${displayName(saved.owner)} ${saved.owner}`.trim();
     const isAsked = deleting === saved.name;
     return (
