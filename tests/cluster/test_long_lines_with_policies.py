@@ -197,3 +197,43 @@ def test_a_line_of_a_container_is_dropped_whole_between_those_of_another_stream(
     rows = [f"{start} stdout P {PADDING}", f"{start} stderr F tick"] * 60
     assert site.send(*rows, f"{start} stdout F noise")[0] == 200
     assert site.lines() == ["tick"] * 60
+
+
+def test_a_mask_spares_a_long_line_that_does_not_meet_its_condition(site):
+    site.create_policy(mask="email", where="state=paid")
+    line = json.dumps({"state": "open", "note": PADDING, "user": EMAIL})
+    assert site.send(line)[0] == 200
+    assert site.lines() == [line]
+
+
+@only("loki")
+def test_a_sender_cannot_mark_a_line_as_checked_beside_one_that_is(site):
+    site.create_policy(drop=True, where="noise")
+    marked = NOW_NS, "noise", {"split_line": "0000456789abcdef"}
+    assert site.push({"app": "cart"}, [marked, (NOW_NS, PADDING), marked])[0] == 200
+    assert site.lines() == [PADDING]
+
+
+@only("lines")
+def test_a_preview_does_not_count_the_pieces_of_an_error(site):
+    site.create_policy(mask="email")
+    error = json.dumps({"level": "error", "note": PADDING})
+    assert site.send(error, *['{"level": "info"}'] * 100)[0] == 200
+    draft = Policy("draft", site.topic, drop=True, where="NOT level>=warning")
+    assert site.admin.test_policy(draft).affected_lines == 100
+
+
+def test_a_long_line_is_sampled_once_whichever_broker_receives_it():
+    lines = [
+        json.dumps({"trace_id": f"{number:032x}", "note": PADDING[:size]})
+        for number in range(1, 21)
+        for size in (9, 2500)
+    ]
+    with Cluster(2) as running, Admin(bootstrap_servers=running.bootstrap_servers) as admin:
+        site = Site(running.bootstrap_servers, admin, "forwarded", "lines")
+        site.create_policy(sample=0.5)
+        first, second = running.bootstrap_servers.split(",")
+        for address in (first, second):
+            assert post(address, f"topic={site.topic}", "\n".join(lines).encode())[0] == 200
+        kept = [json.loads(line)["trace_id"] for line in site.lines()]
+    assert set(map(kept.count, kept)) == {4}

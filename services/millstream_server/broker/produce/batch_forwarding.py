@@ -10,7 +10,7 @@ import grpc
 from millstream.record.wire import RawProducePartition, RawProduceRequest
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.callers import CHECKED_LINES, Caller
 from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.rpc.forwarding import call_options
 
@@ -34,7 +34,9 @@ async def forward_batches(
         request_serializer=RawProduceRequest.SerializeToString,
         response_deserializer=pb.ProduceResponse.FromString,
     )
-    call = produce([request], **call_options(caller, timeout_s))
+    options = call_options(caller, timeout_s)
+    options["metadata"] += ((CHECKED_LINES, "1" if caller.has_checked_lines else "0"),)
+    call = produce([request], **options)
     results: list[pb.ProduceResult] = []
     try:
         async for response in call:

@@ -54,6 +54,7 @@ class ProduceStream:
         self._appender = appender
         self._stream = stream
         self._from_node = caller.from_node
+        self._has_checked_lines = caller.has_checked_lines
         self._denial = caller.access.denial
         self._account = caller.account
         self._config = appender.config
@@ -165,7 +166,7 @@ class ProduceStream:
             epoch = entry.leader_epoch if entry.HasField("leader_epoch") else None
             append = Append(
                 topic_id, partition, entry.batches[:], acks, request.timeout_ms, now_s, done, epoch,
-                self._from_node, False, transactional_id, abort,
+                self._from_node, False, transactional_id, abort, self._has_checked_lines,
             )  # fmt: skip
             failure = denial or self._denial(TOPIC, topic_id) or rejection
             if (failure := failure or _fault_of(entry, twice=key in seen)) is None:

@@ -244,7 +244,10 @@ class PublishHandler:
     ) -> Awaitable[int]:
         leader = self._routing.remote_leader(topic, number, forwarded=False)
         if leader is None:
-            _, done = self._submit(topic, number, batches, pb.ACKS_ALL, are_valid=True)
+            are_checked = bool(caller.has_checked_lines)
+            _, done = self._submit(
+                topic, number, batches, pb.ACKS_ALL, are_valid=True, are_checked=are_checked
+            )
             return done
         channel = self._peers.channel(self._routing.image, leader)
         timeout_s = self._config.forward_timeout_ms / 1000
@@ -311,6 +314,7 @@ class PublishHandler:
         *,
         timeout_ms: int = 0,
         are_valid: bool = False,
+        are_checked: bool = False,
     ) -> tuple[Append, asyncio.Future[int]]:
         """Submit an append. The future's result is the number of dropped records."""
         # The future does not hold the append, since that would create a reference cycle per call.
@@ -323,6 +327,7 @@ class PublishHandler:
             timeout_ms=timeout_ms,
             received_at_s=self._loop.time(),
             done=partial(_settle, future),
+            has_checked_lines=are_checked,
             has_valid_batches=are_valid,
         )
         self._appender.submit(append)

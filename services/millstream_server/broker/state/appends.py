@@ -57,6 +57,8 @@ class Append(Struct, eq=False):
     # Fails the whole request if ``done`` raises an exception. None means that ``done`` is called
     # again with the error, which is enough for a callback that only resolves a future.
     abort: Callable[[ServiceError], None] | None = None
+    # As in ``Caller``.
+    has_checked_lines: bool | None = False
     # True if this broker built the batches, from records whose sizes and times it has checked.
     has_valid_batches: bool = False
     # The ``records`` of a partition in Kafka's Produce request, until they are wrapped.

@@ -168,6 +168,13 @@ class HeaderSets(NamedTuple):
         """Return the headers of some rows."""
         return HeaderSets(self.codes[rows], self.nanos[rows], self.distinct)
 
+    def having(self, name: str) -> Mask:
+        """Return the rows that have a header with this name."""
+        has_name = np.zeros(len(self.distinct), bool)
+        for found in self.distinct.named([name]):
+            has_name[found.sets] = True
+        return has_name[self.codes]
+
     def sizes(self, header_bytes: int) -> Integers:
         """Return the size of each row's names and values, plus ``header_bytes`` for each header."""
         bounds, names, values = buffers.headers_of(self.distinct.array)

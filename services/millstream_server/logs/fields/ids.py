@@ -7,6 +7,7 @@ reads the same file. The name ``trace_id`` also stands for its aliases in the ta
 import json
 from pathlib import Path
 
+from millstream_server.logs.fields.constant_ids import is_constant_id
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.possible_names import possible_names
@@ -15,16 +16,11 @@ _NAMES: dict[str, list[str]] = json.loads(Path(__file__).with_name("id_names.jso
 ID_NAMES = (*_NAMES["trace_id"], *_NAMES["request_id"])
 # The first name is a core field, which is shown anyway.
 _SHOWN_FIELDS = tuple(map(LineField, [*_NAMES["request_id"], *_NAMES["trace_id"][1:]]))
-# Programs write these outside of requests, and also zeros or hyphens.
-_PLACEHOLDERS = frozenset(
-    ("none", "null", "nil", "n/a", "na", "undefined", "unknown", "unset", "norequestid", "?")
-)
 
 
 def normalized_id(text: str | None) -> str | None:
     """Return an ID in lower case and without hyphens, or None for a placeholder."""
-    plain = (text or "").lower().replace("-", "")
-    return plain if plain.strip("0") and plain.strip("<>()[]") not in _PLACEHOLDERS else None
+    return None if not text or is_constant_id(text) else text.lower().replace("-", "")
 
 
 def request_id_of(line: ParsedLine) -> str | None:

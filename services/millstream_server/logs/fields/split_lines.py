@@ -11,6 +11,7 @@ _ID_DIGITS = 16
 #: The size of the header's name and value.
 SPLIT_HEADER_BYTES = len(SPLIT_HEADER) + _ID_DIGITS
 #: Begins the id of a line that the policies have kept as a whole, before a broker has split it.
+#: Any sender could write it, so it counts only together with ``Append.has_checked_lines``.
 KEPT_ID_PREFIX = "0000"
 # A searched text is least likely to contain the first of these, so a piece ends with it if that
 # makes the piece at most this much shorter.
@@ -55,7 +56,7 @@ def new_split_id() -> str:
 
 
 def kept_split_id(split_id: str) -> str:
-    """Return the id under which no policy drops or samples the pieces of a line again."""
+    """Return the id for the pieces of a line that the policies have kept as a whole."""
     return KEPT_ID_PREFIX + split_id[len(KEPT_ID_PREFIX) :]
 
 

@@ -11,7 +11,8 @@ that all of them retry. An error is therefore reported as permanent only if it i
 permanent. Every other error becomes UNAVAILABLE.
 """
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
 from itertools import chain
 from operator import add
 from typing import Protocol, Self, cast
@@ -230,6 +231,19 @@ class LineWriter:
             self._has_stored = True
             self.dropped += 1
         return masked
+
+    @asynccontextmanager
+    async def checked_pieces(self) -> AsyncIterator[None]:
+        """Within this block, add only the pieces of a line that ``apply_policies`` has returned.
+        They are published apart from all other lines, so that the leader can trust their ids."""
+        await self._flush()
+        caller = self._caller
+        self._caller = caller._replace(has_checked_lines=True)
+        try:
+            yield
+            await self._flush()
+        finally:
+            self._caller = caller
 
     async def submit_to_worker(self, task: bytes) -> bytes:
         """Return a conversion worker's result for a task."""

@@ -5,7 +5,10 @@ from collections.abc import Callable, Container
 from functools import partial
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
+
 from millstream_metadata.delta import Delta
+from millstream_metadata.metadata_version import FIELDS_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.replicas.context import BrokerContext
@@ -28,6 +31,7 @@ from millstream_server.policies.rewriting.messages import (
     PolicyRule,
     RewriteResult,
     RewriteWorkers,
+    SplitStage,
     TopicRules,
 )
 from millstream_server.policies.servicer import POLICY_SERVICE, PolicyServicer
@@ -112,7 +116,13 @@ class BrokerPolicies:
 
     def rewrite(self, append: Append, done: Callable[[ServiceError | None], None]) -> None:
         """Queue an append for the worker, with the policies that the topic has now."""
-        self._queue.add(append, self._rules_of(append.topic_id), done)
+        rules = self._rules_of(append.topic_id)
+        is_checked = append.has_checked_lines
+        if is_checked is None:  # A broker of version 0.5.0 marks its pieces only by their ids.
+            is_checked = self._cluster.image.metadata_version < FIELDS_VERSION
+        if is_checked:
+            rules = replace(rules, split_stage=SplitStage.CHECKED)
+        self._queue.add(append, rules, done)
 
     async def apply_to_line(self, topic_id: bytes, line: WholeLine) -> WholeLine | None:
         """Apply a topic's policies to a line that will be split. Raises ServiceError."""
@@ -125,7 +135,7 @@ class BrokerPolicies:
                 f"a line has {size_bytes} bytes, but the topic's policies can be applied to at "
                 f"most {_LINE_BYTES_MAX}",
             )
-        rules = self._rules_of(topic_id)
+        rules = replace(self._rules_of(topic_id), split_stage=SplitStage.WHOLE)
         records = [PlainRecord(*line)]
         # The leader counts nothing, because it finds nothing left to change in the pieces.
         count = partial(self.counters.add, rules)

@@ -8,24 +8,22 @@ from typing import NamedTuple
 
 import numpy as np
 
-from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.fields.split_lines import KEPT_ID_PREFIX
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.split_lines import KEPT_ID_PREFIX, split_ids_in
 from millstream_server.policies.rewriting.messages import (
     ERRORS_QUERY,
     PolicyRule,
+    SplitStage,
     TopicRules,
 )
 from millstream_server.policies.rewriting.records.interface import TaskRecords
+from millstream_server.policies.rewriting.records.line_positions import positions_for
+from millstream_server.policies.rewriting.sampling.positions import SampledLine
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.terms.mentions import Mentions
-
-# The broker that split these lines has decided about each as a whole. A piece lacks the fields of
-# its line, so it could meet a negated condition, or be sampled without its trace ID.
-_KEPT_PIECES = f"headers.{SPLIT_HEADER}={KEPT_ID_PREFIX}*"
-# A sender has split these lines, so the fields of a mask's condition may be in another piece.
-_SENDERS_PIECES = f"headers.{SPLIT_HEADER}=* NOT {_KEPT_PIECES}"
+from millstream_server.search.terms.pieces import envelope_of, proves
 
 
 class DecidedRows(NamedTuple):
@@ -39,15 +37,16 @@ class DecidedRows(NamedTuple):
 def decide_rows(rules: TopicRules, records: TaskRecords) -> DecidedRows:
     """Choose the rows that drops and samples remove, and mask the others."""
     is_kept = np.ones(len(records), bool)
+    stage = rules.split_stage
     affected = {}
     for rule in rules.rules:
-        if rule.mask is None and _has_any(is_removed := _removed_by(rule, records, is_kept)):
+        if rule.mask is None and _has_any(is_removed := _removed_by(rule, records, is_kept, stage)):
             affected[rule.name] = is_removed
             is_kept = is_kept & ~is_removed
     # A value that another mask has replaced could no longer be followed by its hash.
     for rule in sorted(rules.rules, key=lambda each: not (each.mask and each.mask.hash_key)):
         if rule.mask is not None:
-            is_changed = records.mask(rule.mask, _masked_by(rule, records, is_kept))
+            is_changed = records.mask(rule.mask, _masked_by(rule, records, is_kept, stage))
             if _has_any(is_changed):
                 affected[rule.name] = is_changed
     return DecidedRows(is_kept, affected)
@@ -58,26 +57,53 @@ def removed_errors(records: TaskRecords, is_kept: Mask) -> Mask:
     return _matching(ERRORS_QUERY, records, ~is_kept)
 
 
-def _masked_by(rule: PolicyRule, records: TaskRecords, among: Mask) -> Mask:
+def _masked_by(rule: PolicyRule, records: TaskRecords, among: Mask, stage: SplitStage) -> Mask:
     """Return the rows that meet a mask's condition, or whose line may meet it."""
     if not rule.where:
         return among
     is_selected = _matching(rule.where, records, among, rule.mentions)
     is_selected = is_selected | _changed(rule, records, among & ~is_selected, matches=False)
-    return is_selected | _matching(_SENDERS_PIECES, records, among & ~is_selected)
+    for row, piece in _pieces(records, among & ~is_selected, stage).items():
+        is_selected[row] = not _is_checked(piece, stage)
+    return is_selected
 
 
-def _removed_by(rule: PolicyRule, records: TaskRecords, among: Mask) -> Mask:
+def _removed_by(rule: PolicyRule, records: TaskRecords, among: Mask, stage: SplitStage) -> Mask:
     """Return the rows that a drop or a sample removes."""
     is_match = _matching(rule.where, records, among, rule.mentions)
     if not _has_any(is_match):
         return is_match
     is_removed = is_match.copy()
     if rule.kept_share:
-        positions = records.positions(is_match, uses_own_values=rule.uses_own_values)
-        is_removed[is_match] = positions >= rule.kept_share
-    is_removed &= ~_changed(rule, records, is_removed, matches=True)
-    return is_removed & ~_matching(_KEPT_PIECES, records, is_removed)
+        is_removed[is_match] = records.positions(rule, is_match) >= rule.kept_share
+    for row, piece in _pieces(records, is_match, stage).items():
+        if split_ids_in(piece.headers):
+            is_removed[row] = not _is_checked(piece, stage) and _removes_piece(rule, piece)
+    return is_removed & ~_changed(rule, records, is_removed, matches=True)
+
+
+def _pieces(records: TaskRecords, among: Mask, stage: SplitStage) -> dict[int, ParsedLine]:
+    """Return the selected records that may be pieces of longer lines."""
+    found = records.with_split_header(among) if _has_any(among) else {}
+    if stage is not SplitStage.WHOLE:
+        return found
+    # One id is the broker's own. A second one shows that the sender has split the line before.
+    return {row: line for row, line in found.items() if len(split_ids_in(line.headers)) > 1}
+
+
+def _is_checked(piece: ParsedLine, stage: SplitStage) -> bool:
+    return stage is SplitStage.CHECKED and any(
+        split_id.startswith(KEPT_ID_PREFIX) for split_id in split_ids_in(piece.headers)
+    )
+
+
+def _removes_piece(rule: PolicyRule, piece: ParsedLine) -> bool:
+    """A sample ignores an ID in the text of a piece, because the other pieces lack it."""
+    term, _ = compiled(ScanFilter(rule.where, mentions=Mentions.NOWHERE))
+    if term is not None and not proves(piece, term):
+        return False
+    [position] = positions_for(rule, [SampledLine(envelope_of(piece), time_ms=0, offset=0)])
+    return bool(position >= rule.kept_share)
 
 
 def _matching(

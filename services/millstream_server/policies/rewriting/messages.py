@@ -1,6 +1,7 @@
 """The messages between a broker and the worker that applies its policies."""
 
 from collections.abc import Sequence
+from enum import IntEnum
 from typing import Protocol
 
 from msgspec import Struct, msgpack
@@ -30,6 +31,17 @@ class PolicyRule(Struct, frozen=True):
         return Mentions.EITHER if self.mask else Mentions.BOTH
 
 
+class SplitStage(IntEnum):
+    """What the broker knows about the records that have a split id."""
+
+    #: Their sender has split them, so no policy has seen their whole lines.
+    SENT = 0
+    #: They are whole lines, with the ids under which this broker is about to split them.
+    WHOLE = 1
+    #: If an id has ``KEPT_ID_PREFIX``, a broker has applied the policies to the whole line.
+    CHECKED = 2
+
+
 class TopicRules(Struct, frozen=True):
     """Everything that determines how the records of one topic are rewritten."""
 
@@ -38,6 +50,7 @@ class TopicRules(Struct, frozen=True):
     rules: tuple[PolicyRule, ...]
     #: ``ParserSet.encoded``.
     parsers: bytes = b""
+    split_stage: SplitStage = SplitStage.SENT
 
 
 class RewriteRequest(Struct, frozen=True):

@@ -37,6 +37,8 @@ USER_GROUPS = "millstream-user-groups-bin"
 LISTENER = "millstream-listener"
 #: The metadata key of a call that must not be forwarded to a group's coordinator.
 DIRECT = "millstream-direct"
+#: The metadata key with ``Caller.has_checked_lines`` in forwarded batches, as 0 or 1.
+CHECKED_LINES = "millstream-checked-lines"
 #: The principal of a caller without credentials.
 ANONYMOUS = ""
 #: The node id of every caller of a plaintext port without authentication.
@@ -97,6 +99,9 @@ class Caller(NamedTuple):
     groups: frozenset[str] = NO_GROUPS
     #: The address of the trusted proxy that has named the host in ``address``, if there is one.
     proxy: str = ""
+    #: True if a broker has applied the policies to the long lines whose pieces the call writes.
+    #: None if a forwarded call does not say so, like those of version 0.5.0.
+    has_checked_lines: bool | None = False
 
     def logged_in(self, login: Login) -> "Caller":
         """Return the caller with the identity that its credentials have proved."""
@@ -224,6 +229,7 @@ class Callers:
         listener = self.listener
         if forwarded and LISTENER in metadata:
             listener = replace(listener, name=metadata[LISTENER])
+        checked = metadata.get(CHECKED_LINES) if forwarded else "0"
         return Caller(
             principal,
             address,
@@ -235,6 +241,7 @@ class Callers:
             listener=listener,
             groups=groups,
             proxy=proxy,
+            has_checked_lines=None if checked is None else checked == "1",
         )
 
 

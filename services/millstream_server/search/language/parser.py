@@ -49,6 +49,7 @@ from millstream_server.search.terms.levels import ComparesLevel
 from millstream_server.search.terms.members import HasMember
 from millstream_server.search.terms.mentions import Mentions
 from millstream_server.search.terms.operators import AllOf, AnyOf, Not
+from millstream_server.search.terms.pieces import IsConclusive
 from millstream_server.search.terms.regexes import MatchesPattern
 from millstream_server.search.terms.screen_text import (
     EqualsScreenText,
@@ -115,12 +116,14 @@ def parse_query(text: str, mentions: Mentions = Mentions.SEARCH) -> Term | None:
         return term
     without = parse_query(_READING.sub("", text), Mentions.NOWHERE)
     assert without is not None
-    needs_both = parser.mentions is Mentions.BOTH
-    if needs_both:
-        without = without_request_parameters(without)
-    if not parser.has_negated_fields:  # Mentions can then only add lines.
-        return without if needs_both else term
-    return AllOf([without, term]) if needs_both else AnyOf([term, without])
+    # Without a negated field, mentions can only add lines.
+    if parser.mentions is Mentions.EITHER:
+        return AnyOf([term, without]) if parser.has_negated_fields else term
+    both = without_request_parameters(without)
+    if parser.has_negated_fields:
+        both = AllOf([both, term])
+    # A policy's worker tests the pieces separately, because it knows who has split their lines.
+    return both if mentions is Mentions.BOTH else AllOf([both, IsConclusive(without)])
 
 
 def extractions_in(text: str) -> tuple[Extraction, ...]:

@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.table import Integers
 from millstream_server.search.scan import selected_rows
@@ -26,6 +27,8 @@ from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.scan.record_block import RecordBlock, fields_named_by
 from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.search.scan.stored_patterns import decide_by_stored_patterns
+from millstream_server.search.terms.operators import AllOf
+from millstream_server.search.terms.pieces import IsConclusive
 from millstream_server.search.terms.term import Term
 
 # The line parser reads such rows in less time than the prefilter needs to start.
@@ -64,6 +67,7 @@ class RowFilter:
         """Return the rows that neither the stored fields nor the prefilter exclude."""
         if self._term is None or not len(rows):
             return rows
+        _decide_whole_lines(self._term, rows)
         undecided = rows.take(self.is_open(rows))
         decide_by_stored_json(self._term, undecided)
         decide_by_stored_patterns(self._term, undecided)
@@ -119,6 +123,19 @@ class RowFilter:
             return np.zeros(len(rows), bool)
         certain, possible = rows.block.verdict(self._term)
         return (possible & ~certain)[rows.rows]
+
+
+def _decide_whole_lines(term: Term, rows: SelectedRows) -> None:
+    """Let stored columns decide the preview of a drop for the rows that are not pieces."""
+    if not (isinstance(term, AllOf) and isinstance(term.terms[-1], IsConclusive)):
+        return
+    condition, _ = term.terms
+    block = rows.block
+    decide_by_stored_patterns(condition, rows)
+    matching = rows.take(block.verdict(condition).certain[rows.rows])
+    if len(matching) and block.has_headers:
+        matching = matching.take(~matching.headers.having(SPLIT_HEADER))
+    block.verdict(term).certain[matching.rows] = True
 
 
 def _are_tiny(block: RecordBlock, rows: Integers) -> bool:

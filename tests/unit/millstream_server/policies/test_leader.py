@@ -5,12 +5,15 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
+from millstream.record import build_batch, encode_records
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
 from millstream_server.broker.state.partition import Role
 from millstream_server.policies.broker import append_queue
 from millstream_server.policies.rewriting.worker import run_task
+from millstream_server.runtime.rpc.callers import CHECKED_LINES
+from millstream_server.runtime.transport.forwarding import CLIENT
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.fetch_broker import reason
@@ -174,3 +177,26 @@ async def test_a_changed_policy_applies_to_lines_that_were_harmless_before(node)
     change_catalog(node, policies=[{"policy": SECRETS | {"mask": {"fields": ["pin"]}}}])
     await produce(node, topic_id, b"pin=12")
     assert await stored(node, topic_id) == [(0, b"pin=12"), (1, b"pin=MASKED-pii")]
+
+
+@pytest.mark.parametrize(
+    ("metadata", "version", "dropped"),
+    [
+        ({}, 15, 1),
+        ({CHECKED_LINES: "1"}, 16, 1),
+        ({CLIENT: "ipv4:127.0.0.1:1", CHECKED_LINES: "1"}, 16, 0),
+        ({CLIENT: "ipv4:127.0.0.1:1", CHECKED_LINES: "0"}, 15, 1),
+        ({CLIENT: "ipv4:127.0.0.1:1"}, 15, 0),
+        ({CLIENT: "ipv4:127.0.0.1:1"}, 16, 1),
+    ],
+)
+async def test_only_a_forwarding_broker_can_mark_pieces_as_checked(
+    node, metadata, version, dropped
+):
+    topic_id = await node.lead("logs")
+    node.metadata.change(replace(node.metadata.image, metadata_version=version))
+    payload = encode_records([b"healthz"], None, None, [[("split_line", b"0000456789abcdef")]])
+    batch = build_batch(payload, record_count=1, base_timestamp_ms=1, max_timestamp_ms=1)
+    call = node.stub.Produce([produce_request(topic_id, batch)], metadata=tuple(metadata.items()))
+    [[result]] = [response.results async for response in call]
+    assert (result.error, result.dropped_records) == (0, dropped)

@@ -132,7 +132,7 @@ def test_the_pieces_from_a_sender_are_masked_even_if_the_condition_is_met_in_ano
     records = [(index, NOW_MS, None, ADDRESS, own) for index, own in enumerate(headers)]
     [result] = results_of([rule], [stored_batch(records)])
     values = [value for _, _, _, value, _ in records_in(*result.batches)]
-    assert values == [b"MASKED-pii", ADDRESS, ADDRESS]
+    assert values == [b"MASKED-pii", b"MASKED-pii", ADDRESS]
 
 
 def test_a_mask_with_a_hash_wins_over_another_mask():

@@ -153,3 +153,12 @@ async def test_the_preview_of_a_drop_ignores_a_status_in_a_url(tmp_path):
         for query, expected in (("status=200", 150), ("mentions=<both> status=200", 100)):
             [found] = (await log.search(query, count={})).counts
             assert found.count == expected
+
+
+async def test_the_preview_of_a_drop_ignores_the_pieces_that_lack_a_field(tmp_path):
+    kinds = [(b'{"level":"info"}', []), (b"row 1", [("split_line", b"0123456789abcdef")])]
+    batches = [stored_batch([(row, 1000, None, *kind) for row, kind in enumerate(kinds * 75)])]
+    for log in (UnsealedLog(batches), SealedLog(tmp_path, batches)):
+        for query in ("NOT level>=warning", "level=info", "row"):
+            [found] = (await log.search(f"mentions=<both> {query}", count={})).counts
+            assert found.count == 75

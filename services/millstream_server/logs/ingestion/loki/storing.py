@@ -206,7 +206,8 @@ async def _write_masked_pieces(
     bytes_max = target.settings.max_message_bytes
     pieces = pieces_of_entry(entry, stream, target.source.topic, bytes_max, kept_split_id(split_id))
     records = ((piece, entry.time_ns // NANOS_PER_MS, headers) for headers, piece in pieces)
-    return await _write_records(writer, target, records)
+    async with writer.checked_pieces():
+        return await _write_records(writer, target, records)
 
 
 async def _write_records(

@@ -139,9 +139,10 @@ class _RunningUpload:
         )
         target = replace(target, source=source)
         count = 0
-        for piece in pieces_of(masked.value, max(_ENTRY_BYTES_MIN, target.line_bytes_max)):
-            await self._writer.add_all(target, [piece], [entry.timestamp_ms])
-            count += 1
+        async with self._writer.checked_pieces():
+            for piece in pieces_of(masked.value, max(_ENTRY_BYTES_MIN, target.line_bytes_max)):
+                await self._writer.add_all(target, [piece], [entry.timestamp_ms])
+                count += 1
         return count
 
     async def _add(self, target: LineTarget, entries: list[TextEntry]) -> int:

@@ -7,6 +7,7 @@ from numpy.typing import NDArray
 
 from millstream.record import BatchHeader
 from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX
+from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.columns.buffers import (
     headers_of,
     items_of,
@@ -17,9 +18,11 @@ from millstream_server.logs.columns.buffers import (
 )
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.masking.columns import RecordColumns, mask_columns
 from millstream_server.logs.masking.rule import MaskRule
+from millstream_server.policies.rewriting.messages import PolicyRule
 from millstream_server.policies.rewriting.records.interface import GrownTooLargeError
 from millstream_server.policies.rewriting.sampling.positions import sample_positions
 from millstream_server.policies.rewriting.version_0_5.rows import (
@@ -82,14 +85,25 @@ class ColumnarRecords:
         is_match[RowFilter(term, prefilter).matches(self._selection(among)).rows.rows] = True
         return is_match
 
+    def with_split_header(self, among: Mask) -> dict[int, ParsedLine]:
+        """Return the selected lines that have a header named ``SPLIT_HEADER``, by their rows."""
+        _, names, _ = headers_of(self._sent[schema.HEADERS])
+        if SPLIT_HEADER.encode() not in bytes(names.data):
+            return {}
+        selected = self._selection(among)
+        indexes = selected.one_by_one(selected.headers.having(SPLIT_HEADER))
+        return {selected.rows.item(index): selected.line(index) for index in indexes}
+
     def may_have_differed(self, term: Term, among: Mask, *, matches: bool) -> Mask:
         """Return for each selected row whether version 0.5.0 may have had another result."""
         return may_have_differed(term, self._selection(among), matches=matches)
 
-    def positions(self, among: Mask, *, uses_own_values: bool) -> NDArray[np.float64]:
+    def positions(self, rule: PolicyRule, among: Mask) -> NDArray[np.float64]:
         """Return the position of each selected row in a sample."""
         selected = self._selection(among)
-        return sample_positions(selected) if uses_own_values else former_positions(selected)
+        if rule.uses_own_values:
+            return sample_positions(selected)
+        return former_positions(selected, rule.kept_share)
 
     def mask(self, rule: MaskRule, is_selected: Mask) -> Mask:
         """Mask some rows, and return those that have changed."""

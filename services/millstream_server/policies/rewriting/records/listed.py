@@ -13,16 +13,18 @@ import numpy as np
 from numpy.typing import NDArray
 
 from millstream.record import BatchHeader
+from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.masking.records import RawRecord, record_mask
 from millstream_server.logs.masking.rule import MaskRule
+from millstream_server.policies.rewriting.messages import PolicyRule
 from millstream_server.policies.rewriting.records.interface import GrownTooLargeError
-from millstream_server.policies.rewriting.sampling.positions import SampledLine, line_positions
+from millstream_server.policies.rewriting.records.line_positions import positions_for
+from millstream_server.policies.rewriting.sampling.positions import SampledLine
 from millstream_server.policies.rewriting.version_0_5.rows import (
-    former_line_positions,
     line_may_have_differed,
 )
 from millstream_server.sealing.rows.decoding import DecodedBatch, PackedStrings
@@ -70,15 +72,23 @@ class ListedRecords:
                 is_match[row] = term.matches(self._line(row))
         return is_match
 
+    def with_split_header(self, among: Mask) -> dict[int, ParsedLine]:
+        """Return the selected lines that have a header named ``SPLIT_HEADER``, by their rows."""
+        name = SPLIT_HEADER.encode()
+        if not any(name in batch.header_names.data for batch in self._batches):
+            return {}
+        rows = [row for row in _rows(among) if name in dict(self._sent[row].headers)]
+        return {row: self._line(row) for row in rows}
+
     def may_have_differed(self, term: Term, among: Mask, *, matches: bool) -> Mask:
         """Return for each selected row whether version 0.5.0 may have had another result."""
         lines = map(self._line, _rows(among))
         return np.array([line_may_have_differed(term, line, matches=matches) for line in lines])
 
-    def positions(self, among: Mask, *, uses_own_values: bool) -> NDArray[np.float64]:
+    def positions(self, rule: PolicyRule, among: Mask) -> NDArray[np.float64]:
         """Return the position of each selected row in a sample."""
         lines = [SampledLine(self._line(row), self._times_ms[row], row) for row in _rows(among)]
-        return line_positions(lines) if uses_own_values else former_line_positions(lines)
+        return positions_for(rule, lines)
 
     def mask(self, rule: MaskRule, is_selected: Mask) -> Mask:
         """Mask some rows, and return those that have changed."""

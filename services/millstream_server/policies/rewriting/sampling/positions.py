@@ -5,7 +5,7 @@ position depends only on the line's trace ID or request ID. All brokers and poli
 about a trace, and a sample of 10 % is a part of a sample of 50 %.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 from zlib import crc32
 
@@ -22,10 +22,20 @@ from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.search.scan.selected_rows import SelectedRows
 
-#: The first of these fields that a line has identifies its group. The last one keeps the pieces of
-#: a long line together.
-GROUPING_FIELDS = tuple(map(LineField, (*ID_NAMES, SPLIT_HEADER)))
 _NO_GROUP = -1
+
+
+class Grouping(NamedTuple):
+    """Determines which lines share a position."""
+
+    #: The first of these fields in which a line has an ID identifies its group.
+    fields: Sequence[LineField]
+    #: Returns None for a text that is not an ID.
+    normalize: Callable[[str | None], str | None]
+
+
+# The last field keeps the pieces of a long line together.
+_BY_IDS = Grouping(tuple(map(LineField, (*ID_NAMES, SPLIT_HEADER))), normalized_id)
 
 
 class SampledLine(NamedTuple):
@@ -36,16 +46,14 @@ class SampledLine(NamedTuple):
     offset: int
 
 
-def sample_positions(
-    rows: SelectedRows, fields: Sequence[LineField] = GROUPING_FIELDS
-) -> NDArray[np.float64]:
+def sample_positions(rows: SelectedRows, grouping: Grouping = _BY_IDS) -> NDArray[np.float64]:
     """Return the position of each row. Lines without an ID are independent of each other."""
     groups = np.full(len(rows), _NO_GROUP, np.int64)
-    for field in fields:
+    for field in grouping.fields:
         is_open = groups == _NO_GROUP
         if not is_open.any():
             break
-        groups[is_open] = _groups_by(field, rows, is_open)
+        groups[is_open] = _groups_by(field, grouping, rows, is_open)
     alone = rows.take(groups == _NO_GROUP)
     checksums = integers_of(
         map(crc32, listed(taken(rows.block.values, alone.rows), b"")), len(alone)
@@ -55,12 +63,17 @@ def sample_positions(
 
 
 def line_positions(
-    lines: Sequence[SampledLine], fields: Sequence[LineField] = GROUPING_FIELDS
+    lines: Sequence[SampledLine], grouping: Grouping = _BY_IDS
 ) -> NDArray[np.float64]:
     """Return ``sample_positions`` for records that are not in columns."""
-    groups = np.array([_group_of_line(each.line, fields) for each in lines])
+    groups = np.array([_group_of_line(each.line, grouping) for each in lines])
     own = np.array([(crc32(line.value), time_ms, offset) for line, time_ms, offset in lines])
     return _spread(np.where(groups == _NO_GROUP, _own_group(*own.T), groups))
+
+
+def id_position(normalized: str) -> float:
+    """Return the position of the lines with an ID."""
+    return float(_spread(np.array([_group_of(normalized)]))[0])
 
 
 def _own_group(checksums: Integers, times_ms: Integers, offsets: Integers) -> Integers:
@@ -68,27 +81,30 @@ def _own_group(checksums: Integers, times_ms: Integers, offsets: Integers) -> In
     return (checksums << 20) + (times_ms << 10) + offsets
 
 
-def _group_of_line(line: ParsedLine, fields: Sequence[LineField]) -> int:
-    groups = (_group_of(field.read(line).main_text) for field in fields)
+def _group_of_line(line: ParsedLine, grouping: Grouping) -> int:
+    fields, normalize = grouping
+    groups = (_group_of(normalize(field.read(line).main_text)) for field in fields)
     return next((group for group in groups if group != _NO_GROUP), _NO_GROUP)
 
 
-def _groups_by(field: LineField, rows: SelectedRows, is_wanted: NDArray[np.bool_]) -> Integers:
+def _groups_by(
+    field: LineField, grouping: Grouping, rows: SelectedRows, is_wanted: NDArray[np.bool_]
+) -> Integers:
     """Return a checksum of the field's value for each wanted row, or ``_NO_GROUP``."""
     cells = rows.table([field.name]).cells(field.name)
-    groups = integers_of(map(_group_of_cell, cells.distinct), len(cells.distinct))[cells.codes]
+    ids = map(grouping.normalize, map(_text_of, cells.distinct))
+    groups = integers_of(map(_group_of, ids), len(cells.distinct))[cells.codes]
     for index in rows.one_by_one(cells.irregular() & is_wanted):
-        groups[index] = _group_of_line(rows.line(index), [field])
+        groups[index] = _group_of(grouping.normalize(field.read(rows.line(index)).main_text))
     return groups[is_wanted]
 
 
-def _group_of_cell(cell: Cell) -> int:
-    return _NO_GROUP if cell is IRREGULAR else _group_of(as_readings(cell).value)
+def _text_of(cell: Cell) -> str | None:
+    return None if cell is IRREGULAR else as_readings(cell).value
 
 
-def _group_of(text: str | None) -> int:
-    plain = normalized_id(text)
-    return _NO_GROUP if plain is None else crc32(plain.encode("utf-8", "replace"))
+def _group_of(normalized: str | None) -> int:
+    return _NO_GROUP if normalized is None else crc32(normalized.encode("utf-8", "replace"))
 
 
 def _spread(numbers: Integers) -> NDArray[np.float64]:

@@ -12,7 +12,9 @@ from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.version_1.former_line import FormerLine
 from millstream_server.policies.rewriting.sampling.positions import (
+    Grouping,
     SampledLine,
+    id_position,
     line_positions,
     sample_positions,
 )
@@ -30,6 +32,9 @@ _GROUPING_NAMES = (
     *("correlation_id", SPLIT_HEADER),
 )
 _GROUPING_FIELDS = tuple(map(LineField, _GROUPING_NAMES))
+_PLACEHOLDERS = frozenset(
+    ("none", "null", "nil", "n/a", "na", "undefined", "unknown", "unset", "norequestid", "?")
+)
 
 
 def may_have_differed(term: Term, rows: SelectedRows, *, matches: bool) -> Mask:
@@ -45,26 +50,40 @@ def line_may_have_differed(term: Term, line: ParsedLine, *, matches: bool) -> bo
     return may_have_been(not matches, term, FormerLine(line))
 
 
-def former_positions(rows: SelectedRows) -> NDArray[np.float64]:
+def former_positions(rows: SelectedRows, kept_share: float) -> NDArray[np.float64]:
     """Return ``sample_positions`` by the former IDs, or 0 for a line whose ID is in doubt."""
-    positions = sample_positions(rows, _GROUPING_FIELDS)
+    grouping = _former_grouping(kept_share)
+    positions = sample_positions(rows, grouping)
     for index in rows.one_by_one(suspects_for_fields(_GROUPING_FIELDS, rows)):
-        if not _has_same_id(rows.line(index)):
+        if not _has_same_id(rows.line(index), grouping):
             positions[index] = 0
     return positions
 
 
-def former_line_positions(lines: Sequence[SampledLine]) -> NDArray[np.float64]:
+def former_line_positions(lines: Sequence[SampledLine], kept_share: float) -> NDArray[np.float64]:
     """Return ``former_positions`` for records that are not in columns."""
-    has_same_id = [_has_same_id(each.line) for each in lines]
-    return np.where(has_same_id, line_positions(lines, _GROUPING_FIELDS), 0)
+    grouping = _former_grouping(kept_share)
+    has_same_id = [_has_same_id(each.line, grouping) for each in lines]
+    return np.where(has_same_id, line_positions(lines, grouping), 0)
 
 
-def _has_same_id(line: ParsedLine) -> bool:
+def _former_grouping(kept_share: float) -> Grouping:
+    """Version 0.5.0 took most constants for IDs. If it kept all lines of one, they still remain."""
+
+    def normalize(text: str | None) -> str | None:
+        plain = (text or "").lower().replace("-", "")
+        if not plain.strip("0") or plain.strip("<>()[]") in _PLACEHOLDERS:
+            return None
+        return plain if normalized_id(text) or id_position(plain) < kept_share else None
+
+    return Grouping(_GROUPING_FIELDS, normalize)
+
+
+def _has_same_id(line: ParsedLine, grouping: Grouping) -> bool:
     former = FormerLine(line)
-    for field in _GROUPING_FIELDS:
-        current = normalized_id(field.read(line).main_text)
-        if set(map(normalized_id, possible_first_texts(field, former))) != {current}:
+    for field in grouping.fields:
+        current = grouping.normalize(field.read(line).main_text)
+        if set(map(grouping.normalize, possible_first_texts(field, former))) != {current}:
             return False
         if current:
             break

@@ -1,5 +1,6 @@
 """Decides LogQL's pipelines, log patterns, secrets, and the terms that only cells can decide."""
 
+from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.columns.cells import MatchVerdict
 from millstream_server.logs.columns.lists import mask_of
 from millstream_server.logs.patterns.bulk.line_signatures import signatures_of
@@ -14,6 +15,7 @@ from millstream_server.search.scan.filtering.conditions import condition_by_byte
 from millstream_server.search.scan.filtering.line_block import LineBlock
 from millstream_server.search.scan.filtering.secret_hints import secrets_by_bytes
 from millstream_server.search.terms.field_term import FieldTerm
+from millstream_server.search.terms.pieces import IsConclusive
 from millstream_server.search.terms.secrets import HasSecret
 from millstream_server.search.terms.templates import HasTemplate
 from millstream_server.search.terms.term import Term
@@ -25,6 +27,8 @@ def other_by_bytes(term: Term, block: LineBlock) -> MatchVerdict:
         return verdict_of_line_filters(term, block.texts)
     if isinstance(term, HasSecret):
         return secrets_by_bytes(term, block)
+    if isinstance(term, IsConclusive):
+        return block.undecided()._replace(certain=~block.lines.raw.headers.having(SPLIT_HEADER))
     if isinstance(term, ErasureQuery):
         return secrets_by_bytes(term.term, block)
     return block.undecided()

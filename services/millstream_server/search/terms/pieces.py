@@ -1,0 +1,102 @@
+"""Keeps a drop or a sample from taking a piece of a long line for the whole line.
+
+For a piece, a term is true, false or *unknown*, and the operators follow Kleene's logic. A piece is
+removed only if the condition is true. Another piece may have any word or field, so only a condition
+on the topic can be false: ``NOT level>=warning`` is unknown for every piece. The text of a piece
+may also begin within a message, so a pair in it may be just a mention.
+"""
+
+import re
+from collections.abc import Iterator
+
+from millstream_server.logs.columns.cells import CellTable, MatchVerdict
+from millstream_server.logs.derived_fields.fields import DerivedField
+from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.places import Place, Position, Role, Source
+from millstream_server.logs.fields.precedence import least_role
+from millstream_server.logs.fields.spelling.requirements import Requirements
+from millstream_server.logs.fields.split_lines import split_ids_in
+from millstream_server.logs.formats.headers import SOURCE_HEADERS
+from millstream_server.search.terms.field_term import FieldTerm
+from millstream_server.search.terms.operators import AllOf, AnyOf, Not
+from millstream_server.search.terms.secrets import HasSecret
+from millstream_server.search.terms.term import FieldCondition, Term
+from millstream_server.search.terms.words import Words
+
+# In a whole line of JSON, a word matches neither a key, nor an escape, nor text across two values.
+_JSON_SYNTAX = re.compile(r'"\s*[:,]|\\')
+_IN_LAYERS = (Source.LAYER, Source.LAYER_LEVEL)
+
+
+class IsConclusive:
+    """Matches any whole line, and a piece that proves a condition for its line."""
+
+    def __init__(self, condition: Term) -> None:
+        """``condition`` must not see mentions."""
+        self._condition = condition
+
+    def matches(self, line: ParsedLine) -> bool:
+        return not split_ids_in(line.headers) or proves(line, self._condition)
+
+    def decide(self, table: CellTable) -> MatchVerdict:
+        return table.undecided()
+
+    def matched_texts(self, line: ParsedLine) -> Iterator[str]:
+        return iter(())
+
+    def required(self) -> Requirements:
+        return ()
+
+    def conditions(self) -> Iterator[FieldCondition]:
+        return iter(())
+
+
+def proves(piece: ParsedLine, term: Term, *, result: bool = True) -> bool:
+    """True if a term has this result for the line that a record is a piece of."""
+    if isinstance(term, Not):
+        return proves(piece, term.term, result=not result)
+    if isinstance(term, AllOf | AnyOf):
+        combine = all if isinstance(term, AllOf) == result else any
+        return combine(proves(piece, part, result=result) for part in term.terms)
+    if isinstance(term, FieldTerm) and not term.field.is_in_record:
+        return term.matches(piece) == result
+    return result and term.matches(piece) and _is_reliable_match(piece, term)
+
+
+def envelope_of(piece: ParsedLine) -> ParsedLine:
+    """Return the key and the headers, which all pieces of a line share."""
+    return ParsedLine(piece.topic, piece.key, None, piece.headers)
+
+
+def _is_reliable_match(piece: ParsedLine, term: Term) -> bool:
+    if isinstance(term, Words):
+        return not _JSON_SYNTAX.search(piece.text) or term.matches(envelope_of(piece))
+    if not isinstance(term, FieldTerm):
+        return isinstance(term, HasSecret)
+    field = term.field
+    # A term such as user==="" matches because the field is missing.
+    if isinstance(field, DerivedField) or term.matches(ParsedLine(piece.topic, None, None, ())):
+        return False
+    if _envelope_decides(field) and term.matches(envelope_of(piece)):
+        return True
+    values = field.read(piece)
+    is_in_layer = any(place.source in _IN_LAYERS for place, _ in values.own)
+    is_repeated = any(place.position is Position.REPEATED for place, _ in values.occurrences)
+    return is_in_layer and not is_repeated and _is_complete_event(piece)
+
+
+def _envelope_decides(field: LineField) -> bool:
+    """A line's text overrides a header such as ``level``. The headers that name the source count
+    nevertheless, or no policy could remove the long lines of a service."""
+    return field.name in SOURCE_HEADERS or least_role(field.name, Place(Source.HEADER)) is Role.OWN
+
+
+def _is_complete_event(piece: ParsedLine) -> bool:
+    """True for JSON or logfmt with a level and a message. A short line must not escape a policy
+    just because its sender has added the header of pieces."""
+    layers = piece.shape.layers
+    is_structured = bool(layers) and (layers[0].is_object or layers[0].is_logfmt)
+    has_message = is_structured and piece.layers[0].inner is not None
+    return has_message and LEVEL.read(piece).rank is not None
