@@ -17,12 +17,18 @@ from functools import lru_cache
 from millstream_server.logs.fields.names import TOPIC, FieldName
 from millstream_server.logs.fields.occurrences import occurrences_of
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.precedence import roles_of
+from millstream_server.logs.fields.places import Place, Role, Source
+from millstream_server.logs.fields.precedence import least_role, roles_of
 from millstream_server.logs.fields.values import NO_VALUES, LineValues
 
 
 class LineField(FieldName):
     """A field that a query or a count names."""
+
+    @property
+    def is_own_in_headers(self) -> bool:
+        """True if a header with the field's name has an own value, whatever the line's text."""
+        return least_role(self.name, Place(Source.HEADER)) is Role.OWN
 
     def read(self, line: ParsedLine) -> LineValues:
         """Return the line's own values and its mentions."""

@@ -14,8 +14,7 @@ from millstream_server.logs.derived_fields.fields import DerivedField
 from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import Place, Position, Role, Source
-from millstream_server.logs.fields.precedence import least_role
+from millstream_server.logs.fields.places import Position, Source
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.fields.split_lines import split_ids_in
 from millstream_server.logs.formats.headers import SOURCE_HEADERS
@@ -90,7 +89,7 @@ def _is_reliable_match(piece: ParsedLine, term: Term) -> bool:
 def _envelope_decides(field: LineField) -> bool:
     """A line's text overrides a header such as ``level``. The headers that name the source count
     nevertheless, or no policy could remove the long lines of a service."""
-    return field.name in SOURCE_HEADERS or least_role(field.name, Place(Source.HEADER)) is Role.OWN
+    return field.name in SOURCE_HEADERS or field.is_own_in_headers
 
 
 def _is_complete_event(piece: ParsedLine) -> bool:
