@@ -8,7 +8,7 @@ import time
 import pytest
 from playwright.sync_api import expect
 
-from millstream import Producer
+from millstream import Admin, Parser, Policy, Producer
 from millstream.testing import Cluster
 from tests.console.pages import (
     PHONE,
@@ -191,3 +191,23 @@ def test_a_change_of_a_parser_shows_its_effect_on_a_policy_first(page, cluster):
     expect(dialog).to_contain_text("The policy pings would no longer apply to 1 of 3 recent lines.")
     submit(dialog, "Delete the parser", confirm="jobs")
     expect(heading(page, "0 parsers")).to_be_visible()
+
+
+def test_the_servers_risks_are_shown_for_stored_and_edited_policies(page, cluster):
+    topic = "logs.tills"
+    send(cluster, topic, ["203.0.113.7 17"])
+    with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+        admin.apply_parsers([Parser("tills", topics=[topic], regex=r"^[\d.]+ (?P<order>\d+)")])
+        admin.create_policy(Policy("printers", topic, where="printer", drop=True))
+        admin.create_policy(Policy("buyers", topic, mask="email"))
+    send(cluster, topic, ["ERROR printer is offline"])
+    visit(page, "cluster")
+    expect(field(page, "Health")).to_contain_text("printers has dropped 1 error line")
+    visit(page, "policies")
+    row = rows(page, "policies").filter(has_text="printers")
+    expect(row).to_contain_text("has dropped 1 error line")
+    dialog = open_dialog(page, "Edit buyers")
+    field(dialog, "ip-address").check()
+    field(dialog, "email").uncheck()
+    expect(dialog).to_contain_text(re.compile("no longer mask: email.*break the parser tills"))
+    submit(dialog, "Save the policy")

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 import pytest
 from structlog.testing import CapturingLogger
 
-from millstream import Admin, PermissionDeniedError, Policy, UnknownResourceError
+from millstream import Admin, Parser, PermissionDeniedError, Policy, UnknownResourceError
 from millstream.v1.broker_service_pb2 import PublishRequest
 from millstream_server.runtime.rpc import audit
 from tests.security.secured import acl, secured_cluster
@@ -113,3 +113,27 @@ def test_changes_are_audited_without_the_values_that_they_name(user, monkeypatch
     assert (denied["policies"], denied["result"]) == (["mine (drop)"], "refused")
     assert (hashed["policy"], deleted["policy"], deleted["result"]) == ("mine", "mine", "done")
     assert "s3cret" not in str(log.calls)
+
+
+def test_dropped_errors_are_reported_only_for_the_topics_of_the_caller(secured, user, root):
+    root.apply_policies([drop("open", "logs.open"), drop("wide", "@logs")])
+    for name in ("open", "secret"):
+        publish(secured, name, "ERROR noise")
+    monitor = user("monitor", ("DESCRIBE", "cluster"), ("DESCRIBE", "topic:logs.open"))
+    for admin, names in ((root, {"open", "wide"}), (monitor, {"open"})):
+        findings = admin.describe_health().findings
+        texts = [finding.text for finding in findings if finding.code == "POLICY_DROPS_ERRORS"]
+        assert {text.split()[2] for text in texts} == names
+        assert {info.name for info in admin.list_policies() if info.risks} == names
+
+
+def test_a_preview_reveals_no_hidden_policy_or_parser(user, root):
+    root.create_policy(Policy("hidden", "logs.secret", mask_regexes="s3cret"))
+    root.apply_parsers([Parser("hidden", topics=["logs.secret"], regex=r"(?P<name>\w+)@")])
+    draft = Policy("hidden", "*", mask="email")
+    tester = user("tester", ("READ", "topic:logs.open"))
+    for lines in (None, ["ann@example.org"]):
+        for admin, warning_count in ((root, 2), (tester, 0)):
+            warnings = admin.test_policy(draft, lines=lines).warnings
+            assert sum("hidden" in warning for warning in warnings) == warning_count
+    root.delete_parser("hidden")

@@ -15,7 +15,7 @@ def graphs() -> list[Panel]:
             f"Lines per second that are masked or dropped, for the {TOP} busiest policies.",
             {
                 "{{policy}}": top_rates("policy", metric("policy_records_total")),
-                "{{policy}}: dropped errors": f"{errors} > 0",
+                "{{policy}}: dropped errors": errors,
             },
         ).no_value(_NO_LINES),
         graph(

@@ -26,6 +26,7 @@ from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.replacements import replacement_of
 from millstream_server.policies.definitions import checked_policy, mask_rule
 from millstream_server.policies.previews import PolicyPreviews
+from millstream_server.policies.risks import stored_risks
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
     TOPIC,
@@ -162,6 +163,8 @@ class PolicyServicer:
             stored.policy.topics[:] = policies.permissions.visible_entries(record.policy)
         if response.policies:
             await self._add_counts(response, caller)
+        for stored in response.policies:
+            stored.risks.extend(stored_risks(stored))
         return response
 
     async def test(self, request: pb.TestPolicyRequest, caller: Caller) -> pb.TestPolicyResponse:
@@ -212,6 +215,7 @@ class PolicyServicer:
             if own.policy in totals and caller.access.permits(TOPIC, own.topic, Operation.DESCRIBE):
                 totals[own.policy].lines += own.counts.lines
                 totals[own.policy].size_bytes += own.counts.size_bytes
+                totals[own.policy].recent_error_lines += own.counts.recent_error_lines
         for node_id, failure in sorted(failures.items()):
             response.warnings.append(f"The counts lack broker {node_id}, which {failure}.")
 

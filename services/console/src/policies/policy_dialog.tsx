@@ -48,7 +48,7 @@ interface FormProps extends Required<Omit<Props, "revision">> {
 function PolicyForm({ initial, isStored, save, onClose }: FormProps) {
   const [draft, setDraft] = useState(initial);
   const policy = policyOf(draft);
-  const preview = usePreview(policy);
+  const preview = usePreview(policy, isStored);
   return (
     <FormDialog
       title={isStored ? `Edit ${initial.name}` : "Create a policy"}

@@ -15,7 +15,7 @@ const TEXT_LENGTH_MAX = 160;
 const EXAMPLES_MAX = 3;
 const VERBS = { mask: "masked values in", drop: "dropped", sample: "dropped about" };
 
-export function usePreview(policy: Policy, isStored = false) {
+export function usePreview(policy: Policy, isStored: boolean) {
   const { action } = policy;
   const isEmptyMask = action.case === "mask" && !maskedValues(action.value).length;
   // Typing the name must not repeat the searches, so the examples show MASKED-NAME.

@@ -44,7 +44,7 @@ def warn(output: Output, warnings: Iterable[str]) -> None:
 
 
 def warn_about_skipped_topics(output: Output, admin: "Admin", names: Collection[str]) -> None:
-    """Name the compacted topics and the missing confirmations of policies that were just stored."""
+    """Print the skipped topics and the other risks of policies that were just stored."""
     from millstream import MillstreamError
 
     try:
@@ -52,7 +52,7 @@ def warn_about_skipped_topics(output: Output, admin: "Admin", names: Collection[
     except MillstreamError as error:
         warn(output, [f"Cannot check for compacted topics, which policies skip: {error.message}."])
     else:
-        warn(output, _caveats(infos))
+        warn(output, _risks(infos))
 
 
 def show_policies(output: Output, infos: Sequence["PolicyInfo"]) -> None:
@@ -63,7 +63,7 @@ def show_policies(output: Output, infos: Sequence["PolicyInfo"]) -> None:
     output.show(document(infos), Table(columns, list(map(_facts, infos)), empty=empty))
     if infos and output.prints_tables:
         output.note("The counts are of the lines masked or dropped since the brokers last started.")
-    warn(output, _caveats(infos))
+    warn(output, _risks(infos))
     warn(output, (warning for info in infos for warning in info.warnings))
 
 
@@ -77,7 +77,7 @@ def show_policy(output: Output, info: "PolicyInfo") -> None:
             if text:
                 output.line(f"{name.capitalize() + ':':8} {visible(text)}")
     output.show(document(info))
-    warn(output, [*_caveats([info]), *info.warnings])
+    warn(output, [*_risks([info]), *info.warnings])
 
 
 def show_detectors(output: Output, descriptions: Mapping[str, str]) -> None:
@@ -145,17 +145,8 @@ def _start_of_excerpt(original: str, masked: str, width: int) -> int:
     return change
 
 
-def _caveats(infos: Iterable["PolicyInfo"]) -> Iterator[str]:
-    """Yield a sentence for each way in which a policy does less than its definition says."""
-    for info in infos:
-        if topics := ", ".join(info.skipped_topics):
-            yield f"The policy {info.name} skips these compacted topics: {topics}."
-        if info.unconfirmed:
-            yield (
-                f"The policy {info.name} keeps every line that version 0.5.0 would have kept. To "
-                "review the effect of the corrected fields, run "
-                f"`millstream policy confirm {info.name}`."
-            )
+def _risks(infos: Iterable["PolicyInfo"]) -> Iterator[str]:
+    return (f"The policy {info.name} {risk}." for info in infos for risk in info.risks)
 
 
 def _percentage(part: int, whole: int) -> str:

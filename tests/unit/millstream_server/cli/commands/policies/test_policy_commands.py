@@ -11,6 +11,7 @@ from millstream import (
     Admin,
     InvalidRequestError,
     NewTopic,
+    Parser,
     Policy,
     PolicyExample,
     PolicyTopicCounts,
@@ -443,3 +444,24 @@ def test_a_preview_does_not_count_the_lines_that_a_mention_spares(address, admin
         assert (trial.affected_lines, len(trial.examples), trial.risks) == (1, 1, ())
     with pytest.raises(InvalidRequestError, match="mentions"):
         admin.create_policy(Policy("p", topic, where="mentions=<either> status=200", drop=True))
+
+
+def test_a_mask_that_breaks_a_parser_gets_one_warning_and_no_question(run, admin, address, topic):
+    admin.apply_parsers([Parser("tills", topics=[topic], regex=r"^[\d.]+ (?P<order>\d+)")])
+    send(address, topic, [line := "203.0.113.7 17"])
+    created = f"create p {topic} --mask ip-address"
+    for command in (created, "alter p --hash", "test p", "test p --file -"):
+        assert run(command, line).count("would break the parser tills") == 1
+
+
+def test_unmasked_values_are_reported_although_no_line_can_be_searched(run, admin, monkeypatch):
+    admin.create_policy(Policy("p", "@logs", mask="email"))
+    fail_searches(monkeypatch)
+    assert "no longer mask: email." in run("alter p --mask jwt")
+
+
+def test_dropped_errors_are_reported_without_a_failing_exit_code(run, admin, address, topic):
+    admin.create_policy(Policy("p", topic, drop=True))
+    send(address, topic, LINES)
+    for printed in (run("list"), run("", group="health"), run("health --wait", group="cluster")):
+        assert "policy p has dropped 1 error line in the last 15 minutes" in printed
