@@ -39,6 +39,7 @@ class TopicItems(Items[Stored, Stored], Generic[Definition, Stored]):
             try:
                 records[definition.name] = self._record_of(definition)
             except ServiceError as error:
+                # Without the details, the SDK raises InvalidRequestError also for a bad query.
                 message = f"{self._label(definition.name)}: {error.message}"
                 raise ServiceError(error.reason, message) from None
             complete = self._definition_of(records[definition.name])

@@ -112,7 +112,7 @@ const (
 	ErrorReason_ERROR_REASON_QUORUM_UNAVAILABLE ErrorReason = 34
 	// The request session is unknown or has expired, so the request was not executed; definite.
 	ErrorReason_ERROR_REASON_UNKNOWN_SESSION ErrorReason = 35
-	// The object changed since it was read; definite, retriable.
+	// The object changed since it was read; definite. Retriable, unless the request states an outdated revision.
 	ErrorReason_ERROR_REASON_VERSION_CONFLICT ErrorReason = 36
 	// A newer incarnation of this node has registered, or the node's session has expired; definite.
 	ErrorReason_ERROR_REASON_STALE_NODE_EPOCH ErrorReason = 37

@@ -148,7 +148,8 @@ class UnknownSessionError(RequestError):
 
 
 class VersionConflictError(RequestError):
-    """The metadata that the request depends on changed concurrently."""
+    """The metadata that the request depends on changed concurrently. An outdated ``revision`` is
+    not retriable: read the item again."""
 
     code = "VERSION_CONFLICT"
     retriable = True

@@ -99,7 +99,7 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     ERROR_REASON_UNKNOWN_SESSION: _ErrorReason.ValueType  # 35
     """The request session is unknown or has expired, so the request was not executed; definite."""
     ERROR_REASON_VERSION_CONFLICT: _ErrorReason.ValueType  # 36
-    """The object changed since it was read; definite, retriable."""
+    """The object changed since it was read; definite. Retriable, unless the request states an outdated revision."""
     ERROR_REASON_STALE_NODE_EPOCH: _ErrorReason.ValueType  # 37
     """A newer incarnation of this node has registered, or the node's session has expired; definite."""
     ERROR_REASON_NODE_ID_IN_USE: _ErrorReason.ValueType  # 38
@@ -275,7 +275,7 @@ ERROR_REASON_QUORUM_UNAVAILABLE: ErrorReason.ValueType  # 34
 ERROR_REASON_UNKNOWN_SESSION: ErrorReason.ValueType  # 35
 """The request session is unknown or has expired, so the request was not executed; definite."""
 ERROR_REASON_VERSION_CONFLICT: ErrorReason.ValueType  # 36
-"""The object changed since it was read; definite, retriable."""
+"""The object changed since it was read; definite. Retriable, unless the request states an outdated revision."""
 ERROR_REASON_STALE_NODE_EPOCH: ErrorReason.ValueType  # 37
 """A newer incarnation of this node has registered, or the node's session has expired; definite."""
 ERROR_REASON_NODE_ID_IN_USE: ErrorReason.ValueType  # 38

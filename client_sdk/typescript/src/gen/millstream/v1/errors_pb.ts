@@ -285,7 +285,7 @@ export enum ErrorReason {
   UNKNOWN_SESSION = 35,
 
   /**
-   * The object changed since it was read; definite, retriable.
+   * The object changed since it was read; definite. Retriable, unless the request states an outdated revision.
    *
    * @generated from enum value: ERROR_REASON_VERSION_CONFLICT = 36;
    */
