@@ -39,7 +39,6 @@ from millstream_server.runtime.rpc.account import REQUESTS, SEARCH_TIME
 from millstream_server.runtime.rpc.audit import Audit, Names, listed
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
-from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.search.gather.scope import names_topic
 
 _REQUEST_BYTES_MAX = 2 * 1024 * 1024
@@ -104,7 +103,7 @@ class PolicyServicer:
     """Stores policies in the catalog."""
 
     def __init__(
-        self, store: CatalogStore, brokers: ApplyingBrokers, previews: PolicyPreviews, clock: Clock
+        self, store: CatalogStore, brokers: ApplyingBrokers, previews: PolicyPreviews
     ) -> None:
         self._store = store
         self._brokers = brokers

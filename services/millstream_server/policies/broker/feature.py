@@ -80,7 +80,7 @@ class BrokerPolicies:
         self._brokers = PolicyBrokers(context.node_id, context.cluster, peers, self.counters)
         lines = PreviewLines(searches, self._preview_workers, self._check_workers, context.clock)
         self.previews = PolicyPreviews(catalog, searches, lines)
-        self._servicer = PolicyServicer(catalog, self._brokers, self.previews, context.clock)
+        self._servicer = PolicyServicer(catalog, self._brokers, self.previews)
 
     def register(self, table: CallTable) -> None:
         """Add the services for policies to a table of calls."""
