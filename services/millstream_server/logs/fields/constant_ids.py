@@ -24,6 +24,8 @@ _LONG_WORDS = frozenset(word for word in _WORDS.split() if len(word) >= 6) - {
     "correlation",
     "request",
 }
+# A word that is too short for a random ID and is not hexadecimal, or a negation.
+_PLAIN_WORDS = re.compile(r"(?![a-f]+\Z)[a-z]{3,7}|(?:no|non|not|outside|without)[ _.-].+")
 _NOT_LETTERS = re.compile(r"[\W_]+")
 _COUNTING_DIGIT = re.compile("[1-9]")
 # Zeros, fillers and punctuation, or a template whose variable has not been replaced.
@@ -39,6 +41,8 @@ def is_constant_id(text: str) -> bool:
         return True
     if len(lower) > _LENGTH_MAX:
         return False
+    if (text.islower() or text.isupper()) and _PLAIN_WORDS.fullmatch(lower):
+        return True
     words = _NOT_LETTERS.split(lower)
     # The random part follows a prefix, as in worker-xkqjzpwm, so only the last word can decide.
     return words[-1] in _LONG_WORDS or _ONLY_WORDS.fullmatch("".join(words)) is not None

@@ -9,11 +9,16 @@ import pytest
 from millstream_server.logs.fields.ids import normalized_id, request_id_of
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.policies.rewriting.messages import PolicyRule
-from millstream_server.policies.rewriting.sampling.positions import id_position
+from millstream_server.policies.rewriting.sampling.positions import (
+    SampledLine,
+    id_position,
+    line_positions,
+)
 from tests.unit.millstream_server.policies.test_conditions import unaffected
 
 HALF = PolicyRule("p", "", 0.5)
 WORDS = ["no-req", "system", "startup", "NO_TRACE_ID", "NotSet", "billing-worker", "no request"]
+WORDS += ["myapp", "NO_MDC", "not-in-http-request"]
 OTHERS = ["-", "?", "N/A", "<nil>", "0", "-1", "0" * 32, "0x00", "%X{id}", "$request_id"]
 
 
@@ -53,3 +58,18 @@ def test_a_random_id_is_no_constant_even_without_digits(alphabet):
     texts = ["".join(random.choices(alphabet, k=length)) for length in (8, 12, 21, 32) * 500]
     texts += [prefix + text for text in texts for prefix in ("req_", "worker-")]
     assert all(map(normalized_id, [*texts, "1", "req-a", "req-zz", "deadbeef", "job-7"]))
+
+
+def test_an_unknown_constant_keeps_its_share_of_the_minutes_and_an_id_does_not_move():
+    def kept(request_id, step_ms):
+        line = ParsedLine("", None, json.dumps({"request_id": request_id}).encode(), ())
+        return sum(line_positions([SampledLine(line, n * step_ms, n) for n in range(200)]) < 0.5)
+
+    assert 70 < kept("storefront", 60_000) < 130
+    assert {kept("storefront", 100), kept("job-7", 60_000), kept("deadbeef", 60_000)} <= {0, 200}
+
+
+def test_small_and_large_batches_agree_about_an_id_without_digits():
+    for letter in "ghijklmn":
+        text = json.dumps({"request_id": f"storefront{letter}"})
+        assert 60 * len(unaffected(HALF, [text])) == len(unaffected(HALF, [text] * 60))

@@ -3,8 +3,12 @@
 Each line gets a *position* between 0 and 1, and a sample of 10 % keeps the positions below 0.1. The
 position depends only on the line's trace ID or request ID. All brokers and policies therefore agree
 about a trace, and a sample of 10 % is a part of a sample of 50 %.
+
+An ID without digits, such as ``checkout``, may be an unknown constant. Its position changes every
+minute, which divides few requests, and lets a constant keep its share of the minutes.
 """
 
+import re
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 from zlib import crc32
@@ -23,6 +27,10 @@ from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.search.scan.selected_rows import SelectedRows
 
 _NO_GROUP = -1
+# A group is a checksum of 32 bits, plus this flag if its ID may be a constant.
+_DOUBTFUL = 1 << 32
+_CERTAIN_ID = re.compile(r"[0-9]|\A[a-f]+\Z")
+_MINUTE_MS = 60_000
 
 
 class Grouping(NamedTuple):
@@ -32,6 +40,8 @@ class Grouping(NamedTuple):
     fields: Sequence[LineField]
     #: Returns None for a text that is not an ID.
     normalize: Callable[[str | None], str | None]
+    #: True if an ID that may be a constant gets a new position every minute.
+    moves_doubtful_ids: bool = True
 
 
 # The last field keeps the pieces of a long line together.
@@ -48,12 +58,13 @@ class SampledLine(NamedTuple):
 
 def sample_positions(rows: SelectedRows, grouping: Grouping = _BY_IDS) -> NDArray[np.float64]:
     """Return the position of each row. Lines without an ID are independent of each other."""
-    groups = np.full(len(rows), _NO_GROUP, np.int64)
+    groups: Integers = np.full(len(rows), _NO_GROUP, np.int64)
     for field in grouping.fields:
         is_open = groups == _NO_GROUP
         if not is_open.any():
             break
         groups[is_open] = _groups_by(field, grouping, rows, is_open)
+    groups = _in_minutes(groups, rows.times_ms, grouping)
     alone = rows.take(groups == _NO_GROUP)
     checksums = integers_of(
         map(crc32, listed(taken(rows.block.values, alone.rows), b"")), len(alone)
@@ -68,12 +79,19 @@ def line_positions(
     """Return ``sample_positions`` for records that are not in columns."""
     groups = np.array([_group_of_line(each.line, grouping) for each in lines])
     own = np.array([(crc32(line.value), time_ms, offset) for line, time_ms, offset in lines])
+    groups = _in_minutes(groups, own[:, 1], grouping)
     return _spread(np.where(groups == _NO_GROUP, _own_group(*own.T), groups))
 
 
 def id_position(normalized: str) -> float:
-    """Return the position of the lines with an ID."""
-    return float(_spread(np.array([_group_of(normalized)]))[0])
+    """Return the position of the lines with an ID that does not move."""
+    return float(_spread(np.array([_group_of(normalized) & ~_DOUBTFUL]))[0])
+
+
+def _in_minutes(groups: Integers, times_ms: Integers, grouping: Grouping) -> Integers:
+    """Replace the flag of each doubtful group with the minute of its line."""
+    minutes = times_ms // _MINUTE_MS if grouping.moves_doubtful_ids else 0
+    return np.where(groups >= _DOUBTFUL, (groups & ~_DOUBTFUL) + minutes * _DOUBTFUL, groups)
 
 
 def _own_group(checksums: Integers, times_ms: Integers, offsets: Integers) -> Integers:
@@ -82,7 +100,7 @@ def _own_group(checksums: Integers, times_ms: Integers, offsets: Integers) -> In
 
 
 def _group_of_line(line: ParsedLine, grouping: Grouping) -> int:
-    fields, normalize = grouping
+    fields, normalize, _ = grouping
     groups = (_group_of(normalize(field.read(line).main_text)) for field in fields)
     return next((group for group in groups if group != _NO_GROUP), _NO_GROUP)
 
@@ -104,7 +122,10 @@ def _text_of(cell: Cell) -> str | None:
 
 
 def _group_of(normalized: str | None) -> int:
-    return _NO_GROUP if normalized is None else crc32(normalized.encode("utf-8", "replace"))
+    if normalized is None:
+        return _NO_GROUP
+    checksum = crc32(normalized.encode("utf-8", "replace"))
+    return checksum if _CERTAIN_ID.search(normalized) else checksum | _DOUBTFUL
 
 
 def _spread(numbers: Integers) -> NDArray[np.float64]:

@@ -76,7 +76,7 @@ def _former_grouping(kept_share: float) -> Grouping:
             return None
         return plain if normalized_id(text) or id_position(plain) < kept_share else None
 
-    return Grouping(_GROUPING_FIELDS, normalize)
+    return Grouping(_GROUPING_FIELDS, normalize, moves_doubtful_ids=False)
 
 
 def _has_same_id(line: ParsedLine, grouping: Grouping) -> bool:
