@@ -7,6 +7,7 @@ from tools.generators.reference import (
     alerts,
     client_options,
     commands,
+    detectors,
     errors,
     formats,
     limits,
@@ -21,6 +22,7 @@ def pages() -> dict[Path, str]:
     return {
         ROOT / "docs/reference/alerts.md": alerts.page(),
         ROOT / "docs/reference/commands.md": commands.page(),
+        ROOT / "docs/reference/detectors.md": detectors.page(),
         ROOT / "docs/reference/errors.md": errors.page(),
         ROOT / "docs/reference/formats.md": formats.page(),
         ROOT / "docs/reference/limits.md": limits.page(),

@@ -1,4 +1,7 @@
-"""Finds ``name=value`` pairs, in logfmt and within sentences."""
+"""Finds ``name=value`` pairs, in logfmt and within sentences.
+
+Masks end their values by the public rules of this module too.
+"""
 
 import json
 import re
@@ -9,22 +12,26 @@ from millstream_server.logs.fields.json_object import gathered, parse_object
 from millstream_server.logs.formats.table.shared import QUOTED
 from millstream_server.logs.formats.text import PUNCTUATION, without_colours
 
-# The second kind of quoted value ends in a backslash, as a Windows path may. In `"/?q=" "curl"`,
-# the quote after the parameter closes its URL.
+#: A regular expression for the name of a pair.
+PAIR_NAME = r"[\w.-]++"
+#: The second kind of quoted value ends in a backslash, as a Windows path may.
+DOUBLE_QUOTED_FORMS = (f'"({QUOTED})"', '"([^"]*+)"')
+_DOUBLE_QUOTED = "|".join(DOUBLE_QUOTED_FORMS)
+# In `"/?q=" "curl"`, the quote after the parameter closes its URL.
 _PAIR = re.compile(
-    r"([?&])?(?<![\w.-])([\w.-]++)="
-    rf"""(?:(?(1)(?!"[\s,]))(?:"({QUOTED})"|"([^"]*+)")|'([^'\n]*+)'(?!\w)|(\S*+))""",
+    rf"([?&])?(?<![\w.-])({PAIR_NAME})="
+    rf"""(?:(?(1)(?!"[\s,]))(?:{_DOUBLE_QUOTED})|'([^'\n]*+)'(?!\w)|(\S*+))""",
     re.DOTALL,
 )
-_LOGFMT_PAIR = re.compile(rf'([\w.-]++)=(?:"({QUOTED})"|(\S*+))', re.DOTALL)
-WHOLE_LOGFMT = re.compile(rf'(?:[\w.-]++=(?:"{QUOTED}"|[^\s"]*+)(?: ++|\Z))++', re.DOTALL)
-_PARAMETER = re.compile(rf'(?<![\w.-])([\w.-]++)="({QUOTED})"', re.DOTALL)
+_LOGFMT_PAIR = re.compile(rf'({PAIR_NAME})=(?:"({QUOTED})"|(\S*+))', re.DOTALL)
+WHOLE_LOGFMT = re.compile(rf'(?:{PAIR_NAME}=(?:"{QUOTED}"|[^\s"]*+)(?: ++|\Z))++', re.DOTALL)
+_PARAMETER = re.compile(rf'(?<![\w.-])({PAIR_NAME})="({QUOTED})"', re.DOTALL)
 _PARAMETER_ESCAPE = re.compile(r'\\(["\\\]])')
 _ESCAPES = re.compile(r'(?:\\(?:["\\nrt]|u[0-9a-fA-F]{4}))++')
 _WELL_ESCAPED = re.compile(r'(?:[^\\]++|\\["\\nrtuUx])*+')
 #: A regular expression for a character that may separate two pairs instead of a space.
 PAIR_SEPARATOR = r"[,;&|(\[{]"
-_NEXT_PAIR = re.compile(rf"{PAIR_SEPARATOR}([\w.-]++)=")
+_NEXT_PAIR = re.compile(rf"{PAIR_SEPARATOR}({PAIR_NAME})=")
 OPENING_BRACKETS = {")": "(", "]": "[", "}": "{", ">": "<"}
 PUNCTUATION_MAX = 8
 
@@ -110,11 +117,11 @@ def _split(name: str, value: str) -> Iterator[tuple[str, str]]:
     yield name, trimmed(value)
 
 
-def trimmed(value: str) -> str:
+def trimmed(value: str, punctuation: str = PUNCTUATION) -> str:
     """Remove the punctuation after a value, except for brackets that the value opens."""
     for _ in range(PUNCTUATION_MAX):
         last = value[-1:]
-        if last not in PUNCTUATION or not value.strip(".:"):
+        if last not in punctuation or not value.strip(".:"):
             break
         if last in OPENING_BRACKETS and value.count(OPENING_BRACKETS[last]) >= value.count(last):
             break

@@ -13,34 +13,9 @@ from typing import NamedTuple
 
 from millstream_server.logs.masking.expressions import Span, compiled, last_groups
 from millstream_server.logs.masking.literals import LITERAL, PREFIX
+from millstream_server.logs.masking.table import COMMANDS
 
-#: An RE2 expression with a match in each text in which these functions find anything.
-COMMAND_HINT = r"""[ "']-(?:[pu]|-user|-pass)|redis-cli"""
-
-_WORD = r"(?:[^ \n&|;]++|(?!&&|[|;] )[&|;])++"
-# The arguments before an option. Their limited number keeps the time linear.
-_ARGUMENTS = rf"(?: ++{_WORD}){{0,64}}? ++"
-_VALUE = r"""(?:'([^'\n]{1,256}+)'|"([^"\\\n]{1,256}+)"|([^\s"'\\]++))"""
-_USER_AND_VALUE = (
-    rf"""(?:'[^\s:']*+:([^'\n]{{1,256}}+)'|"[^\s:"]*+:([^"\\\n]{{1,256}}+)"|"""
-    rf"""[^\s:"'\\]*+:{_VALUE})"""
-)
-#: For the name of each command, the text from there to its password, which is the last group.
-_COMMANDS = {
-    "curl": rf"{_ARGUMENTS}(?:-u *+|--user ++){_USER_AND_VALUE}",
-    # Other commands have -p too, as in "find /var/lib/mysql -print" and "--name mysql -p80:80".
-    "m(?:ysql|ariadb)(?:-?dump|-?admin)?": (
-        rf"(?={_ARGUMENTS}(?:-u(?!ser )|--user)){_ARGUMENTS}-p(?![0-9.]++:[0-9]){_VALUE}"
-    ),
-    "redis-cli": rf"{_ARGUMENTS}(?:-a|--pass) ++{_VALUE}",
-    # A later -p belongs to the command that sshpass runs.
-    "sshpass": rf"(?: ++-v| ++-P *+{_WORD}){{0,4}} ++-p *+{_VALUE}",
-    "docker": rf" ++login{_ARGUMENTS}-p=? *+{_VALUE}",
-}
-_NAME = f"(?:{'|'.join(_COMMANDS)})"
-_PATTERNS = tuple(name + rest for name, rest in _COMMANDS.items())
-# As a pair, this value would end at a space. In a list, it ends with its item.
-_PATTERNS_IN_LISTS = (*_PATTERNS, rf" --password={_VALUE}")
+_NAME = f"(?:{'|'.join(command.name for command in COMMANDS)})"
 _SHELL_SYNTAX = b" \t\n\r\f\v\"'\\&|;"
 _WITHOUT_SHELL_SYNTAX = bytes.maketrans(_SHELL_SYNTAX, b"_" * len(_SHELL_SYNTAX))
 
@@ -69,7 +44,7 @@ _UNQUOTED = _ListNotation(f"({_NAME})(?=, )", r""", (?!["'])((?:[^,\]\n]++|,(?! 
 def find_command_passwords(text: bytes) -> Iterator[Span]:
     """Yield the passwords in the command lines and argument lists of a text that is not JSON."""
     if b" -" in text:
-        yield from _in_command_line(text, _PATTERNS)
+        yield from _in_command_line(text)
     if b"'-" in text or b'"-' in text:
         yield from _in_lists(text, _QUOTED)
     if b", -" in text:
@@ -82,9 +57,9 @@ def find_command_passwords_in_json(text: bytes) -> Iterator[Span]:
         yield from _in_lists(text, _JSON)
 
 
-def _in_command_line(line: bytes, patterns: tuple[str, ...]) -> Iterator[Span]:
-    for pattern in patterns:
-        yield from last_groups(pattern, line)
+def _in_command_line(line: bytes) -> Iterator[Span]:
+    for command in COMMANDS:
+        yield from last_groups(command.name + command.rest, line)
 
 
 def _in_lists(text: bytes, notation: _ListNotation) -> Iterator[Span]:
@@ -92,7 +67,7 @@ def _in_lists(text: bytes, notation: _ListNotation) -> Iterator[Span]:
     while command := compiled(notation.command).search(text, position):
         line = _as_command_line(command, compiled(notation.item))
         offset = command.start()
-        for start, end in _in_command_line(line, _PATTERNS_IN_LISTS):
+        for start, end in _in_command_line(line):
             yield offset + start, offset + end
         position = offset + len(line)
 
@@ -107,6 +82,6 @@ def _as_command_line(command: re.Match[bytes], item_pattern: re.Pattern[bytes]) 
             word = item[item.lastindex].translate(_WITHOUT_SHELL_SYNTAX)
             pieces.append(word.rjust(item.end(item.lastindex) - position).ljust(size))
         else:
-            pieces.append(b"\\".rjust(size))  # This is a word, but no pattern takes it as a value.
+            pieces.append(b"\\n".rjust(size))  # This is a word, but no pattern takes it as a value.
         position = item.end()
     return b"".join(pieces)

@@ -1,34 +1,27 @@
 """The built-in detectors.
 
-A detector finds a secret by its shape, by the name in front of it, or in both ways. Every pattern
+A detector finds a secret by its shape, or by the names and places in ``table``. Every pattern
 begins at a boundary or has a bounded length, which keeps the time of ``re`` linear.
 """
 
 from collections.abc import Callable, Iterator, Mapping
+from functools import cache
 from ipaddress import IPv6Address
 from typing import NamedTuple
 
 from millstream_server.logs.masking.command_passwords import (
-    COMMAND_HINT,
     find_command_passwords,
     find_command_passwords_in_json,
 )
 from millstream_server.logs.masking.expressions import Span, compile_hint, compiled, last_groups
 from millstream_server.logs.masking.literals import DOUBLE_QUOTED, LITERAL, PREFIX
+from millstream_server.logs.masking.secret_values import is_token
 from millstream_server.logs.masking.sql_passwords import (
     SQL_HINT,
     copies_of_sql_passwords,
     find_sql_passwords,
 )
-
-
-class SecretNames(NamedTuple):
-    """The names of members, pairs and headers whose values are secrets."""
-
-    #: Matches the end of a name, in any letter case. It is valid in ``re`` and in RE2.
-    ending: str
-    #: Tests the value, given the matched end of its name.
-    accepts: Callable[[bytes, bytes], bool]
+from millstream_server.logs.masking.table import COMMAND_HINT, PLACES
 
 
 class Detector(NamedTuple):
@@ -40,7 +33,6 @@ class Detector(NamedTuple):
     hint: str
     #: Unless ``is_delimited``, the text beyond a zero byte must not affect a result.
     find: Callable[[bytes], Iterator[Span]]
-    names: SecretNames | None = None
     #: True if punctuation ends the secret, so that its escaped punctuation must not be decoded.
     is_delimited: bool = False
     #: Finds further copies of the secrets in a whole line, with its escapes. They need no hint.
@@ -48,6 +40,19 @@ class Detector(NamedTuple):
     #: Finds the secrets in JSON that only the strings before them reveal. Each span must lie within
     #: one string, and have only whole escapes. The hint covers them too.
     find_in_json: Callable[[bytes], Iterator[Span]] | None = None
+
+
+@cache
+def _hint_of_places(detector: str) -> str:
+    return "|".join(place.hint or place.pattern for place in PLACES if place.detector == detector)
+
+
+def _in_places(detector: str, text: bytes) -> Iterator[Span]:
+    if not compile_hint(_hint_of_places(detector)).search(text):
+        return
+    for place in PLACES:
+        if place.detector == detector and (not place.hint or compile_hint(place.hint).search(text)):
+            yield from last_groups(place.pattern, text)
 
 
 # Latin letters with accents, Greek and Cyrillic. Scripts without spaces would join their sentence.
@@ -64,6 +69,11 @@ _NOT_DOMAINS = (
     r"@(?:.*\.(?:service|socket|slice|scope|timer|mount|target|device|png|jpe?g|gif|svg|webp|avif"
     r"|js|css|json|log|conf|jar)|openssh\.com|libssh\.org)"
 )
+# The nodes of Celery and RabbitMQ, Git's remotes, and accounts on the hosts of a cloud or cluster.
+_NOT_ADDRESSES = (
+    r"(?:celery|rabbit)@(?:[^.]*[0-9].*|.*\.(?:internal|local|localdomain|lan)|.*\..*\..{3,})"
+    r"|git@(?:git|bitbucket).*|.*\.(?:(?:ec2|compute)\.internal|cluster\.local)"
+)
 # The password in a URL is no mailbox.
 _URL_USER = r"://[^\s\0/@:]*:[^\s\0/\"]*\Z"
 
@@ -75,6 +85,8 @@ def _find_emails(text: bytes) -> Iterator[Span]:
         mailbox = compiled(_REVERSED_MAILBOX).match(before[::-1])
         size_bytes = len(mailbox[0].rstrip(b".+-")) if mailbox else 0
         if not size_bytes or compiled(_NOT_DOMAINS).fullmatch(domain[0]):
+            continue
+        if compiled(_NOT_ADDRESSES).fullmatch(text, at - size_bytes, domain.end()):
             continue
         if b"://" not in before or not compiled(_URL_USER).search(before):
             yield at - size_bytes, domain.end()
@@ -140,32 +152,16 @@ _BASIC = r"authorization[\"']?[ :=>]{1,4}[\"']?(?:basic|token)[ +]([\w+/-]{8,}+=
 _CREDENTIALS = r"""%s(?<![^\0"'\[].{5}) ([\w+/-]{8,}+=*+)(?![^\0"'\]])"""
 
 
-def _is_token(value: bytes) -> bool:
-    """False for a word in a sentence, such as ``expired``, and for a short number."""
-    if len(value) < 8 or not compiled(r"[\w.~+/=%|:$!#-]++").fullmatch(value):
-        return False
-    if value.startswith((b"com.", b"org.")):  # The name of a class or of a service
-        return False
-    return len(value) >= 20 or not compiled(r"[A-Z]?[a-z_.:-]++|[A-Z_]++").fullmatch(value)
-
-
-def _is_bearer_token(name: bytes, value: bytes) -> bool:
-    """A header ``Authorization`` may lack a scheme, but the word also precedes names and states."""
-    if name.lower() == b"authorization" and not compiled(r"(?=.*[0-9])[^:]{20}").match(value):
-        return False
-    return _is_token(value)
-
-
 def _find_bearer_tokens(text: bytes) -> Iterator[Span]:
     lowered = text.lower()
     for start, end in last_groups(_BEARER, lowered):
         token = text[start:end]
-        if _is_token(token) or (len(token) > 3 and compiled("[0-9]").search(token)):
+        if is_token(b"", token) or (len(token) > 3 and compiled("[0-9]").search(token)):
             yield start, end
     yield from last_groups(_BASIC, lowered)
     for scheme in ("basic", "token"):
         for start, end in last_groups(_CREDENTIALS % scheme, lowered):
-            if _is_token(text[start:end]):
+            if is_token(b"", text[start:end]):
                 yield start, end
 
 
@@ -196,13 +192,6 @@ _API_KEYS = "|".join(
         r"hv[sb]\.[\w-]{24,}|glsa_\w{32,}",  # Vault and Grafana
     )
 )
-_WEBHOOK = r"hooks\.slack\.com/services/([A-Za-z0-9/]{20,})"
-_PRIVATE_KEY_START = r"PRIVATE KEY-----"
-_ENCRYPTION_HEADERS = r"(?:\s*+(?:Proc-Type|DEK-Info): [\w,-]++){0,2}"
-_PRIVATE_KEY = (
-    rf"{_PRIVATE_KEY_START}{_ENCRYPTION_HEADERS}\s*+"
-    r"([A-Za-z0-9+/=]{16,}+(?:\s++[A-Za-z0-9+/=]++)*+)"
-)
 # Many senders make a record of each line of a key. A full line has 64 characters, or 70
 # in OpenSSH's format. It is the whole text, or follows the prefix of CRI or of syslog.
 _KEY_LINE_START = r"[0-9a-f]{0,15}[A-Zg-z+/][A-Za-z0-9+/]{46}"
@@ -221,20 +210,12 @@ def _is_random(line: bytes) -> bool:
 
 
 def _find_api_keys(text: bytes) -> Iterator[Span]:
-    if compile_hint(f"{_API_KEYS}|{_KEY_LINE_HINT}").search(text):
+    if compile_hint(DETECTORS["api-key"].hint).search(text):
         yield from last_groups(f"(?<![A-Za-z0-9])(?:{_API_KEYS})", text)
         yield from (span for span in last_groups(_KEY_LINE, text) if _is_random(text[slice(*span)]))
-    yield from last_groups(_WEBHOOK, text)
-    yield from last_groups(_PRIVATE_KEY, text)
+        yield from _in_places("api-key", text)
 
 
-_URL_PASSWORD = r"://[^\s/:\"<>]{0,256}+:([^\s/\"<>]{1,256})@(?=[\w\[/])"
-# With other schemes, or after a port, a slash more probably begins a path.
-_URL_PASSWORD_WITH_SLASH = (
-    r"(?:postgres|mysql|mariadb|mongodb|redis|amqp)[\w+]{0,16}+://[\w.%-]{0,256}+:"
-    r"(?![0-9]++[/,])([^\s?@:\"<>]{1,256}+)@(?=[\w\[])"
-)
-_PASSWORD_OPTION = r"--password ++(?!-)([^\s\"'\\]++)"
 # The user and the password of an HTTP client, as in auth=('ann', 'x') or BasicAuth('ann', 'x').
 _AUTH = r"auth(?:(?<![a-z]auth)|(?<=basicauth)|(?<=digestauth))"
 _AUTH_PAIR = (
@@ -243,30 +224,20 @@ _AUTH_PAIR = (
 )
 _AUTH_ARRAY = rf"""{_AUTH}" ?: ?\[\s*+{DOUBLE_QUOTED}\s*+,\s*+"((?:[^"\\]++|\\.)++)"\s*+\]"""
 _AUTH_HINT = r"""(?i:auth)[\\"' =:]*[(\[](?:\s|\\+[nrt])*[\w&]*\\*["']"""
-_PASSWORD_HINT = r"""://[^\s/:"<>]*:(?:[^\s/"<>]+|[^\s:"<>]+)@|(?i:--password )"""
-_NOT_PASSWORDS = (b"yes", b"no", b"true", b"false", b"null", b"none", b"nil", b"undefined")
 
 
 def _find_passwords(text: bytes) -> Iterator[Span]:
-    yield from last_groups(_URL_PASSWORD, text)
-    yield from find_sql_passwords(text)
-    yield from find_command_passwords(text)
-    lowered = text.lower()
-    yield from last_groups(_PASSWORD_OPTION, lowered)
-    yield from last_groups(_AUTH_PAIR, lowered)
-    if b"@" in text and b"://" in text:
-        yield from last_groups(_URL_PASSWORD_WITH_SLASH, text)
+    if compile_hint(DETECTORS["password"].hint).search(text):
+        yield from _in_places("password", text)
+        yield from find_sql_passwords(text)
+        yield from find_command_passwords(text)
+        yield from last_groups(_AUTH_PAIR, text.lower())
 
 
 def _find_passwords_in_json(text: bytes) -> Iterator[Span]:
     yield from find_command_passwords_in_json(text)
     if b"[" in text:
         yield from last_groups(_AUTH_ARRAY, text.lower())
-
-
-def _is_password(name: bytes, value: bytes) -> bool:
-    is_folder = name.lower() in (b"pwd", b"passwd") and value.startswith(b"/")
-    return not is_folder and value.lower() not in _NOT_PASSWORDS
 
 
 _OCTET = r"(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
@@ -354,27 +325,17 @@ DETECTORS: Mapping[str, Detector] = {
         "tokens after Bearer or Basic, and in fields such as access_token",
         r"(?i:bearer[ \t+\\]|(?:basic|token)[ +][\w+/-]{8})",
         _find_bearer_tokens,
-        SecretNames("token|authorization", _is_bearer_token),
     ),
     "jwt": Detector("JSON Web Tokens", r"eyJ[\w-]{7}", _find_jwts),
     "api-key": Detector(
         "private keys, the API keys of well-known services, and fields such as api_key",
-        f"{_API_KEYS}|{_WEBHOOK}|{_PRIVATE_KEY_START}|{_KEY_LINE_HINT}",
+        f"{_API_KEYS}|{_hint_of_places('api-key')}|{_KEY_LINE_HINT}",
         _find_api_keys,
-        SecretNames(
-            "(?:api|secret|access|private)[_-]?key|(?:client|api|app)[_-]?secret",
-            lambda _, value: _is_token(value),
-        ),
     ),
     "password": Detector(
         "passwords in URLs, in SQL, in commands, and in fields such as password",
-        f"{_PASSWORD_HINT}|{SQL_HINT}|{COMMAND_HINT}|{_AUTH_HINT}",
+        f"{_hint_of_places('password')}|{SQL_HINT}|{COMMAND_HINT}|{_AUTH_HINT}",
         _find_passwords,
-        SecretNames(
-            "pass(?:word|wd|phrase)(?:[12]|_?(?:confirm(?:ation)?|hash|digest))?|pwd"
-            "|(?:db|smtp|admin|user)_pass",
-            _is_password,
-        ),
         is_delimited=True,
         find_copies=copies_of_sql_passwords,
         find_in_json=_find_passwords_in_json,

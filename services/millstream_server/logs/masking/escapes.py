@@ -11,6 +11,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from millstream_server.logs.formats.text import COLOUR
+from millstream_server.logs.masking.literals import SHELL_QUOTE
 
 #: Escapes within more levels than this stay as they are.
 LEVELS_MAX = 16
@@ -71,6 +72,10 @@ BACKSLASHES = Notation(
     _decode_backslash,
     {b"\\": b"\\\\"},
 )
+#: The only escape within the single quotes of a shell.
+SHELL_QUOTES = Notation(re.compile(SHELL_QUOTE.encode()), lambda _: b"'")
+#: The only escape within a quoted field of CSV.
+CSV_QUOTES = Notation(re.compile(b'""'), lambda _: b'"')
 #: Only text in UTF-8 is decoded, so that SQL's ``LIKE '%david@example.com%'`` keeps its letters.
 PERCENTS = Notation(
     re.compile(

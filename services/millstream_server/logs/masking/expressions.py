@@ -1,8 +1,10 @@
 """Compiles RE2 expressions, whose time is linear in the size of a text, and built-in patterns."""
 
 import re
+from bisect import bisect_right
 from collections.abc import Iterator
 from functools import cache, lru_cache
+from operator import itemgetter
 from typing import Any
 
 Span = tuple[int, int]
@@ -24,6 +26,12 @@ def compiled(pattern: str) -> re.Pattern[bytes]:
 def last_groups(pattern: str, text: bytes) -> Iterator[Span]:
     """Yield the last group of each match of a built-in pattern, or else the whole match."""
     return (found.span(found.lastindex or 0) for found in compiled(pattern).finditer(text))
+
+
+def span_at(spans: list[Span], position: int) -> Span | None:
+    """Return the one of some ascending spans that contains a position."""
+    index = bisect_right(spans, position, key=itemgetter(1))
+    return spans[index] if index < len(spans) and spans[index][0] <= position else None
 
 
 def compile_expression(expression: str, *, has_groups: bool = True) -> Any:

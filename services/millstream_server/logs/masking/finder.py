@@ -8,8 +8,9 @@ level maps the positions to its own source, and escapes those quotes. No replace
 token or an escape of JSON, and all other bytes stay.
 
 Shapes, such as that of an address, are searched only in the text without any escapes, because
-``\nann@example.com`` would otherwise lose its line break. Pairs and regular expressions are
-searched at every level, because ``pin=a%26b&c=d`` shows the end of its value only while encoded.
+``\nann@example.com`` would otherwise lose its line break. Regular expressions are searched at
+every level. A pair is read only at the first level that shows it, because ``pin=a%26b&c=d`` shows
+the end of its value only while encoded. A quoted text with a pair is a level too, like a string.
 
 Each level reads every byte a fixed number of times, and the levels are limited.
 """
@@ -25,12 +26,14 @@ from millstream_server.logs.fields.keys import BYTES_KEY
 from millstream_server.logs.masking import json_text
 from millstream_server.logs.masking.byte_arrays import ByteArray
 from millstream_server.logs.masking.detectors import DETECTORS
+from millstream_server.logs.masking.enclosures import assigned_name, enclosures_in
 from millstream_server.logs.masking.escapes import (
     BACKSLASH_START,
     BACKSLASHES,
     HIDING_ESCAPE,
     LEVELS_MAX,
     Unescaped,
+    fully_unescaped,
     unescaped,
     without_controls,
 )
@@ -39,21 +42,19 @@ from millstream_server.logs.masking.expressions import (
     compile_expression,
     compile_hint,
     replaced_spans,
+    span_at,
     without_anchors,
 )
 from millstream_server.logs.masking.findings import Finding, findings_at, in_source, shifted
 from millstream_server.logs.masking.json_text import QUOTE
 from millstream_server.logs.masking.listed_pairs import listed_value_start
+from millstream_server.logs.masking.named_values import EMPTY_VALUE, READINGS_MAX, named_values
 from millstream_server.logs.masking.names import MaskedNames
-from millstream_server.logs.masking.pair_values import value_after
+from millstream_server.logs.masking.table import NAMES
 
 _BYTES_KEY = BYTES_KEY.encode()
-_EMPTY_VALUE = re.compile(rb'null|None|nil|""|\[\s*\]|\{\s*\}')
 _NUMERIC = re.compile(rb"[0-9.]++")
 _NAME_BYTES_MAX = 32
-# A value that stays is searched for further names. If names within each other's values would make
-# this read a text more often than this, their values are masked instead.
-_READINGS_MAX = 16
 
 
 class SecretFinder:
@@ -68,8 +69,10 @@ class SecretFinder:
         self._copies = [each.find_copies for each in chosen if each.find_copies]
         self._json_searches = [each.find_in_json for each in chosen if each.find_in_json]
         self._regexes = list(map(compile_expression, regexes))
-        self.names = MaskedNames(fields, [each.names for each in chosen if each.names])
-        self._names_hint = compile_hint(self.names.hint) if self.names.hint else None
+        self.names = MaskedNames(fields, [row for row in NAMES if row.detector in detectors])
+        syntax_hints = [self.names.hint, *(each.hint for each in chosen if each.is_delimited)]
+        self._syntax_hint = compile_hint("|".join(syntax_hints))
+        self._regex_finder = finder_for((), (), regexes) if regexes and self.names.hint else None
         #: True if no secret depends on a name, a quote or a user's expression.
         self.has_only_shapes = not (self._delimited or regexes or self.names.hint)
         built_in = [HIDING_ESCAPE, self.names.hint, *(each.hint for each in chosen)]
@@ -99,9 +102,16 @@ class SecretFinder:
         objects = json_text.json_spans(text) if may_descend else []
         if objects == [(0, len(text))]:
             return self._in_json(text, depth)
-        findings = [] if self.has_only_shapes else self._delimited_in(text, objects)
-        if self._names_hint is not None and self._names_hint.search(text):
-            findings += self._in_pairs(text, objects, depth)
+        findings: list[Finding] = []
+        if self.names.hint and self._has_syntax(text):
+            findings, unread = self._by_syntax(text, objects, depth)
+            if unread != text:
+                if self._regex_finder:  # An expression may reach across the parts that were read.
+                    findings += self._regex_finder._in_text(text, depth)
+                objects = [span for span in objects if unread[span[0]] == text[span[0]]]
+                text = unread
+        elif self._regexes:
+            findings = self._delimited_in(text, objects, [])
         position = 0
         for start, end in objects:
             findings += shifted(self._in_plain(text[position:start], depth), position)
@@ -118,45 +128,87 @@ class SecretFinder:
             return []
         return in_source(self._in_text(level.text, depth + 1), level)
 
-    def _delimited_in(self, text: bytes, objects: list[Span]) -> list[Finding]:
+    def _has_syntax(self, text: bytes) -> bool:
+        """False if a text certainly has no pair and no delimited secret, at any level."""
+        if self._syntax_hint.search(text):
+            return True
+        plain = fully_unescaped(text)
+        return _BYTES_KEY in plain or (plain != text and bool(self._syntax_hint.search(plain)))
+
+    def _by_syntax(
+        self, text: bytes, objects: list[Span], depth: int
+    ) -> tuple[list[Finding], bytes]:
+        """Search the enclosures, pairs and delimited places of a text. Also return the text with
+        zeros for the enclosures and names that the next level must not read again."""
+        findings = []
+        enclosed = []
+        for start, end, notation in enclosures_in(text, objects) if depth < LEVELS_MAX else ():
+            if self._has_syntax(text[start:end]):
+                level = Unescaped(text[start:end], notation)
+                inner = self._in_content(level.text, text, start, depth)
+                findings += shifted(in_source(inner, level), start)
+                enclosed.append((start, end))
+        objects = [span for span in objects if not span_at(enclosed, span[0])]
+        findings += self._delimited_in(text, objects, enclosed)
+        values, names = self._in_pairs(text, sorted(objects + enclosed), depth)
+        has_levels = b"\\" in text or b"%" in text
+        return findings + values, _blanked(text, enclosed + names if has_levels else enclosed)
+
+    def _in_content(self, content: bytes, text: bytes, start: int, depth: int) -> list[Finding]:
+        """Search the decoded content of the string or enclosure at a position of a text."""
+        key = assigned_name(content, text, start)
+        name = self.names.match(key) if key else None
+        if key and name and self.names.masks(name, content[len(key) + 1 :]):
+            return findings_at(content, [(len(key) + 1, len(content))])
+        return self._in_text(content, depth + 1)
+
+    def _delimited_in(
+        self, text: bytes, objects: list[Span], enclosed: list[Span]
+    ) -> list[Finding]:
         """Return the matches of expressions and delimited detectors that begin outside of JSON."""
-        matches = [(span[0], span) for find in self._delimited for span in find(text)]
+        matches = [
+            (span[0], span)
+            for find in self._delimited
+            for span in find(text)
+            if not _is_nested(span, enclosed)
+        ]
         for regex in self._regexes:
             matches += replaced_spans(regex, text)
         spans = []
         for match_start, (start, end) in matches:
-            if _span_at(objects, match_start) is None:
+            if span_at(objects, match_start) is None:
                 # A secret that reaches into JSON takes all of it, since a part would be invalid.
-                first = _span_at(objects, start) or (start, end)
-                last = _span_at(objects, end - 1) or (start, end)
+                first = span_at(objects, start) or (start, end)
+                last = span_at(objects, end - 1) or (start, end)
                 spans.append((first[0], last[1]))
         return findings_at(text, spans)
 
-    def _in_pairs(self, text: bytes, objects: list[Span], depth: int) -> list[Finding]:
-        """Return the values of the pairs that begin outside of JSON."""
+    def _in_pairs(
+        self, text: bytes, nested: list[Span], depth: int
+    ) -> tuple[list[Finding], list[Span]]:
+        """Return the secrets of the pairs outside of some nested texts, and their names."""
         findings = []
-        position = 0
-        read_bytes = 0
-        while name := self.names.pair.search(text, position):
-            if around := _span_at(objects, name.start()):
-                position = around[1]
-                continue
-            position = name.end()
-            value = value_after(name)
-            if value is None:
-                continue
+        names = []
+        for name, value, secrets in named_values(self.names, text, nested):
             content = text[value.start : value.end]
-            if not value.is_quoted and _EMPTY_VALUE.fullmatch(content):
+            if not secrets:
+                findings += shifted(self._in_parent(name, content, depth), value.start)
                 continue
-            read_bytes += len(content)
-            if self.names.masks(name, content) or read_bytes > _READINGS_MAX * len(text):
-                own = findings_at(content, [(0, len(content))])
-                if own and name["quote"] and not value.is_quoted:
-                    own = [Finding(0, len(content), content, name["quote"])]
-                position = value.end
-            else:
-                own = self._in_parent(name, content, depth)
+            names.append(name.span("name"))
+            own = findings_at(text[value.start : value.start + secrets[-1][1]], secrets)
+            if own and name["quote"] and not value.is_quoted and secrets == [(0, len(content))]:
+                own = [Finding(0, len(content), content, name["quote"])]
             findings += shifted(own, value.start)
+        return findings, names
+
+    def _in_json_header(self, name: re.Match[bytes], value: bytes) -> list[Finding]:
+        """Search a string, or each string of an array, as the value of a header."""
+        findings = []
+        for start, end in () if value.startswith(b"{") else json_text.all_tokens(value):
+            if value[start] == QUOTE:
+                level = Unescaped(value[start + 1 : end - 1], BACKSLASHES)
+                parts = findings_at(level.text, self.names.parts(name, level.text))
+                findings += shifted(in_source(parts, level), start + 1)
         return findings
 
     def _in_parent(self, name: re.Match[bytes], value: bytes, depth: int) -> list[Finding]:
@@ -186,10 +238,10 @@ class SecretFinder:
             name = self.names.match(key)
             may_be_bytes = member_start is not None and key == _BYTES_KEY
             value = json_text.value_at(text, value_start) if name or may_be_bytes else b""
-            if not value or _EMPTY_VALUE.fullmatch(value):
+            if not value or EMPTY_VALUE.fullmatch(value):
                 continue
             read_bytes += len(value)
-            is_too_nested = read_bytes > _READINGS_MAX * len(text)
+            is_too_nested = read_bytes > READINGS_MAX * len(text)
             if is_too_nested or (name and self.names.masks(name, _content_of(value))):
                 findings += shifted(_whole_json_value(value), value_start)
                 masked_end = value_start + len(value)
@@ -197,7 +249,8 @@ class SecretFinder:
                 inner = self._in_text(array.text, depth + 1)
                 findings += shifted(array.in_source(inner), value_start)
             elif name:
-                findings += shifted(self._in_parent(name, value, depth), value_start)
+                inner = self._in_json_header(name, value) + self._in_parent(name, value, depth)
+                findings += shifted(inner, value_start)
         return findings
 
     def _in_string(self, text: bytes, start: int, end: int, depth: int) -> list[Finding]:
@@ -206,7 +259,7 @@ class SecretFinder:
             spans = self._in_numeric(text, start + 1, end - 1)
             return shifted(findings_at(content, spans), start + 1)
         level = Unescaped(content, BACKSLASHES)
-        findings = self._in_text(level.text, depth + 1)
+        findings = self._in_content(level.text, text, start + 1, depth)
         return shifted(in_source(findings, level, _json_escaped), start + 1)
 
     def _in_number(self, text: bytes, start: int, end: int) -> list[Finding]:
@@ -238,7 +291,7 @@ class SecretFinder:
         values = [each for each in tokens if json_text.member_value_start(text, each[1]) is None]
         spans = []
         for match_start, (start, end) in matches:
-            around = _span_at(values, match_start)
+            around = span_at(values, match_start)
             index = bisect_right(values, start, key=itemgetter(1))
             if (around and around[0] < match_start) or index == len(values):
                 continue
@@ -262,10 +315,17 @@ def finder_for(
     return SecretFinder(detectors, fields, regexes)
 
 
-def _span_at(spans: list[Span], position: int) -> Span | None:
-    """Return the one of some ascending spans that contains a position."""
-    index = bisect_right(spans, position, key=itemgetter(1))
-    return spans[index] if index < len(spans) and spans[index][0] <= position else None
+def _is_nested(span: Span, enclosed: list[Span]) -> bool:
+    """True if a secret begins within an enclosure, and is not simply the rest of its content."""
+    around = span_at(enclosed, span[0])
+    return around is not None and around[1] != span[1]
+
+
+def _blanked(text: bytes, spans: list[Span]) -> bytes:
+    blanked = bytearray(text)
+    for start, end in spans:
+        blanked[start:end] = b"\0" * (end - start)
+    return bytes(blanked)
 
 
 def _content_of(value: bytes) -> bytes:

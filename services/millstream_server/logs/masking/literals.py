@@ -1,4 +1,4 @@
-"""Expressions for the quoted texts of SQL and of programming languages, in the syntax of ``re``."""
+"""Expressions for the literals of SQL, shells and programming languages, for ``re``."""
 
 #: The optional letters before a quote: Python's ``b``, ``r``, ``u`` and ``f``, SQL's ``E``, ``N``,
 #: ``X`` and ``U&``, and MySQL's character sets.
@@ -9,3 +9,34 @@ _SINGLE_QUOTED = r"'(?:[^'\\]++|\\.)*+'"
 LITERAL = f"{PREFIX}(?:{DOUBLE_QUOTED}|{_SINGLE_QUOTED})"
 #: PostgreSQL's ``$$text$$`` or ``$tag$text$tag$``. The limit keeps the time linear.
 DOLLAR_QUOTED = r"(?P<tag>\$(?:[A-Za-z_]\w{0,31}+)?\$)(?P<dollar_text>(?s:.){1,256}?)(?P=tag)(?!\w)"
+#: The ways in which a shell writes a single quote within single quotes.
+SHELL_QUOTE = r"""'"'"'|'\\''"""
+IN_SHELL_QUOTES = rf"(?:[^']++|{SHELL_QUOTE})*+"
+#: Follows a quote that closes a text, unlike an apostrophe or a quote that opens the next text.
+AFTER_QUOTE = (
+    r"""(?=[)\]}>"']{0,16}+(?:[,;:.]?(?:\s|\Z|\\[nr])|/>|</|::\w"""
+    r"""|[,;:&|][(\[{]{0,4}+(?:b?["']|[\w. -]{1,64}+(?:[=:,|)\]}]|\Z)))|>)"""
+)
+#: The Base64 lines of a PEM block. If the block is truncated, the words after it are no part of it.
+PEM_BODY = (
+    r"[A-Za-z0-9+/=]++(?:\s++[A-Za-z0-9+/=]++)*+(?=\s*+-----END)"
+    r"|(?:[A-Za-z0-9+/=]{16}|MI)[A-Za-z0-9+/=]*+"
+    r"(?:\s++(?![a-z]++=\w|[A-Z]?[a-z]++ |[A-Z]++ |[0-9]++-|[A-Za-z]++:)[A-Za-z0-9+/=]++)*+"
+)
+_FIRST_TEXT = rf"""(?:\s*+[\w.]{{1,64}}+[(=,:]){{0,8}}\s*+(?:{PREFIX}["']|\$\$)"""
+#: The name of a function or class before its arguments. A password may have a bracket too, so a
+#: call must have a text among its first arguments, or close soon.
+CALL = (
+    r"(?:new )?[A-Za-z_][\w.:]{0,127}+"
+    rf"(?: ?(?=\({_FIRST_TEXT})|(?=[\[{{]{_FIRST_TEXT})|(?=\([^()\n]{{0,256}}+\)))"
+)
+# Without quotes, a word ends at the quote or the escaped line break of an enclosing text.
+_BARE_WORD = rf"""(?!\\++["'xu])(?:[^\s"'\\]++|["'](?!{AFTER_QUOTE})|\\(?![\\"'nrxu]))++"""
+_IN_DOUBLE_QUOTES = r'(?:[^"\\\n]++|\\.)++'
+#: An argument of a command. The last group is its content.
+SHELL_WORD = rf"""(?:'({IN_SHELL_QUOTES})'(?!\w)|"({_IN_DOUBLE_QUOTES})"(?!\w)|({_BARE_WORD}))"""
+#: The argument ``user:password``. The last group is the password.
+USER_AND_SHELL_WORD = (
+    rf"""(?:'[^\s:']*+:({IN_SHELL_QUOTES})'|"[^\s:"]*+:({_IN_DOUBLE_QUOTES})"|"""
+    rf"""[^\s:"'\\]*+:{SHELL_WORD})"""
+)

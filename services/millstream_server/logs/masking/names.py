@@ -7,13 +7,19 @@ is how many loggers write a nested field.
 import re
 from collections.abc import Sequence
 
-from millstream_server.logs.masking.detectors import SecretNames
-from millstream_server.logs.masking.pair_values import SEPARATOR, SEPARATOR_HINT, words_in_call
+from millstream_server.logs.masking.expressions import Span, compile_hint, compiled
+from millstream_server.logs.masking.literals import CALL
+from millstream_server.logs.masking.pair_syntax import SEPARATOR, pair_hint
 from millstream_server.logs.masking.replacements import unmasked_parts
+from millstream_server.logs.masking.secret_values import is_token
+from millstream_server.logs.masking.table import SecretNames
 
 _NOTHING = "(?!)"
 _FLAT_LIST = re.compile(rb"\[[^\[\]{}]*+\]")
 _LIST_ITEM = re.compile(rb"""[^\s,"'\[\]]++""")
+_QUOTED_WORD = re.compile(rb"""["']([^\s"']++)(?=["'])""")
+_FIELD_START = r"(?:(?<!\w)(?<!\w-)|(?<=%5B))"
+_WORD_START = r"(?:(?<![a-z])|(?-i:(?=[A-Z][a-z])))"
 
 
 class MaskedNames:
@@ -29,35 +35,66 @@ class MaskedNames:
                 self._inner.setdefault(parent, []).append(field[dot.end() :])
         own = [_literal(field.encode()) for field in fields]
         parents = [_literal(parent) for parent in self._inner]
-        endings = [f"(?P<secret{number}>{each.ending})" for number, each in enumerate(secrets)]
-        whole = rf"(?<!\w)(?<!\w-)(?:(?P<field>{_either(own)})|(?P<parent>{_either(parents)}))"
+        endings = [
+            f"(?P<secret{number}>{_pattern_of(each)})" for number, each in enumerate(secrets)
+        ]
+        whole = f"{_FIELD_START}(?:{_either(own)}|(?P<parent>{_either(parents)}))"
+        self._field = re.compile(rf"{_FIELD_START}(?:{_either(own)})\Z".encode(), re.IGNORECASE)
         names = "|".join([whole, *endings] if fields else endings) or _NOTHING
-        self._names = re.compile(rf"(?:{names})\]?\Z".encode(), re.IGNORECASE)
-        #: Finds a name and its separator in a text that is not JSON.
-        self.pair = re.compile(f"(?:{names}){SEPARATOR}".encode(), re.IGNORECASE)
-        every = [*own, *parents, *(each.ending for each in secrets)]
+        self._names = re.compile(rf"(?P<name>{names})\]?\Z".encode(), re.IGNORECASE)
+        self._pair = re.compile(f"(?P<name>{names}){SEPARATOR}".encode(), re.IGNORECASE)
+        every = [*own, *parents, *(_hint_of(each) for each in secrets if not each.value_hint)]
+        hints = [pair_hint(_hint_of(each), each.value_hint) for each in secrets if each.value_hint]
         #: An RE2 expression that finds these names before their values. Empty if there are none.
-        self.hint = f"(?i:{'|'.join(every)}){SEPARATOR_HINT}" if every else ""
+        self.hint = "|".join([pair_hint("|".join(every)), *hints]) if every else ""
         self._has_fields = bool(fields)
+        # Most names are ruled out by their last letters, which is much faster than a search.
+        words = [word for each in secrets for word in f"{each.endings} {each.suffixes}".split()]
+        lasts = [*self._inner, *(name.encode().lower() for name in fields)]
+        self._last_words = (b"]", *{*lasts, *(word.split("_")[-1].encode() for word in words)})
 
     def match(self, name: bytes) -> re.Match[bytes] | None:
         """Return a match for the methods below if this is one of the names."""
-        return self._names.search(name) if self.hint else None
+        return self._names.search(name) if name.lower().endswith(self._last_words) else None
+
+    def next_pair(self, text: bytes, position: int) -> re.Match[bytes] | None:
+        """Return the next name with its separator, in a text that is not JSON."""
+        while hit := compile_hint(self.hint).search(text, position):
+            first, position = hit.span()
+            for start in range(first, position):
+                if found := self._pair.match(text, start):
+                    return found
+        return None
 
     def is_field(self, name: re.Match[bytes]) -> bool:
         """True if every value of this name is masked."""
-        return self._has_fields and name["field"] is not None
+        if not self._has_fields:
+            return False
+        # A detector's name may end with the field, as ``ssh.key`` does with ``key``.
+        return self._field.search(name.string, *name.span("name")) is not None
 
     def masks(self, name: re.Match[bytes], value: bytes) -> bool:
         """True if this value of a name is masked as a whole. One secret in a list or in the
         arguments of a call suffices."""
-        items = _items_of(value)
-        return self.is_field(name) or any(
-            secret.accepts(ending, each)
-            for number, secret in enumerate(self._secrets)
-            if (ending := name[f"secret{number}"])
-            for each in (value, *items)
+        if self.is_field(name):
+            return True
+        secret = self._secret_of(name)
+        if secret is None or secret.accepts is None:
+            return False
+        ending = name["name"]
+        items = [] if secret.value_hint else _items_of(value)
+        return secret.accepts(ending, value) or any(
+            is_token(ending, item) and secret.accepts(ending, item) for item in items
         )
+
+    def parts(self, name: re.Match[bytes], value: bytes) -> list[Span]:
+        """Return the secrets in a value that is not masked as a whole, such as its cookies."""
+        secret = self._secret_of(name)
+        return list(secret.parts(value)) if secret and secret.parts else []
+
+    def _secret_of(self, name: re.Match[bytes]) -> SecretNames | None:
+        numbered = enumerate(self._secrets)
+        return next((secret for number, secret in numbered if name[f"secret{number}"]), None)
 
     def inner_fields(self, name: re.Match[bytes]) -> tuple[str, ...]:
         """Return the fields that are masked within the value of a name."""
@@ -69,8 +106,31 @@ def _items_of(value: bytes) -> list[bytes]:
     """Return the items of a flat list, or the arguments of a call that are not yet masked."""
     if _FLAT_LIST.fullmatch(value):
         return _LIST_ITEM.findall(value)
-    words = words_in_call(value)
-    return [value[start:end] for start, end in unmasked_parts(value, words)] if words else []
+    if not compiled(CALL).match(value):
+        return []
+    words = [word.span(1) for word in _QUOTED_WORD.finditer(value)]
+    return [value[start:end] for start, end in unmasked_parts(value, words)]
+
+
+def _endings_of(secret: SecretNames) -> str:
+    """Return an expression that is valid in ``re`` and in RE2."""
+    expression = f"(?:{_either(secret.endings.split())})"
+    suffix = f"(?:[_-]?(?:{_either(secret.suffixes.split())}))?" if secret.suffixes else ""
+    return expression.replace("_", "[_. -]?") + suffix
+
+
+def _pattern_of(secret: SecretNames) -> str:
+    """Like ``_endings_of``, with the conditions for the text before an ending."""
+    exceptions = "".join(f"(?<!{word})(?<!{word}[_-])" for word in secret.unless_after.split())
+    return exceptions + (_WORD_START if secret.is_word else "") + _endings_of(secret)
+
+
+def _hint_of(secret: SecretNames) -> str:
+    """Like ``_endings_of``, with ``_WORD_START`` in the syntax of RE2."""
+    if not secret.is_word:
+        return _endings_of(secret)
+    capitalized = "|".join(secret.endings.title().split())
+    return rf"(?:\b|[_0-9]|\\[bfnrt])(?:{_endings_of(secret)})|(?-i:{capitalized})"
 
 
 def _literal(name: bytes) -> str:

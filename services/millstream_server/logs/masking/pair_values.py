@@ -1,63 +1,101 @@
-r"""Finds the value after a name in a text that is not JSON.
+"""Finds where the value of a pair ends, in a text that is not JSON.
 
-The notations are those of logfmt, URLs, HTTP headers, XML, and the printed objects of Python, Ruby
-and Java: ``name=value``, ``name: value``, ``'name': 'value'``, ``"name"=>[1, 2]`` and
-``<name>value</name>``. A value without quotes ends at an escape such as ``\n``. The text is
-searched again without its escapes, which finds the rest of the value if there is any. A call, such
-as ``crypt('a b', gen_salt('bf'))``, is one value.
+1. A value in quotes or brackets that close is read whole, also over several lines. A call such as
+   ``crypt('a b', gen_salt('bf'))`` is one value.
+2. Any other value ends where its ``Syntax`` says, and at the latest with its line.
+3. In a sentence, that is the end of the word, without further pairs and final punctuation.
+
+The rules for logfmt, double quotes, separators and final punctuation are those by which
+``fields.pairs`` reads fields. A mask only demands more evidence before it shortens a value, because
+the rest would leak.
 """
 
 import re
+from functools import cached_property
 from typing import NamedTuple
 
-from millstream_server.logs.masking.escapes import BACKSLASH_START
-from millstream_server.logs.masking.expressions import Span
-from millstream_server.logs.masking.listed_pairs import listed_value_start
-from millstream_server.logs.masking.literals import DOLLAR_QUOTED, PREFIX
+from millstream_server.logs.fields.pairs import (
+    DOUBLE_QUOTED_FORMS,
+    OPENING_BRACKETS,
+    PAIR_NAME,
+    PAIR_SEPARATOR,
+    WHOLE_LOGFMT,
+    trimmed,
+)
+from millstream_server.logs.masking.expressions import compiled
+from millstream_server.logs.masking.literals import (
+    AFTER_QUOTE,
+    CALL,
+    DOLLAR_QUOTED,
+    IN_SHELL_QUOTES,
+    LITERAL,
+    PEM_BODY,
+    PREFIX,
+    SHELL_QUOTE,
+)
+from millstream_server.logs.masking.pair_syntax import BEFORE_BYTES_MAX, PairStart, Syntax
 
-#: Follows a name. A space after ``=`` means an empty value, unless there is also one before it.
-#: Before a comma, ``listed_value_start`` decides whether a value follows.
-SEPARATOR = (
-    r"""(?P<quote>["']?)[\]`]?(?: ?=> ?|=(?!=)|[ \t]{1,8}=[ \t]{1,8}| ?:(?!:|//)[ \t]{0,8}"""
-    r"""|>(?P<element>)(?=[^<]{1,1024}+</)|(?<=["'])(?P<listed>)(?=\s*+,))"""
+# The first form that closes properly applies. Its last group is the content.
+_QUOTED_FORMS = (
+    r'"""((?:[^"]++|"(?!""))++)"""',
+    *DOUBLE_QUOTED_FORMS,
+    r'"((?:[^"]++|"")*+)"',
+    rf"'((?:[^'\\]++|\\?(?:{SHELL_QUOTE})|\\.|'')*+)'",
+    rf"'({IN_SHELL_QUOTES})'",
 )
-#: An RE2 expression for ``SEPARATOR`` and for JSON's colon, also with escaped quotes.
-SEPARATOR_HINT = r"""(?:(?:\\*["'])?[\]`]?(?:\s|\\+[nrt])*[=:>]|\\*["'](?:\s|\\+[nrt])*,)"""
+_QUOTED = rf"(?s){PREFIX}(?:{'|'.join(_QUOTED_FORMS)}){AFTER_QUOTE}"
+_OPENING_QUOTE = r"""b?(["'])"""
+_ESCAPED_QUOTED = rf"""{PREFIX}(\\++(?:["']|(?:x|u00)2[27])).{{0,8192}}?\1"""
+_PEM_BLOCK = (
+    rf"""["']?(-----BEGIN [A-Z ]++-----\s*+(?:{PEM_BODY})(?:\s*+-----END [A-Z ]++-----)?)"""
+)
+_ELEMENT = (
+    r"(?s)\s*+<!\[CDATA\[((?:(?!<!\[CDATA\[).)*?)\]\]>|([^<]++)</"
+    r"|(?!<[\w:]++[ />]|</)([^\n]{1,256}?)</|([^\s<]++)\Z"
+)
+_YAML_BLOCK = r"[|>][+-]?\r?\n( ++)([^\n]++(?:\n\1[^\n]*+)*+)"
+_NEXT_BRACKET = rf"""(?s)(?:(?<!\w){LITERAL}|[^()\[\]{{}}])*+(.)?"""
+_TRUNCATED_STRUCTURE = rf"""[(\[{{\s]++(?:\w++[=(])?{PREFIX}["']"""
+# Brackets that never close are searched until the text has been read this often.
+_READINGS_MAX = 16
 
-# SQL doubles a quote within a text. Before punctuation, the second quote ends an enclosing text.
-_QUOTED = re.compile(
-    PREFIX.encode() + rb"""(?:"((?:[^"\\]++|\\.)*+)("?)"""
-    rb"""|'((?:[^'\\]++|\\.|''(?=[^\s,;)\]}"]))*+)('?))""",
-    re.DOTALL,
+_LATER_PAIR = rf"[,;]?[ \t](?=[A-Za-z_]){PAIR_NAME}="
+_REST_OF_LINE = rf"(?:(?!{_LATER_PAIR})[^\r\n])*+"
+_PARAMETER_NAME = r"[\w.\[\]%-]{1,64}+"
+_KEYWORD = r"[A-Za-z][\w .]{0,64}+="
+#: The values that their syntax ends. Any other value is a word.
+_DELIMITED = {
+    # A bracket at the end of the line opens a value with several lines.
+    Syntax.LINE: r"(?![(\[{]\r?\n)[^\r\n]*+",
+    Syntax.USER_INFO: r"[^\s/]{1,1024}(?=@)",
+    Syntax.CONNECTION_STRING: (
+        r"\{(?:[^}\n]|\}\}){0,256}+\}(?![^;\s])"
+        rf"|(?:(?!{_LATER_PAIR})[^\r\n]){{0,256}}?(?=; ?{_KEYWORD}|;(?![^\r\n]))"
+    ),
+    Syntax.CSV: r"[^\s,]*+(?=,)",
+    Syntax.COLUMNS: rf"(?:(?!{_LATER_PAIR})[^|\r\n])*+(?=\|)",
+}
+# Many of these keys have a part that resembles a further pair, such as &a=b.
+_DJANGO_KEY = r"(?:django-insecure-)?[a-z0-9!@#$%^&*()_=+-]{50}(?![^\s,;])"
+_SETTING = rf"(?:(?!{_LATER_PAIR}|, \w++: | # |,?\r?(?:\n|\Z)).)*+"
+_SCHEME = r"(?i:bearer|basic|digest|token) (?![\w.-]{1,64}=[^=\s])(?=\S)"
+_PRINTED_OBJECT = r"<[A-Za-z][\w.]*+:? [^<>\n]{1,256}+>"
+_UNESCAPED_SPACE = r"(?!(?<=\\) \w[^\s=]*+(?!=))\s"
+_ESCAPED_LINE_BREAK = r"\\r\\n|\\n(?=[A-Za-z][a-z]{3,}+:? |\\t|  |\Z)"
+_LAST_COLUMNS = r"(?:\|[\w.-]{1,32}+){2,16}+(?!\S)"
+# A word ends at these places, but at a mark only if ``_begins_pair`` agrees.
+_WORD_BREAK = (
+    rf"{_UNESCAPED_SPACE}|\Z|</[\w:]++>|{_ESCAPED_LINE_BREAK}|{_LAST_COLUMNS}"
+    rf"|(?P<mark>&amp;|{PAIR_SEPARATOR}|\\[nt])"
+    rf"(?=(?P<name>(?<=;)[A-Z][a-z]++(?: [A-Za-z]++){{1,3}}|{_PARAMETER_NAME})(?P<sign>[=:]))"
 )
-_ESCAPED_QUOTED = re.compile(PREFIX.encode() + rb"""\\++(?:["']|(?:x|u00)2[27])""")
-_DOLLAR_QUOTED = re.compile(DOLLAR_QUOTED.encode())
-_QUOTED_WORD = re.compile(rb"""["']([^\s"']++)(?=["'])""")
-# A password may have a bracket too, so a call must have a text among its first arguments, or close
-# soon. The match is the name of the function or class.
-_FIRST_TEXT = rf"""(?:\s*+[\w.]{{1,64}}+[(=,:]){{0,8}}\s*+(?:{PREFIX}["']|\$\$)"""
-_CALL = re.compile(
-    (
-        r"(?:new )?[A-Za-z_][\w.:]{0,127}+"
-        rf"(?: ?(?=\({_FIRST_TEXT})|(?=[\[{{]{_FIRST_TEXT})|(?=\([^()\n]{{0,256}}+\)))"
-    ).encode()
-)
-_BARE = re.compile(
-    rb"(?:(?i:bearer|basic|digest|token) (?![\w.-]{1,64}=[^=\s]))?"
-    rb"""(?:[^\s&;,"'\\)\]}>]++"""
-    # Punctuation belongs to the value unless another pair or the end of a word follows.
-    rb"""|[&;,](?![\w.\[\]%-]{1,64}+[=:]|[\s"'\\]|\Z)"""
-    rb"""|[)\]}>"']++(?=[^\s&;,:./\\<])"""
-    rb"|(?!" + BACKSLASH_START.encode() + rb")\\)++"
-)
-# This also stops at an escaped quote, since the brackets after it may be within a text.
-_NEXT_BRACKET = re.compile(
-    rb"""(?:[^"'()\[\]{}\\]++|"(?:[^"\\]++|\\.)*+"?|(?<=\w\w)(?<!\Wrb|\Wbr)'"""
-    rb"""|'(?:[^'\\]++|\\.)*+'?|(?!\\++(?:["']|x22))\\++)*+(.)?""",
-    re.DOTALL,
-)
-_WORD = re.compile(rb"\w")
-_AFTER_TEXT = re.compile(rb"[\s,;)\]}]|\Z")
+_FINAL_SEPARATORS = {Syntax.QUERY: ",;&", Syntax.ARGUMENT: ";"}
+_USUAL_NAME = r"[a-z_.\[\]-]++[0-9]*+|.*(?:%5D|[a-z]{3}.*)|[A-Z_]{2,}+"
+_PLAIN = r"[\w.~+/%@:-]"
+_PLAIN_VALUE = rf"(?:{_PLAIN}*+=*+|\*++)[)\]}},]*+"
+_PLAIN_NEXT_VALUE = rf"""{_PLAIN}{{1,256}}+(?:[)\]}},;]*+(?!\S)|[,;&|]{_PARAMETER_NAME}[=:])"""
+_WORDS = r"id|(?:[A-Z]?[a-z]{3,}+[_. \[\]-]?)++(?:[Ii][Dd])?|[A-Z_]{3,}+"
+_PLAIN_BYTES_MAX = 1024
 
 
 class PairValue(NamedTuple):
@@ -68,59 +106,166 @@ class PairValue(NamedTuple):
     is_quoted: bool = False
 
 
-def value_after(name: re.Match[bytes]) -> PairValue | None:
-    """Return the value after a match that ends with ``SEPARATOR``, unless it is empty."""
-    text = name.string
-    start = name.end() if name["listed"] is None else listed_value_start(text, name.end())
-    if start is None:
+class ValueReader:
+    """Reads the values of the pairs in one text."""
+
+    def __init__(self, text: bytes) -> None:
+        self._text = text
+        self._bracket_budget_bytes = _READINGS_MAX * len(text)
+
+    def value_at(self, start: int, pair: PairStart) -> PairValue | None:
+        """Return the value that starts at a position, or None if there is none."""
+        text = self._text
+        if pair.syntax is Syntax.ELEMENT:
+            return _content_of(compiled(_ELEMENT).match(text, start))
+        for form in (_QUOTED, DOLLAR_QUOTED, _PEM_BLOCK, _YAML_BLOCK):
+            if closed := compiled(form).match(text, start):
+                return _content_of(closed)
+        if compiled(_ESCAPED_QUOTED).match(text, start):
+            return None  # The search without the escapes finds this value.
+        if (end := self._delimited_end(start, pair)) is not None:
+            return PairValue(start, end)
+        if pair.syntax is Syntax.QUERY or self._is_in_logfmt(pair):
+            return PairValue(start, self._word_end(start, start, pair))
+        if quote := compiled(_OPENING_QUOTE).match(text, start):
+            return self._badly_quoted(quote, pair)
+        return PairValue(start, self._unquoted_end(start, pair))
+
+    def _delimited_end(self, start: int, pair: PairStart) -> int | None:
+        if pair.name.lower().endswith(b"secret_key") and (
+            key := compiled(_DJANGO_KEY).match(self._text, start)
+        ):
+            return key.end()
+        form = _DELIMITED.get(pair.syntax)
+        found = compiled(form).match(self._text, start) if form else None
+        return found.end() if found else None
+
+    def _badly_quoted(self, quote: re.Match[bytes], pair: PairStart) -> PairValue | None:
+        """Read a value that is truncated, has unescaped quotes, or merely begins with a quote."""
+        text = self._text
+        start = quote.end()
+        is_open = (pair.before + pair.separator).count(quote[1]) % 2
+        if is_open and compiled(AFTER_QUOTE).match(text, start):
+            return None  # The quote closes a text that ends with the name.
+        closing = quote[1].decode() + AFTER_QUOTE
+        end = self._end_of(rf"(?:(?!{_LATER_PAIR}|{closing})[^\r\n])*+", start)
+        inner = text.find(quote[1], start, end)
+        if inner < 0 or text.startswith(quote[1], end):
+            return PairValue(start, end, is_quoted=True)
+        is_in_object = _as_text(text[inner + 1 : inner + 2]) in tuple(_closing_marks(pair))
+        if is_in_object or pair.separator.startswith(quote[1]):
+            literal = compiled(LITERAL).match(text, quote.start(), end)
+            return PairValue(start, literal.end() - 1 if literal else end, is_quoted=True)
+        return PairValue(quote.start(), self._word_end(quote.start(), inner, pair))
+
+    def _unquoted_end(self, start: int, pair: PairStart) -> int:
+        position = self._end_of(f"{_SCHEME}|{_PRINTED_OBJECT}", start)
+        bracket = self._end_of(CALL, start)
+        if self._text.startswith((b"(", b"[", b"{"), bracket):
+            closing = self._closing(bracket)
+            if closing and pair.separator.startswith((b"'", b'"')):
+                return closing
+            if not closing and compiled(_TRUNCATED_STRUCTURE).match(self._text, bracket):
+                return self._end_of(_REST_OF_LINE, bracket)
+            position = closing or start
+        if pair.syntax is Syntax.SETTING:
+            return self._end_of(_SETTING, position)
+        if pair.separator.startswith((b"'", b'"')):
+            return self._end_of(r"""(?:[^\s,)\]}]++|[,)\]}]++(?=\w))*+""", position)
+        return self._word_end(start, position, pair)
+
+    def _closing(self, start: int) -> int | None:
+        """Return the end of the brackets that open at a position, or None if they do not close."""
+        opened = []
+        for found in compiled(_NEXT_BRACKET).finditer(
+            self._text, start, start + max(self._bracket_budget_bytes, 0)
+        ):
+            self._bracket_budget_bytes -= len(found[0])
+            bracket = (found[1] or b"").decode()
+            if bracket not in OPENING_BRACKETS:
+                opened.append(bracket)
+            elif opened.pop() != OPENING_BRACKETS[bracket]:
+                break
+            elif not opened:
+                return found.end()
         return None
-    if name["element"] is not None:
-        return PairValue(start, text.index(b"<", start), is_quoted=True)
-    if quoted := _QUOTED.match(text, start):
-        value = _quoted_value(quoted)
-        if text[start] in b"\"'":
-            return value
-        if value and not _WORD.match(text, quoted.end()):
-            return value
-        # The supposed prefix is the start of a value without quotes.
-    if _ESCAPED_QUOTED.match(text, start):
-        return None  # The search without the escapes finds this value.
-    if dollars := _DOLLAR_QUOTED.match(text, start):
-        return PairValue(*dollars.span("dollar_text"), is_quoted=True)
-    call = _CALL.match(text, start)
-    if call or text[start : start + 1] in (b"{", b"[", b"("):
-        end = _closing(text, call.end() if call else start)
-        rest = None if name["quote"] else _BARE.match(text, end)
-        return PairValue(start, rest.end() if rest else end) if rest or end > start + 2 else None
-    bare = _BARE.match(text, start)
-    return PairValue(start, bare.end()) if bare else None
+
+    def _word_end(self, start: int, position: int, pair: PairStart) -> int:
+        """Return the end of a value that reaches at least to a position."""
+        end = next(
+            found.start()
+            for found in compiled(_WORD_BREAK).finditer(self._text, position)
+            if not found["mark"] or _begins_pair(found, start, pair)
+        )
+        word = _as_text(self._text[start:end])
+        if word[-1:].isalnum() or self._is_in_logfmt(pair):
+            return end
+        marks = _closing_marks(pair)
+        if word.endswith((".", ":")) and word[-2:-1] in tuple(marks):
+            word = word[:-1]
+        marks += _FINAL_SEPARATORS.get(pair.syntax, ",;")
+        return max(start + len(trimmed(word, marks)), position)
+
+    def _is_in_logfmt(self, pair: PairStart) -> bool:
+        """True if only a space separates a pair from the previous one, in a line of pairs."""
+        follows_space = pair.before.endswith(b" ") and not pair.before.endswith((b", ", b"; "))
+        return follows_space and self._has_only_pairs
+
+    @cached_property
+    def _has_only_pairs(self) -> bool:
+        return WHOLE_LOGFMT.fullmatch(_as_text(self._text.rstrip())) is not None
+
+    def _end_of(self, pattern: str, start: int) -> int:
+        found = compiled(pattern).match(self._text, start)
+        return found.end() if found else start
 
 
-def words_in_call(value: bytes) -> list[Span]:
-    """Return the quoted words among the arguments, if a value is a call."""
-    return [word.span(1) for word in _QUOTED_WORD.finditer(value)] if _CALL.match(value) else []
+def _begins_pair(found: re.Match[bytes], value_start: int, pair: PairStart) -> bool:
+    """True if a text such as ``&user=`` within a word is the next pair, and no part of a secret.
+
+    Unless the syntax has this separator, that takes two of three signs: the name is a word, the
+    value before it has no unusual characters, and neither has the value after it.
+    """
+    if pair.syntax is Syntax.QUERY and found["mark"].startswith(b"&"):
+        return found["sign"] == b"="
+    if found["mark"] in b",;|" and pair.before.endswith(found["mark"]):
+        return True
+    text = found.string
+    if found["mark"] in b"([{" and text[found.start() - 1] not in b")]},":
+        return False
+    if pair.syntax is Syntax.ARGUMENT or not compiled(_USUAL_NAME).fullmatch(found["name"]):
+        return False
+    value = text[max(value_start, found.start() - _PLAIN_BYTES_MAX) : found.start()]
+    is_word = compiled(_WORDS).fullmatch(found["name"])
+    has_same_style = found["sign"] in pair.separator and (
+        found["name"].isupper() or not pair.name.isupper()
+    )
+    signs = (
+        is_word,
+        compiled(_PLAIN_VALUE).fullmatch(value) if value else is_word,
+        compiled(_PLAIN_NEXT_VALUE).match(text, found.end("sign")),
+    )
+    return sum(map(bool, signs)) >= (2 if has_same_style else 3)
 
 
-def _quoted_value(quoted: re.Match[bytes]) -> PairValue | None:
-    text = quoted.string
-    closing = quoted.lastindex or 0
-    start, end = quoted.span(closing - 1)
-    # In msg="enter password:" user="ann", the quote after the name ends an enclosing text.
-    is_well_closed = quoted[closing] and not _WORD.match(text, quoted.end())
-    if start == end or (not is_well_closed and _AFTER_TEXT.match(text, start)):
-        return None
-    return PairValue(start, end, is_quoted=True)
+def _closing_marks(pair: PairStart) -> str:
+    """Return the brackets and quotes that may close after a value, because they are open."""
+    before = _as_text(pair.before)
+    is_partial = len(before) + len(pair.name) >= BEFORE_BYTES_MAX
+    brackets = [
+        closing
+        for closing, opening in OPENING_BRACKETS.items()
+        if is_partial
+        or before.count(opening) > before.count(closing)
+        or before.rfind(opening) > before.rfind(closing)
+    ]
+    return "".join(brackets + [quote for quote in "\"'`" if is_partial or before.count(quote) % 2])
 
 
-def _closing(text: bytes, start: int) -> int:
-    """Return the end of the brackets that open at a position, or else the position of an escaped
-    quote or the end of the text."""
-    depth = 0
-    while (found := _NEXT_BRACKET.match(text, start)) and found[1]:
-        if found[1] == b"\\":
-            return found.start(1)
-        start = found.end()
-        depth += 1 if found[1] in b"[{(" else -1
-        if not depth:
-            return start
-    return len(text)
+def _content_of(found: re.Match[bytes] | None) -> PairValue | None:
+    return PairValue(*found.span(found.lastindex or 0), is_quoted=True) if found else None
+
+
+def _as_text(data: bytes) -> str:
+    """Return a text with one character for each byte."""
+    return data.decode("ascii", "surrogateescape")

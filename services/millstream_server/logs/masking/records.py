@@ -137,6 +137,7 @@ class RecordMask:
         masked_name = name if is_reserved else self.masked_text(name, may_grow=may_grow)
         if self._masks_whole(name, value):
             return masked_name, replaced(self._rule, value, _whole(value), may_grow=may_grow)
+        value = replaced(self._rule, value, self._named_parts(name, value), may_grow=may_grow)
         return masked_name, self.masked_text(value, may_grow=may_grow, header=header)
 
     def header_name_match(self, name: bytes) -> re.Match[bytes] | None:
@@ -157,8 +158,10 @@ class RecordMask:
             if text not in RESERVED_HEADERS:
                 yield from self._in_text(name)
             if not has_reserved_form(text, content):
-                is_whole = self._masks_whole(name, content)
-                yield from _whole(content) if is_whole else self._in_text(content, text)
+                if self._masks_whole(name, content):
+                    yield from _whole(content)
+                else:
+                    yield from self._named_parts(name, content) + self._in_text(content, text)
 
     def _format_fields_in(self, value: bytes, headers: Headers) -> list[Finding]:
         hint = self._format_fields.hint
@@ -172,6 +175,10 @@ class RecordMask:
         if findings and header == CELERY_HEADER:
             return outside_reserved_members(text, findings)
         return findings
+
+    def _named_parts(self, name: bytes, value: bytes) -> list[Finding]:
+        found = self.header_name_match(name)
+        return findings_at(value, self.finder.names.parts(found, value)) if found else []
 
     def _masks_whole(self, name: bytes, value: bytes) -> bool:
         found = self.header_name_match(name)

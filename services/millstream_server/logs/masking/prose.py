@@ -1,0 +1,82 @@
+"""Distinguishes a pair from a sentence that has the name of a secret before a colon.
+
+``failed to reset password: connection refused`` has no password, but ``wrong password: sunshine for
+ann`` has one. A text is prose only if the supposed value is an ordinary word, and there is a second
+sign as well. Without such a sign the text is ambiguous, and it is masked.
+"""
+
+from millstream_server.logs.masking.expressions import compiled
+from millstream_server.logs.masking.pair_syntax import PairStart
+from millstream_server.logs.masking.secret_values import ERROR_CLASS, STATES
+
+_END = r"(?=[.,:;!)]?(?:\s|\Z))"
+_WORD = (
+    rf"(?:[A-Z]?[a-z]{{1,15}}(?:['/-][a-z]++)?|[A-Z]{{1,12}}|[1-5][0-9][0-9]"
+    rf"|[a-z]++[0-9]*+(?=: )){_END}"
+)
+# After a value, a sentence continues with one of these words, or with another pair.
+_AFTER_VALUE = r"(?:for|from|and|at|on|in|with|via)\b|[\w.-]++="
+_PHRASE = rf"""{_WORD}[:,]? (?!{_AFTER_VALUE})[\w"'/(]"""
+# A passphrase may begin with these words too, so they count only within a sentence.
+_FIRST_WORDS = r"(?i:an?|the|this|that|it|your?|no|at|bad|wrong|field|value|context):? [A-Za-z]"
+_COMPLAINTS = (
+    "not|must|should|cannot|can't|could|does|is|was|has|too|please|sorry|unable|error|unexpected"
+    "|unknown|incorrect|ensure|minimum"
+)
+_OUTCOMES = (
+    "refused|denied|unreachable|unavailable|timed out|timeout|not found|deadline|exceeded|error"
+    "|failure|mismatch|required|reset by|does not exist|tcp"
+)
+# These are messages after any name.
+_MESSAGE = (
+    rf"(?:{ERROR_CLASS}|EOF){_END}|{ERROR_CLASS}\(|\[(?:Errno|WinError) |[1-5][0-9][0-9] [A-Z]"
+    rf"|(?i:{STATES}){_END}|(?i:{_COMPLAINTS})[:,]? [A-Za-z]|{_WORD} (?i:{_OUTCOMES})(?![\w=])"
+    r"|Traceback \(|(?:str|bytes|String)[,)]"
+)
+# The name is the object of an action. "With password:" introduces a value instead.
+_ACTION = (
+    r"(?i)\b(?:(?:(?:failed|unable) to|(?:could|can) ?not|(?:couldn|can)'t"
+    r"|(?:error|failed|failure|exception)(?: while| when)? [a-z]+ing)"
+    r"(?: (?!with |using |and )[\w'-]++){0,5}"
+    r"|(?:reset|forgot|chang|updat|hash|verify|validat|check|compar|read|get|load|fetch|creat"
+    r"|delet|sync|rotat|decrypt)(?:e|ed|t?ing)?) \Z"
+)
+_LOGGER = r"(?:\b(?:TRACE|DEBUG|INFO|WARN|WARNING|ERROR|CRITICAL|FATAL)\W{1,8}|\] | - )[\w.]++\Z"
+_OBJECT_NAME = r"[a-z]++(?:-[a-z0-9]++)++(?!\S)"
+_CLAUSE_BYTES_MAX = 96
+_AFTER_OPTION = (
+    r"(?:--[a-z][a-z-]++|-[A-Za-z])(?![^\s=])"
+    r"|(?:option|flag|argument|parameter|is|was|to|or|and|must|requires|via|instead)(?!\S)"
+)
+
+
+def is_prose(pair: PairStart, text: bytes, start: int) -> bool:
+    """True if the text at a position continues a sentence, instead of being the pair's value."""
+    if pair.separator.isspace():
+        return compiled(_AFTER_OPTION).match(text, start) is not None
+    clause = pair.before[-_CLAUSE_BYTES_MAX:]
+    if pair.separator == b":" and compiled(r"arn:\S*:\Z").search(clause):
+        return True
+    if pair.separator.strip() != b":":
+        return False
+    if compiled(_MESSAGE).match(text, start):
+        return True
+    if clause.endswith(b"/"):  # The name ends a path.
+        return compiled(_WORD).match(text, start) is not None
+    if pair.name == b"PASS":  # The result of a test
+        return compiled(r"(?i)\S{0,64}test").match(text, start) is not None
+    return bool(clause.rpartition(b"\n")[2].strip()) and _continues(clause, pair.name, text, start)
+
+
+def _continues(clause: bytes, name: bytes, text: bytes, start: int) -> bool:
+    """True if the words at a position continue the clause that leads to a name."""
+    if compiled(_FIRST_WORDS).match(text, start):
+        return True
+    if name.lower() == b"secret" and compiled(_OBJECT_NAME).match(text, start):
+        return compiled(_ACTION).search(clause) is not None
+    if not compiled(_PHRASE).match(text, start):
+        return False
+    if name.lower().endswith((b"key", b"token")):  # Unlike passwords, these are not words.
+        return True
+    is_logger = b"." in name and compiled(_LOGGER).search(clause + name)
+    return bool(is_logger or compiled(_ACTION).search(clause))
