@@ -24,8 +24,11 @@ _LONG_WORDS = frozenset(word for word in _WORDS.split() if len(word) >= 6) - {
     "correlation",
     "request",
 }
-# A word that is too short for a random ID and is not hexadecimal, or a negation.
-_PLAIN_WORDS = re.compile(r"(?![a-f]+\Z)[a-z]{3,7}|(?:no|non|not|outside|without)[ _.-].+")
+# A short word that is pronounceable and not hexadecimal, or a negation.
+_PLAIN_WORDS = re.compile(
+    r"(?![a-f]+\Z)(?!.*(?:[jqxz]|[^aeiouy]{3}|[aeiou]{3}))[a-z]{3,7}"
+    r"|(?:no|non|not|outside|without)[ _.-].+"
+)
 _NOT_LETTERS = re.compile(r"[\W_]+")
 _COUNTING_DIGIT = re.compile("[1-9]")
 # Zeros, fillers and punctuation, or a template whose variable has not been replaced.

@@ -57,7 +57,7 @@ def test_a_random_id_is_no_constant_even_without_digits(alphabet):
     random = Random(1)
     texts = ["".join(random.choices(alphabet, k=length)) for length in (8, 12, 21, 32) * 500]
     texts += [prefix + text for text in texts for prefix in ("req_", "worker-")]
-    assert all(map(normalized_id, [*texts, "1", "req-a", "req-zz", "deadbeef", "job-7"]))
+    assert all(map(normalized_id, [*texts, "1", "req-a", "req-zz", "kwptoa", "deadbeef", "job-7"]))
 
 
 def test_an_unknown_constant_keeps_its_share_of_the_minutes_and_an_id_does_not_move():
