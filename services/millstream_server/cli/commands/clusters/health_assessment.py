@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 from millstream_server.cluster.health_rules import (
     ClusterCounts,
     Finding,
+    FindingCode,
     Severity,
     not_responding,
     worst,
@@ -37,10 +38,16 @@ class Assessment:
 
     @property
     def summary(self) -> str:
-        """The findings with the highest severity, or the counts if there are no findings."""
-        texts = [finding.text for finding in self.findings if finding.severity == self.severity]
-        if texts:
-            return "; ".join(texts)
+        """The findings with the highest severity, or the counts if there are no findings. Dropped
+        errors are always included, because no exit code reports their loss."""
+        shown = [finding for finding in self.findings if finding.severity == self.severity]
+        shown += [
+            finding
+            for finding in self.findings
+            if finding.code == FindingCode.POLICY_DROPS_ERRORS and finding not in shown
+        ]
+        if shown:
+            return "; ".join(finding.text for finding in shown)
         nouns = ("broker", "coordinator", "topic", "partition")
         texts = [counted(self.figures[f"{noun}s"], noun) for noun in nouns]
         if (age_s := self.figures.get("backup_age_seconds")) is not None:

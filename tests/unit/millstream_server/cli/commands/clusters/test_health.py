@@ -30,6 +30,12 @@ def test_the_worst_finding_is_the_summary():
     assert assess(DOWN, HealthFinding("CRITICAL", "no leader", ())).summary == "no leader"
 
 
+def test_a_worse_finding_does_not_hide_dropped_errors():
+    drops = HealthFinding("OK", "errors are dropped", (), True, "POLICY_DROPS_ERRORS")
+    assert assess(drops).summary == "errors are dropped"
+    assert assess(drops, DOWN).summary == "broker 4 is down; errors are dropped"
+
+
 def test_an_advisory_warning_leaves_the_cluster_healthy_whatever_its_code():
     document = assess(ADVICE).document()
     assert (document["status"], document["healthy"]) == ("WARNING", True)
