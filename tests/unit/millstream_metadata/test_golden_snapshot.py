@@ -37,3 +37,10 @@ def test_a_stored_snapshot_keeps_its_downtime_and_the_confirmation_of_a_policy()
     assert image.clock.jumps == (ClockJump(2, 6, 4, is_unexplained=True, is_downtime=True),)
     confirmed = {name: record.uses_own_values for name, record in image.catalog.policies.items()}
     assert confirmed == {"confirmed": True, "unconfirmed": False}
+
+
+def test_a_stored_snapshot_keeps_the_revisions_of_the_catalogs_items():
+    catalog = golden_image("version-16-item-revisions.hex").catalog
+    collections = ("rules", "destinations", "searches", "parsers", "policies")
+    assert [catalog.revision_of(collection, "a") for collection in collections] == [2, 3, 4, 5, 6]
+    assert catalog.revision_of("searches", "old") == 1
