@@ -7,6 +7,7 @@ import pytest
 
 from millstream import Admin, NewTopic, Parser, Policy, Producer, UnsupportedError
 from millstream.testing import Cluster
+from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.main import main
 from tests.cluster.restored import committed_values
 from tests.waiting import wait_until
@@ -34,7 +35,9 @@ def stored_after_sending(address):
     return list(committed_values("logs", bootstrap_servers=address).values())
 
 
-def test_a_drop_keeps_the_lines_that_gain_a_level_until_it_is_confirmed(tmp_path, capsys, caplog):
+def test_a_drop_keeps_the_lines_that_gain_a_level_until_it_is_confirmed(
+    tmp_path, capsys, caplog, monkeypatch
+):
     # The command line changes these levels, and caplog restores them.
     for name in ("millstream", "millstream.reach", "millstream.offsets"):
         caplog.set_level("NOTSET", name)
@@ -65,6 +68,13 @@ def test_a_drop_keeps_the_lines_that_gain_a_level_until_it_is_confirmed(tmp_path
         assert "pass --yes" in run("policy confirm")
         for command in ("policy list", "policy describe chatty"):
             assert "millstream policy confirm chatty" in run(command)
+
+        edited = replace(POLICY, topics="logs*")
+        with monkeypatch.context() as patch:
+            patch.setattr(Invocation, "confirm", lambda *_: admin.apply_policies([edited]))
+            assert "was changed meanwhile" in run("policy confirm")
+        info = admin.describe_policy("chatty")
+        assert (info.policy, info.unconfirmed) == (edited, True)
 
         assert "would drop 1 of 1 line" in run("policy confirm chatty --yes")
         assert stored_after_sending(address) == [ACCESS]
