@@ -78,7 +78,7 @@ def _is_reliable_match(piece: ParsedLine, term: Term) -> bool:
     # A term such as user==="" matches because the field is missing.
     if isinstance(field, DerivedField) or term.matches(ParsedLine(piece.topic, None, None, ())):
         return False
-    if _envelope_decides(field) and term.matches(envelope_of(piece)):
+    if _envelope_decides(field, piece) and term.matches(envelope_of(piece)):
         return True
     values = field.read(piece)
     is_in_layer = any(place.source in _IN_LAYERS for place, _ in values.own)
@@ -86,10 +86,15 @@ def _is_reliable_match(piece: ParsedLine, term: Term) -> bool:
     return is_in_layer and not is_repeated and _is_complete_event(piece)
 
 
-def _envelope_decides(field: LineField) -> bool:
+def _envelope_decides(field: LineField, piece: ParsedLine) -> bool:
     """A line's text overrides a header such as ``level``. The headers that name the source count
-    nevertheless, or no policy could remove the long lines of a service."""
-    return field.name in SOURCE_HEADERS or field.is_own_in_headers
+    unless the piece names another, or no policy could remove the long lines of a service."""
+    if field.name not in SOURCE_HEADERS:
+        return field.is_own_in_headers
+    # The line parser finds no fields in truncated JSON.
+    names = "|".join(map(re.escape, field.names))
+    in_text = re.findall(rf'\b(?:{names})(?:=|\\?":\s*)\\?"?([^\s"\\,]+)', piece.text)
+    return set(in_text) <= {field.read(envelope_of(piece)).main_text}
 
 
 def _is_complete_event(piece: ParsedLine) -> bool:
