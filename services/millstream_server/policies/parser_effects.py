@@ -17,6 +17,7 @@ from millstream_metadata.image import Image
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord, PolicyRecord
 from millstream_server.cluster.topic_parsers import decode_rule, selects
 from millstream_server.cluster.topic_policies import removes_lines
+from millstream_server.logs.masking.replacements import REPLACEMENT_PREFIX
 from millstream_server.policies.definitions import topic_rules
 from millstream_server.policies.previews import PolicyPreviews
 from millstream_server.policies.records import PlainRecord
@@ -25,8 +26,7 @@ from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.language.needs import needs_of
 from millstream_server.search.language.parser import has_derived_fields, parse_query
 
-_REPLACEMENT_START = b"MASKED-"
-# Takes the place of that text in stored lines.
+# Takes the place of ``REPLACEMENT_PREFIX`` in stored lines.
 _FORMER_VALUE = "former-"
 
 
@@ -120,7 +120,7 @@ class ParserEffects:
         rules = topic_rules(topic, [tried], own_parsers)
         restored = [_with_former_values(line, policy.name) for line in lines]
         stored = await self._previews.lines.rewritten(rules, restored, self._caller)
-        return [(line.value or b"").count(_REPLACEMENT_START) if line else 0 for line in stored]
+        return [(line.value or b"").count(REPLACEMENT_PREFIX) if line else 0 for line in stored]
 
     def _may_stop_removing(self, policy: Policy) -> bool:
         """True if a drop or a sample reads a field of a parser that is replaced or deleted."""
@@ -138,5 +138,5 @@ class ParserEffects:
 
 def _with_former_values(line: PlainRecord, policy_name: str) -> PlainRecord:
     name = policy_name.encode()
-    value = (line.value or b"").replace(_REPLACEMENT_START + name, _FORMER_VALUE.encode() + name)
+    value = (line.value or b"").replace(REPLACEMENT_PREFIX + name, _FORMER_VALUE.encode() + name)
     return line._replace(value=value)

@@ -13,8 +13,8 @@ from millstream_server.logs.masking.rule import MaskRule
 
 #: Replaces a value if the record must not grow and the usual replacement is too long.
 FILLER = b"*"
-_PREFIX = b"MASKED-"
-_REPLACEMENT = re.compile(_PREFIX + rb"[\w.-]*+")
+REPLACEMENT_PREFIX = b"MASKED-"
+REPLACEMENT = re.compile(REPLACEMENT_PREFIX + rb"[\w.-]*+")
 _HASH_BYTES = 8
 
 
@@ -25,7 +25,7 @@ def replacement_of(rule: MaskRule, value: str) -> str:
 
 def encoded_replacement(rule: MaskRule, value: bytes) -> bytes:
     """Like ``replacement_of``, for bytes."""
-    replacement = _PREFIX + rule.name.encode()
+    replacement = REPLACEMENT_PREFIX + rule.name.encode()
     if not rule.hash_key:
         return replacement
     digest = hmac.digest(rule.hash_key, _canonical(value), "sha256")
@@ -34,8 +34,8 @@ def encoded_replacement(rule: MaskRule, value: bytes) -> bytes:
 
 def unmasked_parts(text: bytes, spans: list[Span]) -> list[Span]:
     """Return the parts of some spans that are neither a filler nor any policy's replacement."""
-    if _PREFIX in text:
-        masked = [found.span() for found in _REPLACEMENT.finditer(text)]
+    if REPLACEMENT_PREFIX in text:
+        masked = [found.span() for found in REPLACEMENT.finditer(text)]
         spans = [part for span in spans for part in _parts_outside(span, masked)]
     return [(start, end) for start, end in spans if text[start:end].strip(FILLER)]
 

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from datetime import UTC, timedelta, timezone, tzinfo
-from itertools import islice
+from itertools import islice, product
 from typing import NamedTuple
 
 from millstream.v1 import parser_service_pb2 as pb
@@ -24,7 +24,8 @@ from millstream_server.logs.formats.parsers.times import (
 )
 from millstream_server.logs.formats.time_zones import zone_named
 from millstream_server.logs.formats.times import SECOND_NS
-from millstream_server.parsers.trial.task import LINES_MAX, TrialTask
+from millstream_server.logs.masking.replacements import REPLACEMENT
+from millstream_server.parsers.trial.task import BROKEN_BY_MASK, LINES_MAX, TrialTask
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_timestamp
 
@@ -35,6 +36,12 @@ _QUOTED_LENGTH_MAX = 60
 _QUOTED_LEVELS_MAX = 8
 _NS_PER_MS = 1_000_000
 _OTHER_ZONE = timezone(timedelta(hours=1))
+# Values of the kinds that masks replace: a number or a word, an IP address and an email address.
+_STAND_INS = (b"4111111111111111", b"192.0.2.1", b"name@example.org")
+# Each line is tried with every combination of stand-ins for its first replacements.
+_RESTORED_LINES_MAX = 100
+_RESTORED_VALUES_MAX = 3
+_RESTORED_BYTES_MAX = 4096
 
 
 class _MatchedLine(NamedTuple):
@@ -63,6 +70,7 @@ def report_of(task: TrialTask) -> pb.TestParserResponse:
             *_other_levels(matched),
             *_other_times(task.rule, matched),
             *_joined_lines(task.rule, unmatched if matched else ()),
+            *_broken_by_masks(task.rule, unmatched),
             *_overlaps(task, matched),
         ],
     )
@@ -197,6 +205,25 @@ def _joined_lines(rule: ParserRule, unmatched: Sequence[ParsedLine]) -> Iterator
             f"for example {_quoted(loose[0])}. `millstream ship` adds such a line to the message "
             "of a matching line before it."
         )
+
+
+def _broken_by_masks(rule: ParserRule, unmatched: Sequence[ParsedLine]) -> Iterator[str]:
+    """Report a line that would match with ordinary values in place of its replacements."""
+    masked = (line for line in unmatched if REPLACEMENT.search(line.value))
+    for line in islice(masked, _RESTORED_LINES_MAX):
+        if any(matching.match_line(rule, restored) for restored in _with_stand_ins(line)):
+            yield (
+                f"{BROKEN_BY_MASK} lines such as {_quoted(matching.unwrapped_text(rule, line))}. "
+                "Mask less, or change the parser to accept the mask's text in place of a value."
+            )
+            return
+
+
+def _with_stand_ins(line: ParsedLine) -> Iterator[ParsedLine]:
+    first, *others = REPLACEMENT.split(line.value[:_RESTORED_BYTES_MAX], _RESTORED_VALUES_MAX)
+    for values in product(_STAND_INS, repeat=len(others)):
+        rest = b"".join(value + text for value, text in zip(values, others, strict=True))
+        yield ParsedLine(line.topic, line.key, first + rest, line.headers)
 
 
 def _overlaps(task: TrialTask, matched: Sequence[_MatchedLine]) -> Iterator[str]:

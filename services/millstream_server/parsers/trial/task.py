@@ -8,6 +8,8 @@ from millstream_server.logs.formats.parsers.rule import ParserRule
 LINES_MAX = 1000
 #: Starts the warning by which the command line recognizes a timeout.
 SEARCH_STOPPED = "The search for lines stopped"
+#: Starts the warning about lines that would match without their replacements.
+BROKEN_BY_MASK = "A mask keeps the parser from matching"
 
 
 class TrialLine(Struct, frozen=True):

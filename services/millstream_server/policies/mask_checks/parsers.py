@@ -21,6 +21,7 @@ from millstream_server.cluster.topic_parsers import decode_rule, rules_for, sele
 from millstream_server.policies.definitions import topic_rules
 from millstream_server.policies.mask_checks.messages import Comparison
 from millstream_server.policies.mask_checks.parser_lines import parser_query
+from millstream_server.policies.mask_checks.warnings import MASK_NOT_CHECKED, MASK_WOULD_BREAK
 from millstream_server.policies.preview_lines import PreviewLines
 from millstream_server.policies.records import PlainRecord
 from millstream_server.policies.rewriting.messages import TopicRules
@@ -86,13 +87,13 @@ class ParserChecks:
         except TimeoutError:
             unchecked[f"the checks took more than {_CHECKS_S} seconds"] = pending
         return warnings + [
-            f"The mask was not checked against these parsers: {', '.join(names)} ({reason})."
+            f"{MASK_NOT_CHECKED}: {', '.join(names)} ({reason})."
             for reason, names in unchecked.items()
         ]
 
     def _broken_warning(self, parser_name: str, fields: set[str]) -> str:
         return (
-            f"The mask would break the parser {parser_name}, so masked lines would lose these "
+            f"{MASK_WOULD_BREAK} {parser_name}, so masked lines would lose these "
             f"fields: {', '.join(sorted(fields))}. Mask less, or change the parser to accept text "
             f"such as MASKED-{self._record.policy.name} in place of a value."
         )

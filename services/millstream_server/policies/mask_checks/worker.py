@@ -8,11 +8,11 @@ from msgspec import msgpack
 from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
+from millstream_server.logs.masking.replacements import REPLACEMENT_PREFIX
 from millstream_server.policies.mask_checks.messages import Comparison
 from millstream_server.policies.records import PlainRecord
 from millstream_server.runtime.system.worker_process import serve
 
-_REPLACEMENT_START = "MASKED-"
 # A replacement is neither a level nor a time.
 _INTERPRETED_FIELDS = ("level", "time")
 
@@ -27,7 +27,7 @@ def _broken_fields(comparison: Comparison) -> Iterator[str]:
     for original, masked in comparison.lines:
         after = _parsed_fields(comparison, masked)
         for name, value in _parsed_fields(comparison, original).items():
-            is_masked = _REPLACEMENT_START in str(after.get(name))
+            is_masked = REPLACEMENT_PREFIX.decode() in str(after.get(name))
             if after.get(name) != value and (not is_masked or name in _INTERPRETED_FIELDS):
                 yield name
 

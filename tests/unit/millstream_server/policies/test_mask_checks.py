@@ -7,6 +7,7 @@ import pytest
 
 from millstream import Admin, NewTopic, Parser, Policy, Producer
 from millstream.testing import Cluster
+from millstream_server.cli.main import main
 from millstream_server.policies.mask_checks import parsers
 
 pytestmark = pytest.mark.slow
@@ -104,3 +105,43 @@ def test_the_server_reports_unmasked_values_and_misspelled_fields(admin, address
         "The policy edited will no longer mask: email.",
         "No searched line has the field pasword. Did you mean password?",
     )
+
+
+@pytest.mark.parametrize(
+    ("regex", "line", "is_broken"),
+    [
+        (TILLS, "MASKED-p E 17", True),
+        (TILLS, "MASKED-p-0123456789abcdef E MASKED-q", True),
+        (r"^(?P<user>\w+)@\S+ paid", "MASKED-p paid", True),
+        (TILLS, "another program greets MASKED-p", False),
+        (r"^(?P<client>\S+) E", "MASKED-p E 17", False),
+    ],
+)
+def test_the_trial_of_a_parser_reports_lines_that_a_mask_keeps_from_matching(
+    admin, topic, regex, line, is_broken
+):
+    trial = admin.test_parser(Parser("late", topics=[topic], regex=regex), lines=[line])
+    assert any("A mask keeps the parser" in each for each in trial.warnings) == is_broken
+
+
+def test_cluster_apply_checks_its_masks_against_its_own_parsers(
+    address, topic, tmp_path, capsys, caplog
+):
+    # The command line changes these levels, and caplog restores them.
+    for name in ("millstream", "millstream.reach", "millstream.offsets"):
+        caplog.set_level("NOTSET", name)
+
+    def apply(regex):
+        parser = {"name": "declared", "topics": topic, "regex": regex}
+        mask = {"name": "declared", "topics": topic, "mask": "ip-address"}
+        file = tmp_path / "cluster.json"
+        file.write_text(json.dumps({"parsers": [parser], "policies": [mask]}))
+        assert main(["cluster", "apply", str(file), "-b", address]) == 0
+        return " ".join(capsys.readouterr().err.split())
+
+    send(address, topic, [SALE])
+    assert "would break the parser declared" in apply(TILLS)
+    assert "warning" not in apply(TILLS)
+    send(address, topic, ["203.0.113.7 refund"])
+    assert "A mask keeps the parser" in apply(r"^(?P<client>[\d.]+) refund")
+    assert "warning" not in apply(r"^(?P<client>\S+) refund")

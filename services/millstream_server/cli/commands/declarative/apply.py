@@ -11,6 +11,7 @@ import typer
 
 from millstream_server.cli.commands.alerts.reports import note_changes
 from millstream_server.cli.commands.dashboards import dashboard as dashboard_commands
+from millstream_server.cli.commands.declarative.masked_parsers import broken_parser_warnings
 from millstream_server.cli.commands.parsers import reports as parser_reports
 from millstream_server.cli.commands.parsers.affected_policies import warn_about_policies
 from millstream_server.cli.commands.policies import approval
@@ -127,10 +128,12 @@ def apply(
             effects = _when_ready(invocation, deadline_s, lambda: admin.preview_parsers(parsers))
             _confirm_policy_effects(invocation, effects)
         confirm_topics(invocation, changes)
+        changed_parsers = []
         # Policies and alert rules may need the fields of the parsers.
         if parsers:
             actions = admin.apply_parsers(parsers, validate_only=invocation.dry_run)
             parser_reports.note_changes(invocation, actions)
+            changed_parsers = [name for name, action in actions.items() if action != "unchanged"]
         # A sender may be waiting for its topic or its login, and its first lines must be masked.
         if policies:
             policy_changes = admin.apply_policies(
@@ -141,6 +144,8 @@ def apply(
         if policies and not invocation.dry_run:
             names = [policy.name for policy in policies]
             policy_reports.warn_about_skipped_topics(invocation.output, admin, names)
+            warnings = broken_parser_warnings(admin, changed_parsers, policies)
+            policy_reports.warn(invocation.output, warnings)
         if acls or passwords:
             _when_ready(
                 invocation, deadline_s, lambda: _apply_access(invocation, admin, acls, passwords)
