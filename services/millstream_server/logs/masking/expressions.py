@@ -10,6 +10,9 @@ from typing import Any
 Span = tuple[int, int]
 
 _MEMORY_BYTES = 8 << 20
+# RE2 allocates states on demand, and discards them all at this limit. With 8 MiB, that made the
+# hints of the detectors four times as slow on a mixture of real logs.
+_HINT_MEMORY_BYTES = 32 << 20
 _TOKEN = re.compile(
     r"\\Q.*?(?:\\E|\Z)|(?P<anchor>[$^]|\\[AbBz])|\\[pP]\{[^}]*\}|\\."
     r"|\[\^?\]?(?:\[:\^?[a-z]+:\]|\\.|[^\]\\])*+\]",
@@ -36,21 +39,21 @@ def span_at(spans: list[Span], position: int) -> Span | None:
 
 def compile_expression(expression: str, *, has_groups: bool = True) -> Any:
     """Return a user's expression for bytes in UTF-8. Raises ValueError."""
-    return _re2_expression(expression, has_groups=has_groups, is_utf_8=True)
+    return _re2_expression(expression, _MEMORY_BYTES, has_groups=has_groups, is_utf_8=True)
 
 
 @lru_cache(maxsize=256)
 def compile_hint(expression: str) -> Any:
     """Return a built-in expression without groups, for which each byte is a character."""
-    return _re2_expression(expression, has_groups=False, is_utf_8=False)
+    return _re2_expression(expression, _HINT_MEMORY_BYTES, has_groups=False, is_utf_8=False)
 
 
-def _re2_expression(expression: str, *, has_groups: bool, is_utf_8: bool) -> Any:
+def _re2_expression(expression: str, memory_bytes: int, *, has_groups: bool, is_utf_8: bool) -> Any:
     import re2  # type: ignore[import-untyped]  # on first use, since it slows the start
 
     options = re2.Options()
     options.log_errors = False
-    options.max_mem = _MEMORY_BYTES
+    options.max_mem = memory_bytes
     options.never_capture = not has_groups
     if not is_utf_8:
         options.encoding = re2.Options.Encoding.LATIN1

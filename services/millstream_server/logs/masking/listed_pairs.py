@@ -26,7 +26,7 @@ _REVERSED_NAME = re.compile(
     rb"""(["'])(?P<name>[^\s"']++)\1[bu]?\s*+(?P<first>\(|\[\s*+(?:\[|,\s*+\]))?"""
 )
 _BEFORE_BYTES_MAX = 256
-_OPTION_VALUE = re.compile(rb"""[bu]?["'](?!(?:--[a-z][a-z-]+|-[A-Za-z])["'=])""")
+_OPTION_VALUE = re.compile(rb"""[bu]?["'](?!--[a-z][a-z-]+["'=]|-[A-Za-z]["'])""")
 
 
 def listed_value_start(text: bytes, name_end: int) -> int | None:

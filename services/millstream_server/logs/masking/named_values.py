@@ -64,6 +64,8 @@ def _value_after(
     start = name.end() if name["listed"] is None else listed_value_start(text, name.end())
     if pair is None or start is None:
         return None
+    if pair.name.startswith(b"--") and pair.separator in (b" =", b" :"):
+        start -= 1  # The sign is the first character of an argument.
     # The values of a user's field may well be words.
     is_certain = names.is_field(name) and not name["option"]
     if not is_certain and is_prose(pair, text, start):

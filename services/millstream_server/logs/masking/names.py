@@ -114,7 +114,8 @@ def _items_of(value: bytes) -> list[bytes]:
 
 def _endings_of(secret: SecretNames) -> str:
     """Return an expression that is valid in ``re`` and in RE2."""
-    expression = f"(?:{_either(secret.endings.split())})"
+    # RE2 merges the common prefixes of neighbours.
+    expression = f"(?:{_either(sorted(secret.endings.split()))})"
     suffix = f"(?:[_-]?(?:{_either(secret.suffixes.split())}))?" if secret.suffixes else ""
     return expression.replace("_", "[_. -]?") + suffix
 

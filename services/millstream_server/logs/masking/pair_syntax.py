@@ -21,7 +21,7 @@ _SIGNS = (
     r"=>\s{1,64}string\([0-9]++\) ",  # PHP's var_dump
     r"""[ \t]{0,64}+=>(?: (?![\w.]++=)|(?=["'\[{]))|(?<=\W)=>""",  # Not the value >x
     r"(?:: str)?[ \t]{1,64}+:?=(?!=)[ \t]{0,8}",  # Source code and local variables
-    r"""=(?!= )(?: (?=["']))?""",  # Any other space means an empty value.
+    r"""=(?: (?=["']))?""",  # Any other space means an empty value.
     r"[ \t]{0,64}+:(?!:|//)[ \t]{0,64}",
     r"""(?:\s++[\w:.-]++=(?:"[^"<]*+"|'[^'<]*+')){0,8}+>""",  # The rest of a start tag
     r"""(?<=["'])(?P<listed>)(?=\s*+,)""",  # ``listed_value_start`` decides about this item.
@@ -47,7 +47,7 @@ _BEFORE_COMMAND = r"[A-Za-z]*+\S++ [a-z][a-z-]++ "  # API_KEY=a1 aws s3 ls
 # A line with one of these is a command, a sentence or a list of pairs.
 _MORE_THAN_VALUE = (
     r" (?:--?[a-z]++ |--[a-z]{3}|\.?/[a-z]{3}|(?:[a-z_]{3,}+|id)[=:]|[a-z]=[0-9]|\([a-z]{3})"
-    r"|[ ,;&|][A-Z_]{3,}+=|\\n[A-Z_]{3}|\A[\w.~+/%-]++[,;&|][a-z_]{3,}+="
+    r"|(?: |\A\S*[,;&|])[A-Z_]{3,}+=|\\n[A-Z_]{3}|\A[\w.~+/%-]++[,;&|][a-z_]{3,}+="
     r"| (?:psql|pg_\w++|mysql\w*+|python3?|node|npm|java|docker"
     r"|make|bash|is|was|not|for|from)(?!\S)"
 )
@@ -56,7 +56,7 @@ _MORE_THAN_VALUE = (
 def pair_hint(names: str, value: str = "") -> str:
     """Return an RE2 expression for some names before their values, also with escaped quotes."""
     rest = rf"(?:[^\w,]|\\+[nrt]|b|value|string)*{value}" if value else ""
-    return rf"(?i:(?:(?:{names})(?:{_SEPARATOR_HINT})|-[\w.]*(?:{names}) ){rest})"
+    return rf"(?i:(?:(?:{names})(?:{_SEPARATOR_HINT})|-(?:-[\w.-]*)?(?:{names}) ){rest})"
 
 
 class Syntax(Enum):

@@ -44,6 +44,7 @@ _QUOTED_FORMS = (
     rf"'({IN_SHELL_QUOTES})'",
 )
 _QUOTED = rf"(?s){PREFIX}(?:{'|'.join(_QUOTED_FORMS)}){AFTER_QUOTE}"
+_QUOTED_LINE = rf"{_QUOTED}(?![^\s,;&|])"
 _OPENING_QUOTE = r"""b?(["'])"""
 _ESCAPED_QUOTED = rf"""{PREFIX}(\\++(?:["']|(?:x|u00)2[27])).{{0,8192}}?\1"""
 _PEM_BLOCK = (
@@ -82,12 +83,12 @@ _SCHEME = r"(?i:bearer|basic|digest|token) (?![\w.-]{1,64}=[^=\s])(?=\S)"
 _PRINTED_OBJECT = r"<[A-Za-z][\w.]*+:? [^<>\n]{1,256}+>"
 _UNESCAPED_SPACE = r"(?!(?<=\\) \w[^\s=]*+(?!=))\s"
 _ESCAPED_LINE_BREAK = r"\\r\\n|\\n(?=[A-Za-z][a-z]{3,}+:? |\\t|  |\Z)"
-_LAST_COLUMNS = r"(?:\|[\w.-]{1,32}+){2,16}+(?!\S)"
+_LAST_COLUMNS = r"(?:\|(?:[0-9.]++[a-z]{0,2}|[A-Z]?[a-z_-]{2,}+|[A-Z]{2,}+)){2,16}+(?!\S)"
 # A word ends at these places, but at a mark only if ``_begins_pair`` agrees.
 _WORD_BREAK = (
     rf"{_UNESCAPED_SPACE}|\Z|</[\w:]++>|{_ESCAPED_LINE_BREAK}|{_LAST_COLUMNS}"
     rf"|(?P<mark>&amp;|{PAIR_SEPARATOR}|\\[nt])"
-    rf"(?=(?P<name>(?<=;)[A-Z][a-z]++(?: [A-Za-z]++){{1,3}}|{_PARAMETER_NAME})(?P<sign>[=:]))"
+    rf"(?=(?P<name>(?<=;)[A-Z][a-z]++(?: [A-Z][A-Za-z]++){{1,3}}|{_PARAMETER_NAME})(?P<sign>[=:]))"
 )
 _FINAL_SEPARATORS = {Syntax.QUERY: ",;&", Syntax.ARGUMENT: ";"}
 _USUAL_NAME = r"[a-z_.\[\]-]++[0-9]*+|.*(?:%5D|[a-z]{3}.*)|[A-Z_]{2,}+"
@@ -118,7 +119,8 @@ class ValueReader:
         text = self._text
         if pair.syntax is Syntax.ELEMENT:
             return _content_of(compiled(_ELEMENT).match(text, start))
-        for form in (_QUOTED, DOLLAR_QUOTED, _PEM_BLOCK, _YAML_BLOCK):
+        quoted = _QUOTED_LINE if pair.syntax is Syntax.LINE else _QUOTED
+        for form in (quoted, DOLLAR_QUOTED, _PEM_BLOCK, _YAML_BLOCK):
             if closed := compiled(form).match(text, start):
                 return _content_of(closed)
         if compiled(_ESCAPED_QUOTED).match(text, start):

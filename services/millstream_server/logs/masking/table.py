@@ -206,7 +206,7 @@ PLACES = (
     SecretPlace(
         "password",
         "ann:«secret»@tcp(db:3306)/shop",
-        r"(?<![\w.-])[\w.-]++:(?!//)((?:(?![,{]\w++:)\S){1,128}?)@(?:tcp|unix)\(",
+        r"(?<![\w.-])[\w.-]++:(?!//|\$[({])((?:(?![,{]\w++:)\S){1,128}?)@(?:tcp|unix)\(",
         r"@(?:tcp|unix)\(",
     ),
     SecretPlace(

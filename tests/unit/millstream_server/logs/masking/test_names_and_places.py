@@ -78,6 +78,8 @@ def test_each_name_of_the_reference_is_masked_by_its_detector(row):
         "ERROR,ann,password=«abc»,401",
         '1,"{""password"":""«a b»"",""n"":1}",2',
         'Content-Disposition: form-data; name="password"\r\n\r\n«abc»\r\n--a',
+        "failed password=«a#b;Cdef» status=401",
+        "run --adminPassword «:abc» -v",
         "wrong password: «sunshine» for ann",
         "failed to log in with password: «sunshine» twice",
         "failed to reset password: «hunter2» is too short",
