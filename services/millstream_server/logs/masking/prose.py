@@ -44,6 +44,9 @@ _ACTION = (
 _LOGGER = r"(?:\b(?:TRACE|DEBUG|INFO|WARN|WARNING|ERROR|CRITICAL|FATAL)\W{1,8}|\] | - )[\w.]++\Z"
 _OBJECT_NAME = r"[a-z]++(?:-[a-z0-9]++)++(?!\S)"
 _CLAUSE_BYTES_MAX = 96
+# A traceback quotes a line of source code, in which only a literal can be a secret.
+_SOURCE_LINE = r"""\", line [0-9]++, in \S++\r?\n {4}[^\n"'#]*+\Z"""
+_EXPRESSION = r"""[a-z_][A-Za-z_.]*+(?:\([A-Za-z_., ]*+\)|\[["']\w++["']\])?(?![^,)\r\n])"""
 _AFTER_OPTION = (
     r"(?:--[a-z][a-z-]++|-[A-Za-z])(?![^\s=])"
     r"|(?:option|flag|argument|parameter|is|was|to|or|and|must|requires|via|instead)(?!\S)"
@@ -57,6 +60,8 @@ def is_prose(pair: PairStart, text: bytes, start: int) -> bool:
     clause = pair.before[-_CLAUSE_BYTES_MAX:]
     if pair.separator == b":" and compiled(r"arn:\S*:\Z").search(clause):
         return True
+    if pair.separator.strip() == b"=" and compiled(_SOURCE_LINE).search(pair.before):
+        return compiled(_EXPRESSION).match(text, start) is not None
     if pair.separator.strip() != b":":
         return False
     if compiled(_MESSAGE).match(text, start):

@@ -32,7 +32,7 @@ _NOT_TOKEN = "|".join(
         rf"{ERROR_CLASS}:?|(?:com|org)\..*|(?:[a-z]++\.)++[\w$]++@[0-9a-f]++",
         r"(?=.{,19}\Z)(?:[A-Z]?[a-z_.:-]++|[A-Z_]++)",  # A word
         r"(?=.* )(?=.*\b[A-Za-z][a-z]{2,}+\b|[^a-z]*+\Z)[\w ,.:'()/\x80-\xff-]++",  # A sentence
-        rf"{_SCHEMES} .*|[A-Z][\w-]++ [A-Za-z_]{(2,)}+=.*",
+        rf"{_SCHEMES} .*|[A-Z][\w-]++ [A-Za-z_]{{2,}}+=.*",
         # An object is searched for the names within it.
         rf"""(?s:(?:{CALL}\("""
         r"""|[\w.]*+[(\[{<]++(?:[\s"'|]|[\w./-]*+[ ,=:(\]>)}])).*)(?<=[)\]}>])""",
