@@ -203,7 +203,7 @@ _KEY_LINE = (
 _KEY_LINE_LETTERS_MIN = 10
 
 
-def _is_random(line: bytes) -> bool:
+def _is_base64(line: bytes) -> bool:
     """False for a hexadecimal digest, a path or a long name."""
     counts = (len(compiled(letter).findall(line)) for letter in ("[A-Z]", "[a-z]"))
     return min(counts) >= _KEY_LINE_LETTERS_MIN and not line.isalpha()
@@ -212,7 +212,7 @@ def _is_random(line: bytes) -> bool:
 def _find_api_keys(text: bytes) -> Iterator[Span]:
     if compile_hint(DETECTORS["api-key"].hint).search(text):
         yield from last_groups(f"(?<![A-Za-z0-9])(?:{_API_KEYS})", text)
-        yield from (span for span in last_groups(_KEY_LINE, text) if _is_random(text[slice(*span)]))
+        yield from (span for span in last_groups(_KEY_LINE, text) if _is_base64(text[slice(*span)]))
         yield from _in_places("api-key", text)
 
 

@@ -15,7 +15,7 @@ from millstream_server.logs.masking.secret_values import is_token
 from millstream_server.logs.masking.table import SecretNames
 
 _NOTHING = "(?!)"
-_FLAT_LIST = re.compile(rb"\[[^\[\]{}]*+\]")
+_FLAT_LIST = re.compile(rb"(?:Optional|Some)?(?:\[([^\[\]{}]*+)\]|\(([^()=]*+)\))(?!\w)")
 _LIST_ITEM = re.compile(rb"""[^\s,"'\[\]]++""")
 _QUOTED_WORD = re.compile(rb"""["']([^\s"']++)(?=["'])""")
 _FIELD_START = r"(?:(?<!\w)(?<!\w-)|(?<=%5B))"
@@ -104,8 +104,8 @@ class MaskedNames:
 
 def _items_of(value: bytes) -> list[bytes]:
     """Return the items of a flat list, or the arguments of a call that are not yet masked."""
-    if _FLAT_LIST.fullmatch(value):
-        return _LIST_ITEM.findall(value)
+    if items := _FLAT_LIST.match(value):
+        return _LIST_ITEM.findall(items[items.lastindex or 0])
     if not compiled(CALL).match(value):
         return []
     words = [word.span(1) for word in _QUOTED_WORD.finditer(value)]

@@ -19,7 +19,8 @@ _VALUE_LABELS = (
 )
 _SIGNS = (
     r"=>\s{1,64}string\([0-9]++\) ",  # PHP's var_dump
-    r"""[ \t]{0,64}+=>(?: (?![\w.]++=)|(?=["'\[{]))|(?<=\W)=>""",  # Not the value >x
+    r"[ \t]{1,64}+=> ?",
+    r"""=>(?: (?![\w.]++=[^=\s])|(?=["'\[{]))|(?<=\W)=>""",  # Not the value >x
     r"(?:: str)?[ \t]{1,64}+:?=(?!=)[ \t]{0,8}",  # Source code and local variables
     r"""=(?: (?=["']))?""",  # Any other space means an empty value.
     r"[ \t]{0,64}+:(?!:|//)[ \t]{0,64}",

@@ -45,22 +45,27 @@ _QUOTED_FORMS = (
 )
 _QUOTED = rf"(?s){PREFIX}(?:{'|'.join(_QUOTED_FORMS)}){AFTER_QUOTE}"
 _QUOTED_LINE = rf"{_QUOTED}(?![^\s,;&|])"
+# A quote with an unusual text after it still closes a value, unless it may open the next one.
+_LOOSELY_QUOTED = rf"(?s){LITERAL}(?<![\s:,(\[{{].)(?<!\w=.)(?!\w++(?!=))"
 _OPENING_QUOTE = r"""b?(["'])"""
 _ESCAPED_QUOTED = rf"""{PREFIX}(\\++(?:["']|(?:x|u00)2[27])).{{0,8192}}?\1"""
 _PEM_BLOCK = (
     rf"""["']?(-----BEGIN [A-Z ]++-----\s*+(?:{PEM_BODY})(?:\s*+-----END [A-Z ]++-----)?)"""
 )
+# CDATA, a text, a text with an unescaped <, or a truncated text.
 _ELEMENT = (
     r"(?s)\s*+<!\[CDATA\[((?:(?!<!\[CDATA\[).)*?)\]\]>|([^<]++)</"
     r"|(?!<[\w:]++[ />]|</)([^\n]{1,256}?)</|([^\s<]++)\Z"
 )
 _YAML_BLOCK = r"[|>][+-]?\r?\n( ++)([^\n]++(?:\n\1[^\n]*+)*+)"
 _NEXT_BRACKET = rf"""(?s)(?:(?<!\w){LITERAL}|[^()\[\]{{}}])*+(.)?"""
+# A quote after the bracket distinguishes a list or an object from the password "(x".
 _TRUNCATED_STRUCTURE = rf"""[(\[{{\s]++(?:\w++[=(])?{PREFIX}["']"""
 # Brackets that never close are searched until the text has been read this often.
 _READINGS_MAX = 16
 
 _LATER_PAIR = rf"[,;]?[ \t](?=[A-Za-z_]){PAIR_NAME}="
+_OTHER_FIELD = rf"\n|[ ,;&|]{PAIR_NAME}="
 _REST_OF_LINE = rf"(?:(?!{_LATER_PAIR})[^\r\n])*+"
 _PARAMETER_NAME = r"[\w.\[\]%-]{1,64}+"
 _KEYWORD = r"[A-Za-z][\w .]{0,64}+="
@@ -78,24 +83,25 @@ _DELIMITED = {
 }
 # Many of these keys have a part that resembles a further pair, such as &a=b.
 _DJANGO_KEY = r"(?:django-insecure-)?[a-z0-9!@#$%^&*()_=+-]{50}(?![^\s,;])"
-_SETTING = rf"(?:(?!{_LATER_PAIR}|, \w++: | # |,?\r?(?:\n|\Z)).)*+"
+_SETTING_VALUE = rf"(?:(?!{_LATER_PAIR}|, \w++: | # |,?\r?(?:\n|\Z)).)*+"
 _SCHEME = r"(?i:bearer|basic|digest|token) (?![\w.-]{1,64}=[^=\s])(?=\S)"
 _PRINTED_OBJECT = r"<[A-Za-z][\w.]*+:? [^<>\n]{1,256}+>"
 _UNESCAPED_SPACE = r"(?!(?<=\\) \w[^\s=]*+(?!=))\s"
 _ESCAPED_LINE_BREAK = r"\\r\\n|\\n(?=[A-Za-z][a-z]{3,}+:? |\\t|  |\Z)"
 _LAST_COLUMNS = r"(?:\|(?:[0-9.]++[a-z]{0,2}|[A-Z]?[a-z_-]{2,}+|[A-Z]{2,}+)){2,16}+(?!\S)"
-# A word ends at these places, but at a mark only if ``_begins_pair`` agrees.
+# A word ends at these places, if ``_ends_word`` agrees.
 _WORD_BREAK = (
-    rf"{_UNESCAPED_SPACE}|\Z|</[\w:]++>|{_ESCAPED_LINE_BREAK}|{_LAST_COLUMNS}"
+    rf"{_UNESCAPED_SPACE}|\Z|{_ESCAPED_LINE_BREAK}|(?P<markup></[\w:]++>|{_LAST_COLUMNS})"
     rf"|(?P<mark>&amp;|{PAIR_SEPARATOR}|\\[nt])"
     rf"(?=(?P<name>(?<=;)[A-Z][a-z]++(?: [A-Z][A-Za-z]++){{1,3}}|{_PARAMETER_NAME})(?P<sign>[=:]))"
 )
 _FINAL_SEPARATORS = {Syntax.QUERY: ",;&", Syntax.ARGUMENT: ";"}
+# The signs that ``_begins_pair`` weighs.
 _USUAL_NAME = r"[a-z_.\[\]-]++[0-9]*+|.*(?:%5D|[a-z]{3}.*)|[A-Z_]{2,}+"
 _PLAIN = r"[\w.~+/%@:-]"
 _PLAIN_VALUE = rf"(?:{_PLAIN}*+=*+|\*++)[)\]}},]*+"
 _PLAIN_NEXT_VALUE = rf"""{_PLAIN}{{1,256}}+(?:[)\]}},;]*+(?!\S)|[,;&|]{_PARAMETER_NAME}[=:])"""
-_WORDS = r"id|(?:[A-Z]?[a-z]{3,}+[_. \[\]-]?)++(?:[Ii][Dd])?|[A-Z_]{3,}+"
+_NAME_OF_WORDS = r"id|(?:[A-Z]?[a-z]{3,}+[_. \[\]-]?)++(?:[Ii][Dd])?|[A-Z_]{3,}+"
 _PLAIN_BYTES_MAX = 1024
 
 
@@ -125,11 +131,33 @@ class ValueReader:
                 return _content_of(closed)
         if compiled(_ESCAPED_QUOTED).match(text, start):
             return None  # The search without the escapes finds this value.
+        value = self._ended_by_syntax(start, pair)
+        closed = self._closed_end(start, pair)
+        if value and value.end + value.is_quoted < closed:
+            return PairValue(
+                start, self._delimited_end(closed, pair) or self._word_end(start, closed, pair)
+            )
+        return value
+
+    def _closed_end(self, start: int, pair: PairStart) -> int:
+        """Return the end of a value's first quotes or brackets, within which no separator counts.
+        Return its start if the closing mark may belong to a later pair."""
+        opening = self._end_of(CALL, start)
+        if not self._text.startswith((b"(", b"[", b"{", b'"', b"'"), opening):
+            return start
+        if pair.syntax is Syntax.LINE or self._is_in_logfmt(pair):
+            return start
+        if self._text[opening] in b"\"'":
+            return self._end_of(_LOOSELY_QUOTED, start)
+        closing = self._closing(opening) or start
+        return start if compiled(_OTHER_FIELD).search(self._text, start, closing) else closing
+
+    def _ended_by_syntax(self, start: int, pair: PairStart) -> PairValue | None:
         if (end := self._delimited_end(start, pair)) is not None:
             return PairValue(start, end)
         if pair.syntax is Syntax.QUERY or self._is_in_logfmt(pair):
             return PairValue(start, self._word_end(start, start, pair))
-        if quote := compiled(_OPENING_QUOTE).match(text, start):
+        if quote := compiled(_OPENING_QUOTE).match(self._text, start):
             return self._badly_quoted(quote, pair)
         return PairValue(start, self._unquoted_end(start, pair))
 
@@ -171,7 +199,7 @@ class ValueReader:
                 return self._end_of(_REST_OF_LINE, bracket)
             position = closing or start
         if pair.syntax is Syntax.SETTING:
-            return self._end_of(_SETTING, position)
+            return self._end_of(_SETTING_VALUE, position)
         if pair.separator.startswith((b"'", b'"')):
             return self._end_of(r"""(?:[^\s,)\]}]++|[,)\]}]++(?=\w))*+""", position)
         return self._word_end(start, position, pair)
@@ -197,7 +225,7 @@ class ValueReader:
         end = next(
             found.start()
             for found in compiled(_WORD_BREAK).finditer(self._text, position)
-            if not found["mark"] or _begins_pair(found, start, pair)
+            if _ends_word(found, start, pair)
         )
         word = _as_text(self._text[start:end])
         if word[-1:].isalnum() or self._is_in_logfmt(pair):
@@ -222,6 +250,13 @@ class ValueReader:
         return found.end() if found else start
 
 
+def _ends_word(found: re.Match[bytes], value_start: int, pair: PairStart) -> bool:
+    """True unless a match of ``_WORD_BREAK`` may be part of a secret."""
+    if found["markup"]:  # It counts only after another tag or column.
+        return found["markup"][:1] in pair.before
+    return not found["mark"] or _begins_pair(found, value_start, pair)
+
+
 def _begins_pair(found: re.Match[bytes], value_start: int, pair: PairStart) -> bool:
     """True if a text such as ``&user=`` within a word is the next pair, and no part of a secret.
 
@@ -238,7 +273,7 @@ def _begins_pair(found: re.Match[bytes], value_start: int, pair: PairStart) -> b
     if pair.syntax is Syntax.ARGUMENT or not compiled(_USUAL_NAME).fullmatch(found["name"]):
         return False
     value = text[max(value_start, found.start() - _PLAIN_BYTES_MAX) : found.start()]
-    is_word = compiled(_WORDS).fullmatch(found["name"])
+    is_word = compiled(_NAME_OF_WORDS).fullmatch(found["name"])
     has_same_style = found["sign"] in pair.separator and (
         found["name"].isupper() or not pair.name.isupper()
     )

@@ -18,9 +18,11 @@ _WORD = (
 _AFTER_VALUE = r"(?:for|from|and|at|on|in|with|via)\b|[\w.-]++="
 _PHRASE = rf"""{_WORD}[:,]? (?!{_AFTER_VALUE})[\w"'/(]"""
 # A passphrase may begin with these words too, so they count only within a sentence.
-_FIRST_WORDS = r"(?i:an?|the|this|that|it|your?|no|at|bad|wrong|field|value|context):? [A-Za-z]"
+_FIRST_WORDS = (
+    r"(?i:an?|the|this|that|it|your?|no|at|bad|wrong|field|value|context|please):? [A-Za-z]"
+)
 _COMPLAINTS = (
-    "not|must|should|cannot|can't|could|does|is|was|has|too|please|sorry|unable|error|unexpected"
+    "not|must|should|cannot|can't|could|does|is|was|has|too|sorry|unable|error|unexpected"
     "|unknown|incorrect|ensure|minimum"
 )
 _OUTCOMES = (
@@ -30,17 +32,25 @@ _OUTCOMES = (
 # These are messages after any name.
 _MESSAGE = (
     rf"(?:{ERROR_CLASS}|EOF){_END}|{ERROR_CLASS}\(|\[(?:Errno|WinError) |[1-5][0-9][0-9] [A-Z]"
-    rf"|(?i:{STATES}){_END}|(?i:{_COMPLAINTS})[:,]? [A-Za-z]|{_WORD} (?i:{_OUTCOMES})(?![\w=])"
+    rf"|(?i:{STATES}){_END}|(?i:{_COMPLAINTS})[:,]? [A-Za-z]"
+    rf"|{_WORD} (?!error:|timeout:)(?i:{_OUTCOMES})(?![\w=])"
     r"|Traceback \(|(?:str|bytes|String)[,)]"
 )
 # The name is the object of an action. "With password:" introduces a value instead.
-_ACTION = (
-    r"(?i)\b(?:(?:(?:failed|unable) to|(?:could|can) ?not|(?:couldn|can)'t"
+_FAILED_ACTION = (
+    r"(?i)\b(?:(?:failed|unable) to|(?:could|can) ?not|(?:couldn|can)'t"
     r"|(?:error|failed|failure|exception)(?: while| when)? [a-z]+ing)"
-    r"(?: (?!with |using |and )[\w'-]++){0,5}"
-    r"|(?:reset|forgot|chang|updat|hash|verify|validat|check|compar|read|get|load|fetch|creat"
-    r"|delet|sync|rotat|decrypt)(?:e|ed|t?ing)?) \Z"
+    r"(?: (?!with |using |and )[\w'-]++){0,5} \Z"
 )
+_VERB_STEM = (
+    r"(?i)\b(?:reset|forgot|chang|updat|hash|verify|validat|check|compar|read|get|load|fetch|creat"
+    r"|delet|sync|rotat|decrypt)"
+)
+# Go names an action before its error. "Updated password:" reports a result instead.
+_ACTION = rf"{_VERB_STEM}(?:e|t?ing)? \Z"
+_ACTION_OR_RESULT = rf"{_VERB_STEM}(?:ed?|t?ing)? \Z"
+_VALUE_AND_PAIR = r"[^\s:]++ [\w.-]++: "
+_PATH = r"(?<!\w)/(?:\S*/)?\Z"
 _LOGGER = r"(?:\b(?:TRACE|DEBUG|INFO|WARN|WARNING|ERROR|CRITICAL|FATAL)\W{1,8}|\] | - )[\w.]++\Z"
 _OBJECT_NAME = r"[a-z]++(?:-[a-z0-9]++)++(?!\S)"
 _CLAUSE_BYTES_MAX = 96
@@ -58,7 +68,7 @@ def is_prose(pair: PairStart, text: bytes, start: int) -> bool:
     if pair.separator.isspace():
         return compiled(_AFTER_OPTION).match(text, start) is not None
     clause = pair.before[-_CLAUSE_BYTES_MAX:]
-    if pair.separator == b":" and compiled(r"arn:\S*:\Z").search(clause):
+    if pair.name + pair.separator == b"secret:" and compiled(r"arn:\S*:\Z").search(clause):
         return True
     if pair.separator.strip() == b"=" and compiled(_SOURCE_LINE).search(pair.before):
         return compiled(_EXPRESSION).match(text, start) is not None
@@ -66,10 +76,10 @@ def is_prose(pair: PairStart, text: bytes, start: int) -> bool:
         return False
     if compiled(_MESSAGE).match(text, start):
         return True
-    if clause.endswith(b"/"):  # The name ends a path.
+    if compiled(_PATH).search(clause):
         return compiled(_WORD).match(text, start) is not None
     if pair.name == b"PASS":  # The result of a test
-        return compiled(r"(?i)\S{0,64}test").match(text, start) is not None
+        return compiled(r"(?i)\S{0,64}test(?![0-9])").match(text, start) is not None
     return bool(clause.rpartition(b"\n")[2].strip()) and _continues(clause, pair.name, text, start)
 
 
@@ -77,11 +87,15 @@ def _continues(clause: bytes, name: bytes, text: bytes, start: int) -> bool:
     """True if the words at a position continue the clause that leads to a name."""
     if compiled(_FIRST_WORDS).match(text, start):
         return True
+    has_failed = compiled(_FAILED_ACTION).search(clause) is not None
     if name.lower() == b"secret" and compiled(_OBJECT_NAME).match(text, start):
-        return compiled(_ACTION).search(clause) is not None
+        return has_failed or compiled(_ACTION_OR_RESULT).search(clause) is not None
     if not compiled(_PHRASE).match(text, start):
+        return False
+    if has_failed or (b"." in name and compiled(_LOGGER).search(clause + name)):
+        return True
+    if compiled(_VALUE_AND_PAIR).match(text, start):
         return False
     if name.lower().endswith((b"key", b"token")):  # Unlike passwords, these are not words.
         return True
-    is_logger = b"." in name and compiled(_LOGGER).search(clause + name)
-    return bool(is_logger or compiled(_ACTION).search(clause))
+    return compiled(_ACTION).search(clause) is not None

@@ -18,16 +18,15 @@ _NOT_KEY = "|".join(
     (
         rf"(?i:{STATES}|[\[<(]?(?:redacted|filtered|hidden)[\]>)]?)|[01]",
         # The source lines of a traceback name variables.
-        r"(?:self|settings|config|args|process\.env)\.[A-Za-z_.]++|\$\{?[A-Z_]{4,}+\}?",
-        rf"""{CALL}[(\[](?:["'][A-Za-z_-]++["']|[a-z_., ]*+)[)\]]""",
-        r"[\w.~/-]*\.(?:pem|key|p12|jks|json)",  # The file with the key
-        # Only a part of these values is masked, which has the same hash in any other place.
-        rf"{_SCHEMES} \S{{8,}}+|-----BEGIN [A-Z ]*PRIVATE KEY-----(?s:.*)",
+        r"(?:self|settings|config|args|process\.env)\.[A-Za-z_.]++|\$\{?[A-Z]++_[A-Z_]++\}?",
+        r"""(?:[A-Za-z_]++\.)*+[a-z_][A-Za-z_]++[(\[](?:["'][A-Za-z_-]++["']|[a-z_., ]*+)[)\]]""",
+        r"(?:[\w.~-]*+/[\w./-]*|[\w-]++)\.(?:pem|key|p12|jks|json)",  # The file with the key
     )
 )
+_PRIVATE_KEY = r"-----BEGIN [A-Z ]*PRIVATE KEY-----"
 _NOT_TOKEN = "|".join(
     (
-        r"-?[0-9]++\.[0-9]++(?:e-?[0-9]++)?(?:[mnu]?s|\xc2\xb5s)?",  # A measurement
+        r"-?[0-9]{1,6}+\.[0-9]++(?:e-?[0-9]++)?(?:[mnu]?s|\xc2\xb5s)?",  # A measurement
         r"[0-9]{4}-[0-9]{2}-[0-9]{2}(?:T[0-9:.+Z-]++)?",
         rf"{ERROR_CLASS}:?|(?:com|org)\..*|(?:[a-z]++\.)++[\w$]++@[0-9a-f]++",
         r"(?=.{,19}\Z)(?:[A-Z]?[a-z_.:-]++|[A-Z_]++)",  # A word
@@ -64,9 +63,15 @@ def is_password_or_other(name: bytes, value: bytes) -> bool:
 
 def is_key(name: bytes, value: bytes) -> bool:
     """True unless a value describes a key or refers to one, as in ``api_key=api_key``."""
-    if value.lower() == name.lower():
+    if value.lower() == name.lower() or _has_only_inner_secret(value):
         return False
     return is_password(name, value) and not compiled(_NOT_KEY).fullmatch(value)
+
+
+def _has_only_inner_secret(value: bytes) -> bool:
+    """True for ``Bearer x`` and a PEM block, whose secret must have the same hash as elsewhere."""
+    has_scheme = any(end == len(value) for _, end in credentials_in(value))
+    return has_scheme or compiled(_PRIVATE_KEY).match(value) is not None
 
 
 def is_key_or_other(name: bytes, value: bytes) -> bool:

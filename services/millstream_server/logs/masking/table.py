@@ -82,7 +82,7 @@ _PASSWORD_SUFFIXES = f"{_VARIANTS} confirm confirmation hash digest"
 NAMES = (
     SecretNames(
         "password",
-        "password pass_phrase passcode pass_hash db_pass"
+        "password pswd pass_phrase passcode pass_hash db_pass"
         " smtp_pass admin_pass user_pass mysql_pwd db_pwd storepass keypass requirepass masterauth"
         " rediscli_auth bindpw rootpw security_answer",
         "any value",
