@@ -44,6 +44,7 @@ Values such as `null` and `true` stay, and so do states such as `api_key=missing
 ## Notations
 
 A value in quotes or brackets that close is masked whole. Any other value ends with the syntax around it, and at the latest with its line.
+The variables in a traceback of Loguru or Rich are masked too, if the traceback is one record.
 
 {table(("notation", "example"), notations)}
 ## Secrets without a name

@@ -24,6 +24,7 @@ from typing import Any
 
 from millstream_server.logs.fields.keys import BYTES_KEY
 from millstream_server.logs.masking import json_text
+from millstream_server.logs.masking.annotated_variables import ARROW_HINT, annotated_variables
 from millstream_server.logs.masking.byte_arrays import ByteArray
 from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.enclosures import assigned_name, enclosures_in
@@ -70,12 +71,13 @@ class SecretFinder:
         self._json_searches = [each.find_in_json for each in chosen if each.find_in_json]
         self._regexes = list(map(compile_expression, regexes))
         self.names = MaskedNames(fields, [row for row in NAMES if row.detector in detectors])
-        syntax_hints = [self.names.hint, *(each.hint for each in chosen if each.is_delimited)]
+        name_hints = [self.names.hint, ARROW_HINT] if self.names.hint else []
+        syntax_hints = [*name_hints, *(each.hint for each in chosen if each.is_delimited)]
         self._syntax_hint = compile_hint("|".join(syntax_hints))
         self._regex_finder = finder_for((), (), regexes) if regexes and self.names.hint else None
         #: True if no secret depends on a name, a quote or a user's expression.
         self.has_only_shapes = not (self._delimited or regexes or self.names.hint)
-        built_in = [HIDING_ESCAPE, self.names.hint, *(each.hint for each in chosen)]
+        built_in = [HIDING_ESCAPE, *name_hints, *(each.hint for each in chosen)]
         if regexes:
             built_in.append(BACKSLASH_START)
         #: RE2 expressions, of which one matches each text with a secret, and any text around it.
@@ -149,10 +151,18 @@ class SecretFinder:
                 findings += shifted(in_source(inner, level), start)
                 enclosed.append((start, end))
         objects = [span for span in objects if not span_at(enclosed, span[0])]
-        findings += self._delimited_in(text, objects, enclosed)
+        findings += self._delimited_in(text, objects, enclosed) + self._in_variables(text)
         values, names = self._in_pairs(text, sorted(objects + enclosed), depth)
         has_levels = b"\\" in text or b"%" in text
         return findings + values, _blanked(text, enclosed + names if has_levels else enclosed)
+
+    def _in_variables(self, text: bytes) -> list[Finding]:
+        spans = [
+            (start, end)
+            for key, (start, end) in annotated_variables(text)
+            if (name := self.names.match(key)) and self.names.masks(name, text[start:end])
+        ]
+        return findings_at(text, spans)
 
     def _in_content(self, content: bytes, text: bytes, start: int, depth: int) -> list[Finding]:
         """Search the decoded content of the string or enclosure at a position of a text."""

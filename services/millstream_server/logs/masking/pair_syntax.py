@@ -13,7 +13,7 @@ from millstream_server.logs.masking.expressions import compiled
 # These follow a name that is itself a value.
 _VALUE_LABELS = (
     r"""["'] (?:type="\w{1,16}" )?value=""",  # <add key="name" value="x"/>
-    r"</(?:name|key)>\s{0,64}<(?:value|string)>",
+    r"</(?:name|key)>\s{0,64}<(?:value|string)>(?:\s{0,64}<string>)?",
     r"""["']?\r?\n {0,64}value: """,  # The variables of a pod, in YAML
     r'"\r\n\r\n',  # multipart/form-data
 )
@@ -23,6 +23,8 @@ _SIGNS = (
     r"""=>(?: (?![\w.]++=[^=\s])|(?=["'\[{]))|(?<=\W)=>""",  # Not the value >x
     r"(?:: str)?[ \t]{1,64}+:?=(?!=)[ \t]{0,8}",  # Source code and local variables
     r"""=(?: (?=["']))?""",  # Any other space means an empty value.
+    # Rich moves a long text to the next line of its box.
+    r"""(?<=["']):(?:\s|│){1,512}+(?=b?["'](?!\w++["']:))""",
     r"[ \t]{0,64}+:(?!:|//)[ \t]{0,64}",
     r"""(?:\s++[\w:.-]++=(?:"[^"<]*+"|'[^'<]*+')){0,8}+>""",  # The rest of a start tag
     r"""(?<=["'])(?P<listed>)(?=\s*+,)""",  # ``listed_value_start`` decides about this item.
