@@ -257,7 +257,7 @@ _VERSION_WORDS = (b"version", b"firmware", b"build", b"release", b"ver", b"rv", 
 _VERSION_SEPARATORS = b" :=/(_-\"'"
 _BEFORE_VERSION = (
     r"(?:(?i:version|firmware|\b(?:build|release|ver|rv|v))[\"']?[ :=/(_-]{1,3}[\"']?"
-    r"|(?<![\w/.-])[A-Z][A-Za-z]{1,24}/|\w==)\Z"
+    r"|(?<![\w/.-])[A-Z][A-Za-z]{1,24}/|\w(?:==|~~))\Z"
 )
 _BEFORE_VERSION_BYTES_MAX = 32
 _IPV6 = (
@@ -269,7 +269,7 @@ _IPV6_HINT = r"[0-9a-fA-F]::|::[0-9a-fA-F]|(?:[0-9a-fA-F]{1,4}:){6}[0-9a-fA-F]"
 
 def _names_version(before: bytes) -> bool:
     """True if a text ends with the name of a version, or with a product such as ``Chrome/``."""
-    is_possible = before.endswith((b"/", b"==")) or (
+    is_possible = before.endswith((b"/", b"==", b"~~")) or (
         before.rstrip(_VERSION_SEPARATORS).lower().endswith(_VERSION_WORDS)
     )
     return is_possible and compiled(_BEFORE_VERSION).search(before) is not None

@@ -30,6 +30,11 @@ CALL = (
     r"(?:new )?[A-Za-z_][\w.:]{0,127}+"
     rf"(?: ?(?=\({_FIRST_TEXT})|(?=[\[{{]{_FIRST_TEXT})|(?=\([^()\n]{{0,256}}+\)))"
 )
+#: Source code that obtains a value: ``get_key(user)``, ``os.environ['KEY']`` or ``a.get("key")``.
+LOOKUP = (
+    r"""(?:[A-Za-z_]++\.)*+[a-z_][A-Za-z_]++\([a-z_., ]*+\)"""
+    r"""|[A-Za-z_.]+(?:(?<=get)\(|(?<=env)\(|\[)["'][A-Za-z_-]++["'][)\]]"""
+)
 # Without quotes, a word ends at the quote or the escaped line break of an enclosing text.
 _BARE_WORD = rf"""(?!\\++["'xu])(?:[^\s"'\\]++|["'](?!{AFTER_QUOTE})|\\(?![\\"'nrxu]))++"""
 _IN_DOUBLE_QUOTES = r'(?:[^"\\\n]++|\\.)++'

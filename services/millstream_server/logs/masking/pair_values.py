@@ -274,9 +274,10 @@ def _begins_pair(found: re.Match[bytes], value_start: int, pair: PairStart) -> b
         return False
     value = text[max(value_start, found.start() - _PLAIN_BYTES_MAX) : found.start()]
     is_word = compiled(_NAME_OF_WORDS).fullmatch(found["name"])
-    has_same_style = found["sign"] in pair.separator and (
-        found["name"].isupper() or not pair.name.isupper()
+    has_other_case = (pair.name.isupper() and not found["name"].isupper()) or (
+        pair.name.islower() and found["name"][:1].isupper()
     )
+    has_same_style = found["sign"] in pair.separator and not has_other_case
     signs = (
         is_word,
         compiled(_PLAIN_VALUE).fullmatch(value) if value else is_word,

@@ -6,6 +6,7 @@ sign as well. Without such a sign the text is ambiguous, and it is masked.
 """
 
 from millstream_server.logs.masking.expressions import compiled
+from millstream_server.logs.masking.literals import LOOKUP
 from millstream_server.logs.masking.pair_syntax import PairStart
 from millstream_server.logs.masking.secret_values import ERROR_CLASS, STATES
 
@@ -56,7 +57,7 @@ _OBJECT_NAME = r"[a-z]++(?:-[a-z0-9]++)++(?!\S)"
 _CLAUSE_BYTES_MAX = 96
 # A traceback quotes a line of source code, in which only a literal can be a secret.
 _SOURCE_LINE = r"""\", line [0-9]++, in \S++\r?\n {4}[^\n"'#]*+\Z"""
-_EXPRESSION = r"""[a-z_][A-Za-z_.]*+(?:\([A-Za-z_., ]*+\)|\[["']\w++["']\])?(?![^,)\r\n])"""
+_EXPRESSION = rf"(?:{LOOKUP}|[a-z_][A-Za-z_.]*+)(?![^,)\r\n])"
 _AFTER_OPTION = (
     r"(?:--[a-z][a-z-]++|-[A-Za-z])(?![^\s=])"
     r"|(?:option|flag|argument|parameter|is|was|to|or|and|must|requires|via|instead)(?!\S)"

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from millstream_server.logs.formats.table.shared import QUOTED
 from millstream_server.logs.masking.expressions import Span, compiled, last_groups
-from millstream_server.logs.masking.literals import CALL
+from millstream_server.logs.masking.literals import CALL, LOOKUP
 
 ERROR_CLASS = r"(?:[a-z][a-z0-9_]*+\.)*+(?:[A-Z][A-Za-z]*)?(?:Error|Exception)"
 #: The words with which programs describe a secret instead of printing it.
@@ -19,8 +19,8 @@ _NOT_KEY = "|".join(
         rf"(?i:{STATES}|[\[<(]?(?:redacted|filtered|hidden)[\]>)]?)|[01]",
         # The source lines of a traceback name variables.
         r"(?:self|settings|config|args|process\.env)\.[A-Za-z_.]++|\$\{?[A-Z]++_[A-Z_]++\}?",
-        r"""(?:[A-Za-z_]++\.)*+[a-z_][A-Za-z_]++[(\[](?:["'][A-Za-z_-]++["']|[a-z_., ]*+)[)\]]""",
-        r"(?:[\w.~-]*+/[\w./-]*|[\w-]++)\.(?:pem|key|p12|jks|json)",  # The file with the key
+        LOOKUP,
+        r"(?:[\w.~-]*+/[\w./-]*|[\w-]++)\.(?:pem|key|p12|jks|json):?",  # The file with the key
     )
 )
 _PRIVATE_KEY = r"-----BEGIN [A-Z ]*PRIVATE KEY-----"

@@ -88,6 +88,8 @@ def test_each_name_of_the_reference_is_masked_by_its_detector(row):
         "username/password: «ann/sunshine»",
         "using api_key: «sunshine» region: eu",
         "PASS: «test1234»",
+        "failed password=«,Made=u!p» status=401",
+        "api_key=«decode('sunshine')»",
         "    f(é, c.password, user)\n      │  │ │         └ 'ann'\n      │  │ └ '«a b»'\nKeyError",
         "    f(api_key, user)\n      |        -> 'ann'\n      -> \"«it's long...»\nKeyError",
         "│ │ 'password':    │ │\n│ │ '«a b»', │ │",
@@ -139,6 +141,9 @@ def test_a_secret_ends_with_the_syntax_around_it(marked):
         "invalid password: must have 8 characters",
         "update password: sql: no rows in result set",
         "Created secret: db-credentials",
+        "could not load private key: /etc/ssl/a.key: No such file",
+        '  File "a.py", line 3, in f\n    password = request.POST.get("password")',
+        "Name:DSN,Value:$(USER):$(PASSWORD)@tcp($(HOST))/",
         "Loading private key: /etc/ssl/a.key",
         "Missing API key: set OPENAI_API_KEY",
         "--- PASS: TestLogin (0.00s)",
@@ -165,6 +170,10 @@ def test_the_cookies_and_credentials_in_the_headers_of_a_record_are_masked():
         return PlainRecord(b"", None, (cookies, (b"authorization", b"ApiKey " + secret)))
 
     assert masked_records(RULE, [record(b"a*b1")]) == [record(b"MASKED-x")]
+
+
+def test_the_version_of_a_windows_package_is_no_ip_address():
+    assert_masks_marked_text("KB1~amd64~~6.1.1.0 from «6.1.1.0»", MaskRule("x", ("ip-address",)))
 
 
 def test_a_field_is_masked_at_the_end_of_a_name_that_a_detector_knows():

@@ -99,6 +99,15 @@ def test_a_secret_of_any_printable_characters_is_replaced_exactly(syntax):
     assert _failures(SYNTAXES[syntax], secrets, random) == []
 
 
+@pytest.mark.parametrize("syntax", ["json", "repr", "query", "option", "joined-option"])
+def test_a_secret_with_line_breaks_and_other_scripts_is_replaced_exactly(syntax):
+    random = Random(syntax)
+    alphabet = string.printable + "äß€日😀"
+    secrets = ["".join(random.choices(alphabet, k=random.randint(2, 64))) for _ in range(COUNT)]
+
+    assert _failures(SYNTAXES[syntax], secrets, random) == []
+
+
 @pytest.mark.parametrize("syntax", ["env", "env-array", "json", "pprint", "traceback", "line"])
 def test_a_secret_key_of_django_is_replaced_exactly(syntax):
     random = Random(syntax)
