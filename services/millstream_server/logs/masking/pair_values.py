@@ -156,7 +156,7 @@ class ValueReader:
         if (end := self._delimited_end(start, pair)) is not None:
             return PairValue(start, end)
         if pair.syntax is Syntax.QUERY or self._is_in_logfmt(pair):
-            return PairValue(start, self._word_end(start, start, pair))
+            return PairValue(start, self._word_end(start, self._end_of(_SCHEME, start), pair))
         if quote := compiled(_OPENING_QUOTE).match(self._text, start):
             return self._badly_quoted(quote, pair)
         return PairValue(start, self._unquoted_end(start, pair))

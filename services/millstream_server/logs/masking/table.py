@@ -145,7 +145,7 @@ NAMES = (
         "8 or more characters, but no word, measurement or class",
         values.is_token,
         values.credentials_in,
-        unless_after="first _per _output cancellation",
+        unless_after="to_first tofirst _per _output cancellation",
     ),
     SecretNames(
         "bearer-token",

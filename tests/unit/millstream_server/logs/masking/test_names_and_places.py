@@ -88,6 +88,8 @@ def test_each_name_of_the_reference_is_masked_by_its_detector(row):
         "username/password: «ann/sunshine»",
         "using api_key: «sunshine» region: eu",
         "PASS: «test1234»",
+        "first_token=«madeUp1234» time_to_first_token=12345678",
+        "a=1&password=«Bearer a!b»&c=1",
         "failed password=«,Made=u!p» status=401",
         "api_key=«decode('sunshine')»",
         "    f(é, c.password, user)\n      │  │ │         └ 'ann'\n      │  │ └ '«a b»'\nKeyError",
