@@ -12,12 +12,10 @@ from collections.abc import Iterator
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.derived_fields.fields import DerivedField
 from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.places import Position, Source
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.fields.split_lines import split_ids_in
-from millstream_server.logs.formats.headers import SOURCE_HEADERS
 from millstream_server.search.terms.field_term import FieldTerm
 from millstream_server.search.terms.operators import AllOf, AnyOf, Not
 from millstream_server.search.terms.secrets import HasSecret
@@ -78,23 +76,13 @@ def _is_reliable_match(piece: ParsedLine, term: Term) -> bool:
     # A term such as user==="" matches because the field is missing.
     if isinstance(field, DerivedField) or term.matches(ParsedLine(piece.topic, None, None, ())):
         return False
-    if _envelope_decides(field, piece) and term.matches(envelope_of(piece)):
+    # The text of another piece may override a header such as ``service`` or ``level``.
+    if field.is_own_in_headers and term.matches(envelope_of(piece)):
         return True
     values = field.read(piece)
     is_in_layer = any(place.source in _IN_LAYERS for place, _ in values.own)
     is_repeated = any(place.position is Position.REPEATED for place, _ in values.occurrences)
     return is_in_layer and not is_repeated and _is_complete_event(piece)
-
-
-def _envelope_decides(field: LineField, piece: ParsedLine) -> bool:
-    """A line's text overrides a header such as ``level``. The headers that name the source count
-    unless the piece names another, or no policy could remove the long lines of a service."""
-    if field.name not in SOURCE_HEADERS:
-        return field.is_own_in_headers
-    # The line parser finds no fields in truncated JSON.
-    names = "|".join(map(re.escape, field.names))
-    in_text = re.findall(rf'\b(?:{names})(?:=|\\?":\s*)\\?"?([^\s"\\,]+)', piece.text)
-    return set(in_text) <= {field.read(envelope_of(piece)).main_text}
 
 
 def _is_complete_event(piece: ParsedLine) -> bool:

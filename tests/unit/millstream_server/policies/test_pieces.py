@@ -29,14 +29,11 @@ ERRORS = [
     ("where", "text", "is_dropped"),
     [
         ("NOT level>=warning", "row 1", False),
-        ("service=cart status!=500", "row 1", False),
-        ("service=cart OR status!=500", "row 1", True),
+        ("team=red status!=500", "row 1", False),
+        ("team=red OR status!=500", "row 1", True),
         ("NOT (team!=red OR @topic=audit)", "row 1", True),
         ("service=cart", '{"level": "error", "service": "pay", "msg": "row', False),
-        ("service=cart", '{"level": "error", "service": "cart", "msg": "row', True),
-        ("service=cart", r'{"log":"{\"service\":\"pay\",\"msg\":\"row', False),
-        ("service=cart", 'level=error service=pay msg="row', False),
-        ("service=cart", 'level=error service=cart next_service=pay msg="row', True),
+        ("service=cart", "row 1", False),
         ("headers.service=cart", 'level=error service=pay msg="row', True),
         ("service!=pay", "row 1", False),
         ("row", "row 1", True),
@@ -85,7 +82,7 @@ def test_a_split_header_of_another_form_or_in_the_text_protects_no_line():
 
 @pytest.mark.parametrize("uses_own_values", [False, True])
 def test_a_sample_keeps_all_pieces_of_a_line_or_none(uses_own_values):
-    rule = PolicyRule("p", "service=cart", 0.5, uses_own_values=uses_own_values)
+    rule = PolicyRule("p", "headers.service=cart", 0.5, uses_own_values=uses_own_values)
     counts = set()
     for number in range(1, 40):
         headers = [("service", b"cart"), ("split_line", b"%016x" % number)]
