@@ -33,6 +33,16 @@ _NOT_LETTERS = re.compile(r"[\W_]+")
 _COUNTING_DIGIT = re.compile("[1-9]")
 # Zeros, fillers and punctuation, or a template whose variable has not been replaced.
 _EMPTY = re.compile(r"(?:0x)?[\W_0]*|[x-]{4,}|[f-]{16,}|(?:[$%#]\w*[{(]|\{\{|\$[a-z]+_).*")
+_NUMBER = re.compile(r"[0-9]|\A[a-f]+\Z")
+_PROCESS_NAME = re.compile("worker|beat|thread|main|cron|scheduler|consumer|node|host|server|web")
+_LONG_NUMBER = re.compile(r"[0-9]{4}|[0-9a-f]{8}")
+
+
+def may_be_constant(normalized: str) -> bool:
+    """True for an ID without a number, and for a numbered process such as ``celerybeat01``."""
+    if not _NUMBER.search(normalized):
+        return True
+    return bool(_PROCESS_NAME.search(normalized)) and not _LONG_NUMBER.search(normalized)
 
 
 def is_constant_id(text: str) -> bool:

@@ -65,7 +65,9 @@ def test_an_unknown_constant_keeps_its_share_of_the_minutes_and_an_id_does_not_m
         line = ParsedLine("", None, json.dumps({"request_id": request_id}).encode(), ())
         return sum(line_positions([SampledLine(line, n * step_ms, n) for n in range(200)]) < 0.5)
 
-    assert 70 < kept("storefront", 60_000) < 130
+    for constant in ("storefront", "worker-1", "celery-beat-01", "pool-2-thread-7"):
+        assert 70 < kept(constant, 60_000) < 130
+    assert kept("worker-1-000417", 60_000) in (0, 200)
     assert {kept("storefront", 100), kept("job-7", 60_000), kept("deadbeef", 60_000)} <= {0, 200}
 
 

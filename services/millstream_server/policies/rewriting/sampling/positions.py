@@ -4,11 +4,10 @@ Each line gets a *position* between 0 and 1, and a sample of 10 % keeps the posi
 position depends only on the line's trace ID or request ID. All brokers and policies therefore agree
 about a trace, and a sample of 10 % is a part of a sample of 50 %.
 
-An ID without digits, such as ``checkout``, may be an unknown constant. Its position changes every
+An ID such as ``checkout`` or ``worker-1`` may be an unknown constant. Its position changes every
 minute, which divides few requests, and lets a constant keep its share of the minutes.
 """
 
-import re
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 from zlib import crc32
@@ -21,6 +20,7 @@ from millstream_server.logs.columns.buffers import listed, taken
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
 from millstream_server.logs.columns.lists import integers_of
 from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.fields.constant_ids import may_be_constant
 from millstream_server.logs.fields.ids import ID_NAMES, normalized_id
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
@@ -29,7 +29,6 @@ from millstream_server.search.scan.selected_rows import SelectedRows
 _NO_GROUP = -1
 # A group is a checksum of 32 bits, plus this flag if its ID may be a constant.
 _DOUBTFUL = 1 << 32
-_CERTAIN_ID = re.compile(r"[0-9]|\A[a-f]+\Z")
 _MINUTE_MS = 60_000
 
 
@@ -125,7 +124,7 @@ def _group_of(normalized: str | None) -> int:
     if normalized is None:
         return _NO_GROUP
     checksum = crc32(normalized.encode("utf-8", "replace"))
-    return checksum if _CERTAIN_ID.search(normalized) else checksum | _DOUBTFUL
+    return checksum | _DOUBTFUL if may_be_constant(normalized) else checksum
 
 
 def _spread(numbers: Integers) -> NDArray[np.float64]:
