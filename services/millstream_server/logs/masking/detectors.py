@@ -257,7 +257,7 @@ _VERSION_WORDS = (b"version", b"firmware", b"build", b"release", b"ver", b"rv", 
 _VERSION_SEPARATORS = b" :=/(_-\"'"
 _BEFORE_VERSION = (
     r"(?:(?i:version|firmware|\b(?:build|release|ver|rv|v))[\"']?[ :=/(_-]{1,3}[\"']?"
-    r"|(?<![\w/.-])[A-Z][A-Za-z]{1,24}/|\w(?:==|~~))\Z"
+    r"|(?<![\w/.-])(?:[A-Z]{1,8}\.(?=.[a-z]))?[A-Z][A-Za-z]{1,24}/|\w(?:==|~~))\Z"
 )
 _BEFORE_VERSION_BYTES_MAX = 32
 _IPV6 = (

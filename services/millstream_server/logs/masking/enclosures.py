@@ -16,7 +16,7 @@ from millstream_server.logs.masking.escapes import (
     Notation,
 )
 from millstream_server.logs.masking.expressions import Span, compiled, span_at
-from millstream_server.logs.masking.literals import AFTER_QUOTE, IN_SHELL_QUOTES
+from millstream_server.logs.masking.literals import AFTER_QUOTE, IN_SHELL_QUOTES, PADDED_VALUE
 
 _OPENS = r"(?:(?<![^\s=:,(\[{|].)|(?<=\bb.))"
 _ASSIGNED_NAME = r"(--?[\w.-]++|[A-Z][A-Z0-9_]*+)="
@@ -25,7 +25,7 @@ _ENCLOSURE = "(?s)" + "|".join(
         rf"'(?<=[^,:=] ')(?={_ASSIGNED_NAME})(?P<shell>{IN_SHELL_QUOTES})'(?!\S)",
         r'"(?<![^,].)(?P<csv>[^"]*+(?<!\\)(?:""[^"]*+)++)"(?![^,\r\n])',
         # A truncated line lacks its closing quote.
-        rf'"{_OPENS}(?P<double>{QUOTED})(?:"{AFTER_QUOTE}|\Z)',
+        rf'"{_OPENS}(?P<double>{QUOTED})(?:"(?!{PADDED_VALUE}){AFTER_QUOTE}|\Z)',
         # Python escapes no double quote here, so that escape belongs to JSON in a shell's quotes.
         rf"""'{_OPENS}(?P<single>(?:[^'\\\n]++|\\[^"])*+)'{AFTER_QUOTE}""",
         r"=(?P<parameter>[\w.~+/*-]*+%[\w.~+/*%-]++)(?![^\s&])",

@@ -4,6 +4,7 @@ Without its percent-encoding, ``to=ann%40example.com`` has an address at the pos
 the original text, that address is at the positions 3 to 20, and only these bytes are replaced.
 """
 
+import html
 import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Mapping
@@ -11,7 +12,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from millstream_server.logs.formats.text import COLOUR
-from millstream_server.logs.masking.literals import SHELL_QUOTE
+from millstream_server.logs.masking.literals import QUOTE_ENTITY, SHELL_QUOTE
 
 #: Escapes within more levels than this stay as they are.
 LEVELS_MAX = 16
@@ -19,12 +20,13 @@ LEVELS_MAX = 16
 #: others stand for quotes, backslashes and whitespace.
 HIDING_ESCAPE = (
     r"\\(?:u[0-9a-fA-F]{4}|x[0-9a-fA-F]{2}|/|033)|%[2-7c-fC-F][0-9a-fA-F]|%0[9aAdD]|\x1b|#0[13]"
-    r'|MESSAGE\\*"\s*:\s*\['
+    rf'|{QUOTE_ENTITY}|MESSAGE\\*"\s*:\s*\['
 )
 #: Finds the start of every escape with a backslash, in the syntax of ``re`` and of RE2.
 BACKSLASH_START = r"""\\(?:["'\\/bfnrt]|u[0-9a-fA-F]{4}|x[0-9a-fA-F]{2}|033)"""
 
 _CONTROLS = {b"b": b"\b", b"f": b"\f", b"n": b"\n", b"r": b"\r", b"t": b"\t"}
+_QUOTE_ENTITY = re.compile(QUOTE_ENTITY.encode())
 _CONTINUATION = "%[89abAB][0-9a-fA-F]"
 
 
@@ -76,6 +78,11 @@ BACKSLASHES = Notation(
 SHELL_QUOTES = Notation(re.compile(SHELL_QUOTE.encode()), lambda _: b"'")
 #: The only escape within a quoted field of CSV.
 CSV_QUOTES = Notation(re.compile(b'""'), lambda _: b'"')
+#: The escapes of HTML and XML for their own punctuation.
+ENTITIES = Notation(
+    re.compile(f"{QUOTE_ENTITY}|&(?:amp|lt|gt);".encode()),
+    lambda found: html.unescape(found[0].decode()).encode(),
+)
 #: Only text in UTF-8 is decoded, so that SQL's ``LIKE '%david@example.com%'`` keeps its letters.
 PERCENTS = Notation(
     re.compile(
@@ -148,6 +155,12 @@ def without_controls(text: bytes) -> Unescaped | None:
     if (b"\x1b" in text or b"#0" in text) and CONTROLS.escape.search(text):
         return Unescaped(text, CONTROLS)
     return None
+
+
+def without_entities(text: bytes) -> Unescaped | None:
+    """Return a text without ``ENTITIES``, or None if they hide no quote. ``fully_unescaped`` keeps
+    them, because the hashes of stored secrets depend on its result."""
+    return Unescaped(text, ENTITIES) if _QUOTE_ENTITY.search(text) else None
 
 
 def unescaped(text: bytes) -> Unescaped | None:

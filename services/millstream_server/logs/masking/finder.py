@@ -37,6 +37,7 @@ from millstream_server.logs.masking.escapes import (
     fully_unescaped,
     unescaped,
     without_controls,
+    without_entities,
 )
 from millstream_server.logs.masking.expressions import (
     Span,
@@ -123,7 +124,7 @@ class SecretFinder:
         return findings + (shifted(rest, position) if position else rest)
 
     def _in_plain(self, text: bytes, depth: int) -> list[Finding]:
-        level = unescaped(text) if depth < LEVELS_MAX else None
+        level = (without_entities(text) or unescaped(text)) if depth < LEVELS_MAX else None
         if level is None:
             return findings_at(text, [span for find in self._shapes for span in find(text)])
         if not self.may_find(level.text):
@@ -135,6 +136,8 @@ class SecretFinder:
         if self._syntax_hint.search(text):
             return True
         plain = fully_unescaped(text)
+        if level := without_entities(plain):
+            plain = level.text
         return _BYTES_KEY in plain or (plain != text and bool(self._syntax_hint.search(plain)))
 
     def _by_syntax(
@@ -153,7 +156,7 @@ class SecretFinder:
         objects = [span for span in objects if not span_at(enclosed, span[0])]
         findings += self._delimited_in(text, objects, enclosed) + self._in_variables(text)
         values, names = self._in_pairs(text, sorted(objects + enclosed), depth)
-        has_levels = b"\\" in text or b"%" in text
+        has_levels = b"\\" in text or b"%" in text or b"&" in text
         return findings + values, _blanked(text, enclosed + names if has_levels else enclosed)
 
     def _in_variables(self, text: bytes) -> list[Finding]:

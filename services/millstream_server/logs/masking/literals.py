@@ -17,6 +17,12 @@ AFTER_QUOTE = (
     r"""(?=[)\]}>"']{0,16}+(?:[,;:.]?(?:\s|\Z|\\[nr])|/>|</|::\w"""
     r"""|[,;:&|][(\[{]{0,4}+(?:b?["']|[\w. -]{1,64}+(?:[=:,|)\]}]|\Z)))|>)"""
 )
+#: Follows a quote that seems to close a text, but opens a value, as in ``5" disk pin=" x"``.
+PADDED_VALUE = r"""(?<==.) ++[^\s"'=]++(?<![:,(\[{\\])["'](?!\w++(?!=))"""
+#: The authentication schemes that precede credentials.
+SCHEMES = "(?i:bearer|basic|token|digest|negotiate|ntlm|api-?key|key|bot|splunk|ssws|oauth|dpop)"
+#: A quote in HTML or XML, also for RE2.
+QUOTE_ENTITY = "&(?:quot|apos|#0?3[49]|#x2[27]);"
 #: The Base64 lines of a PEM block. If the block is truncated, the words after it are no part of it.
 PEM_BODY = (
     r"[A-Za-z0-9+/=]++(?:\s++[A-Za-z0-9+/=]++)*+(?=\s*+-----END)"

@@ -18,6 +18,10 @@ _NOTHING = "(?!)"
 _FLAT_LIST = re.compile(rb"(?:Optional|Some)?(?:\[([^\[\]{}]*+)\]|\(([^()=]*+)\))(?!\w)")
 _LIST_ITEM = re.compile(rb"""[^\s,"'\[\]]++""")
 _QUOTED_WORD = re.compile(rb"""["']([^\s"']++)(?=["'])""")
+# The unquoted content of a wrapper, as in Token(x) or Token{type=a, value=x}.
+_WRAPPED_WORD = re.compile(
+    rb"(?:\A[A-Z]\w*+\(|[(\[{ ,](?i:(?:token_?)?value|raw)[=:] ?)([\w.~+/-]++=*+)(?=[ ,)\]}])"
+)
 _FIELD_START = r"(?:(?<!\w)(?<!\w-)|(?<=%5B))"
 _WORD_START = r"(?:(?<![a-z])|(?-i:(?=[A-Z][a-z])))"
 
@@ -106,9 +110,9 @@ def _items_of(value: bytes) -> list[bytes]:
     """Return the items of a flat list, or the arguments of a call that are not yet masked."""
     if items := _FLAT_LIST.match(value):
         return _LIST_ITEM.findall(items[items.lastindex or 0])
-    if not compiled(CALL).match(value):
-        return []
-    words = [word.span(1) for word in _QUOTED_WORD.finditer(value)]
+    words = [word.span(1) for word in _WRAPPED_WORD.finditer(value)]
+    if compiled(CALL).match(value):
+        words = sorted(words + [word.span(1) for word in _QUOTED_WORD.finditer(value)])
     return [value[start:end] for start, end in unmasked_parts(value, words)]
 
 

@@ -87,6 +87,11 @@ class PairStart(NamedTuple):
     separator: bytes
     syntax: Syntax
 
+    @property
+    def is_partial(self) -> bool:
+        """True if ``before`` may lack the start of the text."""
+        return len(self.before) + len(self.name) >= BEFORE_BYTES_MAX
+
 
 def pair_start(found: re.Match[bytes]) -> PairStart | None:
     """Describe a match that ends with ``SEPARATOR``. Return None if it introduces no value."""
@@ -115,7 +120,7 @@ def _syntax_of(found: re.Match[bytes], before: bytes, name: bytes) -> Syntax | N
     if (
         separator == b"="
         and is_after_word
-        and (name.startswith(b"-") or before.endswith(b"export "))
+        and (name.startswith(b"-") or before.endswith((b"export ", b" -e ", b" --env ")))
     ):
         return Syntax.ARGUMENT
     if separator == b":" and before.endswith(b"://"):

@@ -29,11 +29,14 @@ from millstream_server.logs.masking.literals import (
     DOLLAR_QUOTED,
     IN_SHELL_QUOTES,
     LITERAL,
+    PADDED_VALUE,
     PEM_BODY,
     PREFIX,
+    QUOTE_ENTITY,
+    SCHEMES,
     SHELL_QUOTE,
 )
-from millstream_server.logs.masking.pair_syntax import BEFORE_BYTES_MAX, PairStart, Syntax
+from millstream_server.logs.masking.pair_syntax import PairStart, Syntax
 
 # The first form that closes properly applies. Its last group is the content.
 _QUOTED_FORMS = (
@@ -48,7 +51,7 @@ _QUOTED_LINE = rf"{_QUOTED}(?![^\s,;&|])"
 # A quote with an unusual text after it still closes a value, unless it may open the next one.
 _LOOSELY_QUOTED = rf"(?s){LITERAL}(?<![\s:,(\[{{].)(?<!\w=.)(?!\w++(?!=))"
 _OPENING_QUOTE = r"""b?(["'])"""
-_ESCAPED_QUOTED = rf"""{PREFIX}(\\++(?:["']|(?:x|u00)2[27])).{{0,8192}}?\1"""
+_ESCAPED_QUOTED = rf"""{PREFIX}(\\++(?:["']|(?:x|u00)2[27])|{QUOTE_ENTITY}).{{0,8192}}?\1"""
 _PEM_BLOCK = (
     rf"""["']?(-----BEGIN [A-Z ]++-----\s*+(?:{PEM_BODY})(?:\s*+-----END [A-Z ]++-----)?)"""
 )
@@ -56,6 +59,11 @@ _PEM_BLOCK = (
 _ELEMENT = (
     r"(?s)\s*+<!\[CDATA\[((?:(?!<!\[CDATA\[).)*?)\]\]>|([^<]++)</"
     r"|(?!<[\w:]++[ />]|</)([^\n]{1,256}?)</|([^\s<]++)\Z"
+)
+# Rich wraps a text within its box, and shortens it to 'abc'+28 or to 'abc…
+_SHORTENED_IN_BOX = (
+    r"""b?(["'])((?:(?!\1)[^\\]|\\.){1,2048}+(?=\1\+[0-9]++,? ++│)"""
+    r"|(?:(?!\1)[^\\]|\\.){1,2048}(?=… │))"
 )
 _YAML_BLOCK = r"[|>][+-]?\r?\n( ++)([^\n]++(?:\n\1[^\n]*+)*+)"
 _NEXT_BRACKET = rf"""(?s)(?:(?<!\w){LITERAL}|[^()\[\]{{}}])*+(.)?"""
@@ -69,6 +77,9 @@ _OTHER_FIELD = rf"\n|[ ,;&|]{PAIR_NAME}="
 _REST_OF_LINE = rf"(?:(?!{_LATER_PAIR})[^\r\n])*+"
 _PARAMETER_NAME = r"[\w.\[\]%-]{1,64}+"
 _KEYWORD = r"[A-Za-z][\w .]{0,64}+="
+# A column of random letters and digits may be the rest of a secret that contains the delimiter.
+_RANDOM_COLUMN = r"(?=\w*[0-9][A-Za-z])(?=\w*[a-z])(?=\w*[A-Z])[A-Za-z0-9]++(?![=:_])"
+_LINE_WITH_PAIR = rf"\n{PAIR_NAME}[=:]"
 #: The values that their syntax ends. Any other value is a word.
 _DELIMITED = {
     # A bracket at the end of the line opens a value with several lines.
@@ -78,13 +89,13 @@ _DELIMITED = {
         r"\{(?:[^}\n]|\}\}){0,256}+\}(?![^;\s])"
         rf"|(?:(?!{_LATER_PAIR})[^\r\n]){{0,256}}?(?=; ?{_KEYWORD}|;(?![^\r\n]))"
     ),
-    Syntax.CSV: r"[^\s,]*+(?=,)",
-    Syntax.COLUMNS: rf"(?:(?!{_LATER_PAIR})[^|\r\n])*+(?=\|)",
+    Syntax.CSV: rf"(?:[^\s,]|,{_RANDOM_COLUMN})*+(?=,)",
+    Syntax.COLUMNS: rf"(?:(?!{_LATER_PAIR})[^|\r\n]|\|{_RANDOM_COLUMN})*+(?=\|)",
 }
 # Many of these keys have a part that resembles a further pair, such as &a=b.
 _DJANGO_KEY = r"(?:django-insecure-)?[a-z0-9!@#$%^&*()_=+-]{50}(?![^\s,;])"
 _SETTING_VALUE = rf"(?:(?!{_LATER_PAIR}|, \w++: | # |,?\r?(?:\n|\Z)).)*+"
-_SCHEME = r"(?i:bearer|basic|digest|token) (?![\w.-]{1,64}=[^=\s])(?=\S)"
+_SCHEME = rf"{SCHEMES} (?![\w.-]{{1,64}}=[^=\s])(?=\S)"
 _PRINTED_OBJECT = r"<[A-Za-z][\w.]*+:? [^<>\n]{1,256}+>"
 _UNESCAPED_SPACE = r"(?!(?<=\\) \w[^\s=]*+(?!=))\s"
 _ESCAPED_LINE_BREAK = r"\\r\\n|\\n(?=[A-Za-z][a-z]{3,}+:? |\\t|  |\Z)"
@@ -101,7 +112,10 @@ _USUAL_NAME = r"[a-z_.\[\]-]++[0-9]*+|.*(?:%5D|[a-z]{3}.*)|[A-Z_]{2,}+"
 _PLAIN = r"[\w.~+/%@:-]"
 _PLAIN_VALUE = rf"(?:{_PLAIN}*+=*+|\*++)[)\]}},]*+"
 _PLAIN_NEXT_VALUE = rf"""{_PLAIN}{{1,256}}+(?:[)\]}},;]*+(?!\S)|[,;&|]{_PARAMETER_NAME}[=:])"""
-_NAME_OF_WORDS = r"id|(?:[A-Z]?[a-z]{3,}+[_. \[\]-]?)++(?:[Ii][Dd])?|[A-Z_]{3,}+"
+_PRONOUNCEABLE = r"(?=(?i:.*[aeiouy]|msg|src|dst|cmd|ctx|pwd|ttl|ssl|tls|sql|http|[cx]srf))"
+_NAME_OF_WORDS = (
+    rf"id|{_PRONOUNCEABLE}(?:[A-Z]?[a-z]{{3,}}+[_. \[\]-]?)++(?:[Ii][Dd])?|[A-Z_]{{3,}}+"
+)
 _PLAIN_BYTES_MAX = 1024
 
 
@@ -126,8 +140,10 @@ class ValueReader:
         if pair.syntax is Syntax.ELEMENT:
             return _content_of(compiled(_ELEMENT).match(text, start))
         quoted = _QUOTED_LINE if pair.syntax is Syntax.LINE else _QUOTED
-        for form in (quoted, DOLLAR_QUOTED, _PEM_BLOCK, _YAML_BLOCK):
+        for form in (quoted, DOLLAR_QUOTED, _PEM_BLOCK, _YAML_BLOCK, _SHORTENED_IN_BOX):
             if closed := compiled(form).match(text, start):
+                if text.startswith(b">", closed.end()) and not _may_be_in_tag(pair):
+                    return PairValue(start, self._word_end(start, closed.end(), pair))
                 return _content_of(closed)
         if compiled(_ESCAPED_QUOTED).match(text, start):
             return None  # The search without the escapes finds this value.
@@ -145,8 +161,11 @@ class ValueReader:
         opening = self._end_of(CALL, start)
         if not self._text.startswith((b"(", b"[", b"{", b'"', b"'"), opening):
             return start
-        if pair.syntax is Syntax.LINE or self._is_in_logfmt(pair):
+        if self._is_in_logfmt(pair):
             return start
+        if pair.syntax is Syntax.LINE:
+            end = self._end_of(_LOOSELY_QUOTED, start)
+            return start if compiled(_LINE_WITH_PAIR).search(self._text, start, end) else end
         if self._text[opening] in b"\"'":
             return self._end_of(_LOOSELY_QUOTED, start)
         closing = self._closing(opening) or start
@@ -175,7 +194,7 @@ class ValueReader:
         text = self._text
         start = quote.end()
         is_open = (pair.before + pair.separator).count(quote[1]) % 2
-        if is_open and compiled(AFTER_QUOTE).match(text, start):
+        if is_open and compiled(f"(?!{PADDED_VALUE}){AFTER_QUOTE}").match(text, start):
             return None  # The quote closes a text that ends with the name.
         closing = quote[1].decode() + AFTER_QUOTE
         end = self._end_of(rf"(?:(?!{_LATER_PAIR}|{closing})[^\r\n])*+", start)
@@ -286,18 +305,24 @@ def _begins_pair(found: re.Match[bytes], value_start: int, pair: PairStart) -> b
     return sum(map(bool, signs)) >= (2 if has_same_style else 3)
 
 
+def _may_be_in_tag(pair: PairStart) -> bool:
+    """True if a tag may have opened before a pair, also in an earlier line."""
+    return b"<" in pair.before or pair.before.isspace() or pair.is_partial
+
+
 def _closing_marks(pair: PairStart) -> str:
     """Return the brackets and quotes that may close after a value, because they are open."""
     before = _as_text(pair.before)
-    is_partial = len(before) + len(pair.name) >= BEFORE_BYTES_MAX
     brackets = [
         closing
         for closing, opening in OPENING_BRACKETS.items()
-        if is_partial
+        if pair.is_partial
         or before.count(opening) > before.count(closing)
         or before.rfind(opening) > before.rfind(closing)
     ]
-    return "".join(brackets + [quote for quote in "\"'`" if is_partial or before.count(quote) % 2])
+    return "".join(
+        brackets + [quote for quote in "\"'`" if pair.is_partial or before.count(quote) % 2]
+    )
 
 
 def _content_of(found: re.Match[bytes] | None) -> PairValue | None:

@@ -30,11 +30,19 @@ _OUTCOMES = (
     "refused|denied|unreachable|unavailable|timed out|timeout|not found|deadline|exceeded|error"
     "|failure|mismatch|required|reset by|does not exist|tcp"
 )
+_SUBJECTS = (
+    "connection|connect|permission|access|network|host|server|service|database|request|operation"
+    "|context|dial|read|write|i/o|internal|authentication|validation|verification|confirmation"
+    "|user|account|record|file|field|value|type|key|hash|length|signature|syntax|runtime|timeout"
+)
+# "TrialAndError" and "sunshine mismatch" have these forms too, so they need a second sign.
+_POSSIBLE_MESSAGE = rf"{ERROR_CLASS}{_END}|{_WORD} (?!error:|timeout:)(?i:{_OUTCOMES})(?![\w=])"
 # These are messages after any name.
 _MESSAGE = (
-    rf"(?:{ERROR_CLASS}|EOF){_END}|{ERROR_CLASS}\(|\[(?:Errno|WinError) |[1-5][0-9][0-9] [A-Z]"
+    rf"EOF{_END}|{ERROR_CLASS}(?:\(|: )|\[(?:Errno|WinError) |[1-5][0-9][0-9] [A-Z]"
     rf"|(?i:{STATES}){_END}|(?i:{_COMPLAINTS})[:,]? [A-Za-z]"
-    rf"|{_WORD} (?!error:|timeout:)(?i:{_OUTCOMES})(?![\w=])"
+    rf"|(?=(?i:{_SUBJECTS})[ A-Z]|\w++\.\w)(?:{_POSSIBLE_MESSAGE})"
+    r"|(?:/[\w.-]++){2,}+: [A-Za-z][a-z]++ "
     r"|Traceback \(|(?:str|bytes|String)[,)]"
 )
 # The name is the object of an action. "With password:" introduces a value instead.
@@ -54,6 +62,8 @@ _VALUE_AND_PAIR = r"[^\s:]++ [\w.-]++: "
 _PATH = r"(?<!\w)/(?:\S*/)?\Z"
 _LOGGER = r"(?:\b(?:TRACE|DEBUG|INFO|WARN|WARNING|ERROR|CRITICAL|FATAL)\W{1,8}|\] | - )[\w.]++\Z"
 _OBJECT_NAME = r"[a-z]++(?:-[a-z0-9]++)++(?!\S)"
+# Unlike passwords, these secrets are not words.
+_GENERATED = (b"key", b"token")
 _CLAUSE_BYTES_MAX = 96
 # A traceback quotes a line of source code, in which only a literal can be a secret.
 _SOURCE_LINE = r"""\", line [0-9]++, in \S++\r?\n {4}[^\n"'#]*+\Z"""
@@ -77,11 +87,28 @@ def is_prose(pair: PairStart, text: bytes, start: int) -> bool:
         return False
     if compiled(_MESSAGE).match(text, start):
         return True
+    if compiled(_POSSIBLE_MESSAGE).match(text, start) and _expects_message(clause, pair.name):
+        return True
     if compiled(_PATH).search(clause):
         return compiled(_WORD).match(text, start) is not None
     if pair.name == b"PASS":  # The result of a test
         return compiled(r"(?i)\S{0,64}test(?![0-9])").match(text, start) is not None
     return bool(clause.rpartition(b"\n")[2].strip()) and _continues(clause, pair.name, text, start)
+
+
+def _expects_message(clause: bytes, name: bytes) -> bool:
+    """True after an action, a path or a logger, and after the name of a generated secret."""
+    return bool(
+        name.lower().endswith(_GENERATED)
+        or compiled(_FAILED_ACTION).search(clause)
+        or compiled(_ACTION).search(clause)
+        or compiled(_PATH).search(clause)
+        or _is_logger(clause, name)
+    )
+
+
+def _is_logger(clause: bytes, name: bytes) -> bool:
+    return b"." in name and compiled(_LOGGER).search(clause + name) is not None
 
 
 def _continues(clause: bytes, name: bytes, text: bytes, start: int) -> bool:
@@ -93,10 +120,10 @@ def _continues(clause: bytes, name: bytes, text: bytes, start: int) -> bool:
         return has_failed or compiled(_ACTION_OR_RESULT).search(clause) is not None
     if not compiled(_PHRASE).match(text, start):
         return False
-    if has_failed or (b"." in name and compiled(_LOGGER).search(clause + name)):
+    if has_failed or _is_logger(clause, name):
         return True
     if compiled(_VALUE_AND_PAIR).match(text, start):
         return False
-    if name.lower().endswith((b"key", b"token")):  # Unlike passwords, these are not words.
+    if name.lower().endswith(_GENERATED):
         return True
     return compiled(_ACTION).search(clause) is not None

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from millstream_server.logs.formats.table.shared import QUOTED
 from millstream_server.logs.masking.expressions import Span, compiled, last_groups
-from millstream_server.logs.masking.literals import CALL, LOOKUP
+from millstream_server.logs.masking.literals import CALL, LOOKUP, SCHEMES
 
 ERROR_CLASS = r"(?:[a-z][a-z0-9_]*+\.)*+(?:[A-Z][A-Za-z]*)?(?:Error|Exception)"
 #: The words with which programs describe a secret instead of printing it.
@@ -13,10 +13,9 @@ STATES = (
     "|enabled|disabled|failed|changed|updated|timeout|unauthorized|forbidden|mismatch"
 )
 _NO_VALUE = r"(?i)yes|no|true|false|null|none|nil|undefined|<nil>|\(null\)"
-_SCHEMES = "(?i:bearer|basic|token|digest|negotiate|ntlm|api-?key|key|bot|splunk|ssws|oauth|dpop)"
 _NOT_KEY = "|".join(
     (
-        rf"(?i:{STATES}|[\[<(]?(?:redacted|filtered|hidden)[\]>)]?)|[01]",
+        rf"(?i:{STATES}|[\[<(]?(?:redacted|filtered|hidden)[\]>)]?)",
         # The source lines of a traceback name variables.
         r"(?:self|settings|config|args|process\.env)\.[A-Za-z_.]++|\$\{?[A-Z]++_[A-Z_]++\}?",
         LOOKUP,
@@ -24,27 +23,34 @@ _NOT_KEY = "|".join(
     )
 )
 _PRIVATE_KEY = r"-----BEGIN [A-Z ]*PRIVATE KEY-----"
+_UNPRONOUNCEABLE = r"(?i:[a-z]*(?:[b-df-gj-np-tv-xz]{5}|q[a-km-tv-z])[a-z]*+\Z)"
+# An object has a readable class or first field, and its brackets match.
+_OBJECT_OUTLINE = (
+    r"(?:(?=[\w.:]*(?:[a-z]{3}|JWT|UUID|\([a-z_]{3,}+=))(?:new )?[\w.:]++ ?)?"
+    r"(?:\(.*\)|\[.*\]|\{.*\}|<.*>)\Z"
+)
 _NOT_TOKEN = "|".join(
     (
         r"-?[0-9]{1,6}+\.[0-9]++(?:e-?[0-9]++)?(?:[mnu]?s|\xc2\xb5s)?",  # A measurement
         r"[0-9]{4}-[0-9]{2}-[0-9]{2}(?:T[0-9:.+Z-]++)?",
         rf"{ERROR_CLASS}:?|(?:com|org)\..*|(?:[a-z]++\.)++[\w$]++@[0-9a-f]++",
-        r"(?=.{,19}\Z)(?:[A-Z]?[a-z_.:-]++|[A-Z_]++)",  # A word
+        rf"(?=.{{,19}}\Z)(?!{_UNPRONOUNCEABLE})(?:[A-Z]?[a-z_.:-]++|[A-Z_]++)",  # A word
         r"(?=.* )(?=.*\b[A-Za-z][a-z]{2,}+\b|[^a-z]*+\Z)[\w ,.:'()/\x80-\xff-]++",  # A sentence
-        rf"{_SCHEMES} .*|[A-Z][\w-]++ [A-Za-z_]{{2,}}+=.*",
+        rf"{SCHEMES} .*|[A-Z][\w-]++ [A-Za-z_]{{2,}}+=.*",
         # An object is searched for the names within it.
-        rf"""(?s:(?:{CALL}\("""
+        rf"""(?s:(?={_OBJECT_OUTLINE})(?:{CALL}\("""
         r"""|[\w.]*+[(\[{<]++(?:[\s"'|]|[\w./-]*+[ ,=:(\]>)}])).*)(?<=[)\]}>])""",
-        r"""<[a-z_]++(?:\.\w++)*+|(?:[A-Z][a-z]++)++\{\w*+|[\[{]++["'].*""",
+        r"""<[a-z_]++(?:\.\w++)*+|(?:[A-Z][a-z]++)++\{[0-9a-z]*+|[\[{]++["'].*""",
     )
 )
 _TOKEN_BYTES_MIN = 8
 #: The start of each value that ``is_random`` accepts, in the syntax of ``re`` and of RE2.
 RANDOM_HINT = r"[\w.~+/=%:|!-]{16}"
 _RANDOM = r"(?!0x|/)(?=.*[0-9])(?=.*[A-Za-z])(?=.*[A-Za-z0-9]{14})[\w.~+/=%:|!-]{16,}+"
+_NEXT_PAIR = r"[,;&|](?:[a-z_]++|[A-Z_]++|(?:[A-Z]?[a-z]{3,}+_?)++(?:I[Dd])?)=\w"
 _CREDENTIALS = (
-    rf"""\[?["']?{_SCHEMES} ++(?!\w++=[^=\s])"""
-    r"""((?:(?!\\[rn]|[,;&|][A-Za-z_]++=\w)\S)*[^\s"',;.)\]}}\\])"""
+    rf"""\[?["']?{SCHEMES} ++(?!\w++=[^=\s])"""
+    rf"""((?:(?!\\[rn]|{_NEXT_PAIR})\S)*[^\s"',;.)\]}}\\])"""
 )
 _SIGNATURE = r"""(?i)(?:signature|response)="?([\w+/%=-]{16,}+)"""
 _BARE_COOKIE = r"""(?:[^\s;"'\\,\]}]|[,'\]}]++(?=[^\s"']))*+"""

@@ -195,7 +195,15 @@ PLACES = (
         r"://[^\s/:\"<>]{0,256}+:([^\s/\"<>]{1,256})@(?=[\w\[/])",
         r'://[^\s/:"<>]*:[^\s/"<>]+@',
     ),
-    # With other schemes, or after a port, a slash more probably begins a path.
+    # After a port or its placeholder, a slash begins a path.
+    SecretPlace(
+        "password",
+        "https://ann:«not/encoded»@example.com",
+        r"""://[\w.%-]{1,256}+:(?![0-9]*+[^\w+]|%[sd]/|(?i:port|none|null|undefined)/)"""
+        r"""([^\s/"<>@]{1,128}+/[^\s"<>@]{0,128}+)@[\w.:-]++(?![^/?\s"'),;\\&])""",
+        r'://[\w.%-]+:[^\s"<>@]+@',
+    ),
+    # The URL of a database has no @ in its path, so its password may have any character.
     SecretPlace(
         "password",
         "postgres://ann:«not/encoded?»@db/shop",

@@ -122,6 +122,29 @@ def test_each_name_of_the_reference_is_masked_by_its_detector(row):
         "Endpoint=sb://a/;SharedAccessKeyName=root;SharedAccessKey=«ab+c=»",
         f'private_key="-----BEGIN PRIVATE KEY-----\n«{RANDOM}\nMIIa»',
         f"-----BEGIN PRIVATE KEY-----\n«{RANDOM}\nMIIa»\nTraceback (most recent call last):",
+        "E|password=«Zq7w|Xk93Lm»|401",
+        "a,b,password=«Zq7w,Xk93Lm»,401",
+        'msg="x password="« madeUp1»"}',
+        '5" disk password=«" madeUp1"-x»',
+        'DB_PASSWORD=«"a\nmadeUp1"!»',
+        'DB_PASSWORD=«"a»\nSIZE=5"!',
+        "password: «sunshine mismatch»",
+        "password: «TrialAndError»",
+        "login password: «sunshine» mismatch",
+        "docker run -e SECRET_KEY=«abc,» shop",
+        "user=ann api_key=«0» status=401",
+        "password=«i&rjm=A,%x» pwd=«a!b»&msg=hi",
+        'failed password=«"ab">c7» status=401',
+        "Authorization: Bearer «ZqguGa1&ZqqFzW5=ZqVhpD8»",
+        "Authorization: Token «ZqguGa1&ZqqFzW=ZqVhpD8»",
+        "got password=«Negotiate madeUp1» for ann",
+        "token=«Token(value=x1y2z3a4b5)» token=«Token{value=x1y2z3a4b5}»",
+        "token=«q(phO8E)» token=«3TQFVB<Q8)» token=«bxjqgsxhcev»",
+        "<p>{&quot;password&quot;: &quot;«a\\&quot; &lt;b»&quot;, &quot;n&quot;: 1}</p>",
+        "got password=&#39;«a b»&#39; status=401",
+        "https://ann:«7a/b+c/d»@git/a@b",
+        "│ password = '«a b │\n│     c d»'+28 │\n│ user = 'ann' │",
+        "│ password = '«a │\n│     bcd»… │\n│ user = 'ann' │",
     ],
 )
 def test_a_secret_ends_with_the_syntax_around_it(marked):
@@ -160,6 +183,13 @@ def test_a_secret_ends_with_the_syntax_around_it(marked):
         'secret="kube-system/tls" arn:aws:secretsmanager:eu-west-1:1:secret:shop',
         "Client(api_key=api_key, secret_key=settings.KEY, access_token=os.environ['TOKEN'])",
         f"session_id={RANDOM} sessionId={RANDOM} sessionid = 0x14ed93111f20005 auth=basic",
+        'msg="enter password=" user="ann"',
+        "password: connection refused",
+        "invalid password: ValidationError",
+        "failed to reset password: SMTPError",
+        "could not load private key: /etc/ssl/shop: No such file",
+        "token=Token(type=NAME, value=identifier)",
+        "https://example.com:8443/a@b.c http://host:port/a@b",
     ],
 )
 def test_text_that_only_mentions_a_secret_stays(line):
@@ -174,8 +204,11 @@ def test_the_cookies_and_credentials_in_the_headers_of_a_record_are_masked():
     assert masked_records(RULE, [record(b"a*b1")]) == [record(b"MASKED-x")]
 
 
-def test_the_version_of_a_windows_package_is_no_ip_address():
-    assert_masks_marked_text("KB1~amd64~~6.1.1.0 from «6.1.1.0»", MaskRule("x", ("ip-address",)))
+def test_the_version_of_a_package_or_a_browser_is_no_ip_address():
+    assert_masks_marked_text(
+        "KB1~amd64~~6.1.1.0 UP.Browser/6.2.3.3.c.1.101 from «6.1.1.0»",
+        MaskRule("x", ("ip-address",)),
+    )
 
 
 def test_a_field_is_masked_at_the_end_of_a_name_that_a_detector_knows():
