@@ -114,6 +114,12 @@ _KEY_HEADING = "PRIVATE KEY-----"
 _KEY_START = re.compile(r"M[A-Za-z0-9+/]{63}|b3BlbnNzaC1r|Proc-Type: ")
 _KEY_INNER_LINE = re.compile(r"[A-Za-z0-9+/]{64,76}$|Proc-Type: |DEK-Info: ")
 _BASE64 = re.compile(r"[A-Za-z0-9+/]*+={0,2}$")
+# Rich wraps long values in its tracebacks and printed objects. A mask needs them with their names.
+_RICH_TRACEBACK = re.compile(r"╭─++ Traceback ")
+_RICH_OBJECT = re.compile(r"(?:[{\[]|\w*+\()$")
+_RICH_OPEN_MEMBER = re.compile(
+    r""" *+(?:'[^']*+':|\w++=) ?(?:b?(?:'(?:[^'\\]|\\.)*+|"(?:[^"\\]|\\.)*+)\\?)?$"""
+)
 #: The heading of a Python traceback ends with this.
 PYTHON_HEADING = " call last):"
 _ENTRY_STARTS = "{0123456789"
@@ -133,6 +139,8 @@ _ANY_SIGN = re.compile(
                 for sign in (_RUST, _ELIXIR, _ELIXIR_REQUEST, _RUBY_FILE, _RAILS_HEADER)
             ),
             _KEY_START.pattern,
+            _RICH_TRACEBACK.pattern,
+            _RICH_OBJECT.pattern,
             *map(re.escape, (_SPRING_BANNER, *_GO, *_UNCAUGHT, _SLOW_QUERY, _SLOW_QUERY_USER)),
         )
     )
@@ -170,6 +178,8 @@ class LineJoiner:
         self._invalid_fields = 0
         self._follows_blank = False
         self._has_key = False
+        # The lines of the member that Rich has wrapped, as long as its value is incomplete.
+        self._open_member: list[str] = []
         # Each line of a report begins with these.
         self._tags = ""
         self._trace = _TracePart.NONE
@@ -201,6 +211,7 @@ class LineJoiner:
         """Return the first lines that are surely accepted, with a loop that runs in C. They change
         nothing but the number of lines, and must be passed to ``accept_frames``."""
         is_special = self._start.startswith((_SLOW_QUERY, _SLOW_QUERY_USER, "\t"))
+        is_special = is_special or bool(_RICH_OBJECT.match(self._start))
         # The second and the third line have rules of their own.
         if self._count < 3 or is_special or self._trace in (_TracePart.MESSAGE, _TracePart.REPORT):
             return []
@@ -229,8 +240,12 @@ class LineJoiner:
         if self._count == 1 and _JAVA_LEVEL.match(start) and _JAVA_HEADER.match(self._start):
             self._start = start
             return True
+        if _RICH_TRACEBACK.match(self._start) and self._is_in_box(start):
+            return True
         if _begins_event(start, has_time):
             return has_time and self.is_postgresql_part(text)
+        if _RICH_OBJECT.match(self._start) and self._continues_member(start):
+            return True
         if self._start.startswith((_SLOW_QUERY, _SLOW_QUERY_USER)):
             return self._continues_slow_query(start)
         if self._trace is _TracePart.REPORT:
@@ -278,6 +293,20 @@ class LineJoiner:
         if line.startswith("-----END "):
             return bool(_BASE64.match(previous))
         return follows_inner_line and bool(_BASE64.match(line) or _KEY_INNER_LINE.match(line))
+
+    def _is_in_box(self, start: str) -> bool:
+        """Return True for the lines of Rich's traceback, and for the exception below them."""
+        previous = _start_of(self._previous)
+        if previous.startswith("╰"):
+            return bool(_EXCEPTION.match(start))
+        return previous.startswith(("╭", "│")) and start.startswith(("│", "╰"))
+
+    def _continues_member(self, start: str) -> bool:
+        """Return True for the rest of a wrapped value, which Rich does not indent."""
+        lines = [*self._open_member, start]
+        is_open = len(lines) <= _FREE_LINES_MAX and _RICH_OPEN_MEMBER.match("".join(lines))
+        self._open_member = lines if is_open else []
+        return len(lines) > 1 or bool(is_open)
 
     def _continues_slow_query(self, start: str) -> bool:
         if start.startswith(_SLOW_QUERY_USER):

@@ -156,7 +156,7 @@ class SecretFinder:
         objects = [span for span in objects if not span_at(enclosed, span[0])]
         findings += self._delimited_in(text, objects, enclosed) + self._in_variables(text)
         values, names = self._in_pairs(text, sorted(objects + enclosed), depth)
-        has_levels = b"\\" in text or b"%" in text or b"&" in text
+        has_levels = b"\\" in text or b"%" in text or without_entities(text)
         return findings + values, _blanked(text, enclosed + names if has_levels else enclosed)
 
     def _in_variables(self, text: bytes) -> list[Finding]:

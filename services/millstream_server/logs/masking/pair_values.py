@@ -141,10 +141,10 @@ class ValueReader:
             return _content_of(compiled(_ELEMENT).match(text, start))
         quoted = _QUOTED_LINE if pair.syntax is Syntax.LINE else _QUOTED
         for form in (quoted, DOLLAR_QUOTED, _PEM_BLOCK, _YAML_BLOCK, _SHORTENED_IN_BOX):
-            if closed := compiled(form).match(text, start):
-                if text.startswith(b">", closed.end()) and not _may_be_in_tag(pair):
-                    return PairValue(start, self._word_end(start, closed.end(), pair))
-                return _content_of(closed)
+            if found := compiled(form).match(text, start):
+                if text.startswith(b">", found.end()) and not _may_be_in_tag(pair):
+                    return PairValue(start, self._word_end(start, found.end(), pair))
+                return _content_of(found)
         if compiled(_ESCAPED_QUOTED).match(text, start):
             return None  # The search without the escapes finds this value.
         value = self._ended_by_syntax(start, pair)

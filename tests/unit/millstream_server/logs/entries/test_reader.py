@@ -46,7 +46,16 @@ INVALID = PYTHON.replace("KeyError: 7", "pydantic_core.ValidationError: 2 valida
 KEY_LINES = f"MIIE{'ow+7' * 15}\n7{'Ab/' * 21}\nINFO"
 KEY = f"-----BEGIN RSA PRIVATE KEY-----\n{KEY_LINES}\n-----END RSA PRIVATE KEY-----"
 ENCRYPTED_KEY = KEY.replace("MIIE", "Proc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,0A\n\nx9Qz")
+RICH = "╭── Traceback (most recent call last) ──╮\n│ pin = 'a │\n│ b' │\n╰──╯\nKeyError: 7"
 ENTRIES = {
+    "rich traceback": [INFO, RICH, RICH, "done", "│ a table │"],
+    "rich object": [
+        INFO,
+        "{\n    'a': \n'b',\n    'c': 'd \n7e\nf'\n}",
+        "U(\npin='a\nb'\n)",
+        "done",
+    ],
+    "truncated object": ["{\n    'a': 'b", INFO, "{\n    'a': 'b'", "done"],
     "private key": [INFO, KEY, KEY, "done", f"{INFO} with {KEY}", ENCRYPTED_KEY, INFO],
     "key in a message": [f"{ERROR}\njava.io.IOException: bad key\n{KEY}", INFO],
     "no key": [KEY.partition("\n")[0], "done", *KEY_LINES.split("\n")],
