@@ -436,7 +436,7 @@ class BrokerApp:
         table.add(USAGE_SERVICE, self._usage)
         table.add(DISK_SERVICE, self._disk_servicer)
         table.add(ALERT_EVALUATOR_SERVICE, self._evaluation)
-        table.add(ALERT_SERVICE, AlertServicer(self._catalog, self._evaluation, self._clock))
+        table.add(ALERT_SERVICE, AlertServicer(self._catalog, self._evaluation))
         table.add(SAVED_SEARCH_SERVICE, SavedSearchServicer(self._catalog))
         table.add(DASHBOARD_SERVICE, DashboardServicer(self._catalog))
         trials = Trials(self._catalog, self.search.searches, self._trial_workers, self._clock)

@@ -15,9 +15,7 @@ from millstream_server.runtime.text.quantities import counted
 #: A policy counts as dropping errors for this long after it has removed one.
 RECENT_MINUTES = 15
 _NAMED_TOPICS_MAX = 3
-_KEEP_ERRORS = (
-    f"To keep errors, add `NOT {ERRORS_QUERY}` to its condition, outside of any OR"
-)
+_KEEP_ERRORS = f"To keep errors, add `NOT {ERRORS_QUERY}` to its condition, outside of any OR"
 
 
 def risks_of(policy: pb.Policy, preview: pb.TestPolicyResponse) -> Iterator[str]:

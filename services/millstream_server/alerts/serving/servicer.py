@@ -40,7 +40,6 @@ from millstream_server.runtime.rpc.account import REQUESTS, SEARCH_TIME
 from millstream_server.runtime.rpc.audit import Audit, Names, listed
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
-from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.search.gather.scope import Scope, names_topic
 from millstream_server.security.serving.provider_users import confirmation
 
@@ -55,10 +54,10 @@ _REQUEST_BYTES_MAX = 2 * 1024 * 1024
 class AlertServicer:
     """Checks requests and permissions. ``AlertEvaluator`` supplies states, tests and history."""
 
-    def __init__(self, store: CatalogStore, evaluation: AlertEvaluator, clock: Clock) -> None:
+    def __init__(self, store: CatalogStore, evaluation: AlertEvaluator) -> None:
         self._store = store
         self._evaluation = evaluation
-        self._clock = clock
+        self._clock = store.clock
 
     async def apply(self, request: pb.ApplyAlertsRequest, caller: Caller) -> pb.ApplyAlertsResponse:
         """Create, replace and prune rules and destinations."""

@@ -32,7 +32,7 @@ class PolicyRule(Struct, frozen=True):
 
 
 class SplitStage(IntEnum):
-    """What the broker knows about the records that have a split id."""
+    """The origin of the records that have a split id."""
 
     #: Their sender has split them, so no policy has seen their whole lines.
     SENT = 0

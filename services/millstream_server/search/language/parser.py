@@ -122,7 +122,7 @@ def parse_query(text: str, mentions: Mentions = Mentions.SEARCH) -> Term | None:
     both = without_request_parameters(without)
     if parser.has_negated_fields:
         both = AllOf([both, term])
-    # A policy's worker tests the pieces separately, because it knows who has split their lines.
+    # A policy's worker tests the pieces separately, because it knows their ``SplitStage``.
     return both if mentions is Mentions.BOTH else AllOf([both, IsConclusive(without)])
 
 

@@ -70,7 +70,7 @@ def test_no_piece_of_a_line_that_would_be_kept_is_dropped(line, where):
         each.decode() for size in range(150, 400, 7) for each in pieces_of(line.encode(), size)
     ]
     kept = unaffected(rule, pieces, headers=HEADERS)
-    # A piece that is exactly one event cannot be told from a short line with a false header.
+    # A piece that is exactly one event looks the same as a short line with a false header.
     assert set(pieces) - set(kept) <= {STEP}
 
 

@@ -143,7 +143,7 @@ def apply(
         apply_topics(invocation, admin, changes)
         if policies and not invocation.dry_run:
             names = [policy.name for policy in policies]
-            policy_reports.warn_about_skipped_topics(invocation.output, admin, names)
+            policy_reports.warn_about_stored_risks(invocation.output, admin, names)
             warnings = broken_parser_warnings(admin, changed_parsers, policies)
             policy_reports.warn(invocation.output, warnings)
         if acls or passwords:

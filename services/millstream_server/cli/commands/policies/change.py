@@ -145,7 +145,7 @@ def _store(
         "affectedLines": trial.affected_lines if trial else None,
     }
     if not invocation.dry_run and action != "unchanged":
-        reports.warn_about_skipped_topics(invocation.output, admin, [policy.name])
+        reports.warn_about_stored_risks(invocation.output, admin, [policy.name])
         if policy.masks:
             result |= report_stored_values(invocation, admin, policy, trial)
     invocation.output.show(result)

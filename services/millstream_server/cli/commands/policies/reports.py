@@ -43,7 +43,7 @@ def warn(output: Output, warnings: Iterable[str]) -> None:
         output.warn(wrapped_for(output.stderr, visible(f"warning: {warning}")))
 
 
-def warn_about_skipped_topics(output: Output, admin: "Admin", names: Collection[str]) -> None:
+def warn_about_stored_risks(output: Output, admin: "Admin", names: Collection[str]) -> None:
     """Print the skipped topics and the other risks of policies that were just stored."""
     from millstream import MillstreamError
 
