@@ -12,13 +12,13 @@ from millstream_server.catalog.topic_permissions import TopicItemPermissions
 from millstream_server.cluster.topic_parsers import selects
 from millstream_server.cluster.topic_policies import policies_of
 from millstream_server.parsers.trials import Trials
-from millstream_server.policies.parser_effects import (
+from millstream_server.policies.records import PlainRecord
+from millstream_server.policies.serving.parser_effects import (
     ParserChange,
     ParserEffects,
     dependent_policies,
 )
-from millstream_server.policies.previews import PolicyPreviews
-from millstream_server.policies.records import PlainRecord
+from millstream_server.policies.serving.previews import PolicyPreviews
 from millstream_server.runtime.rpc.access import TOPIC, Operation
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.search.gather.scope import ENTRIES_MAX

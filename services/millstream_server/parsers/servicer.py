@@ -16,8 +16,8 @@ from millstream_server.cluster.topic_parsers import decode_rule, records_for
 from millstream_server.parsers.policy_checks import PolicyChecks
 from millstream_server.parsers.trials import Trials
 from millstream_server.parsers.validation import check_supported, record_of
-from millstream_server.policies.parser_effects import ParserChange
-from millstream_server.policies.previews import PolicyPreviews
+from millstream_server.policies.serving.parser_effects import ParserChange
+from millstream_server.policies.serving.previews import PolicyPreviews
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, Resource, always, topics
 from millstream_server.runtime.rpc.account import REQUESTS, SEARCH_TIME
 from millstream_server.runtime.rpc.audit import Audit, Names, listed

@@ -23,8 +23,7 @@ from millstream_server.policies.broker.counts import PolicyCounters
 from millstream_server.policies.definitions import current_rules
 from millstream_server.policies.dropped_errors import error_findings
 from millstream_server.policies.mask_checks import messages as mask_checks
-from millstream_server.policies.preview_lines import PreviewLines
-from millstream_server.policies.previews import PolicyPreviews
+from millstream_server.policies.mask_checks.preview_lines import PreviewLines
 from millstream_server.policies.records import PlainRecord, failure_of, rewritten_records
 from millstream_server.policies.rewriting.messages import (
     WORKER_MODULE,
@@ -34,7 +33,8 @@ from millstream_server.policies.rewriting.messages import (
     SplitStage,
     TopicRules,
 )
-from millstream_server.policies.servicer import POLICY_SERVICE, PolicyServicer
+from millstream_server.policies.serving.previews import PolicyPreviews
+from millstream_server.policies.serving.servicer import POLICY_SERVICE, PolicyServicer
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.runtime.system.worker_pool import WorkerPool

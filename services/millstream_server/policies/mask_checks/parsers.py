@@ -21,8 +21,8 @@ from millstream_server.cluster.topic_parsers import decode_rule, rules_for, sele
 from millstream_server.policies.definitions import topic_rules
 from millstream_server.policies.mask_checks.messages import Comparison
 from millstream_server.policies.mask_checks.parser_lines import parser_query
+from millstream_server.policies.mask_checks.preview_lines import PreviewLines
 from millstream_server.policies.mask_checks.warnings import MASK_NOT_CHECKED, MASK_WOULD_BREAK
-from millstream_server.policies.preview_lines import PreviewLines
 from millstream_server.policies.records import PlainRecord
 from millstream_server.policies.rewriting.messages import TopicRules
 from millstream_server.runtime.rpc.callers import Caller

@@ -75,7 +75,10 @@ def _removed_by(rule: PolicyRule, records: TaskRecords, among: Mask, stage: Spli
         return is_match
     is_removed = is_match.copy()
     if rule.kept_share:
-        is_removed[is_match] = records.positions(rule, is_match) >= rule.kept_share
+        positions = records.positions(
+            is_match, rule.kept_share, uses_own_values=rule.uses_own_values
+        )
+        is_removed[is_match] = positions >= rule.kept_share
     for row, piece in _pieces(records, is_match, stage).items():
         if split_ids_in(piece.headers):
             is_removed[row] = not _is_checked(piece, stage) and _removes_piece(rule, piece)
@@ -102,7 +105,8 @@ def _removes_piece(rule: PolicyRule, piece: ParsedLine) -> bool:
     term, _ = compiled(ScanFilter(rule.where, mentions=Mentions.NOWHERE))
     if term is not None and not proves(piece, term):
         return False
-    [position] = positions_for(rule, [SampledLine(envelope_of(piece), time_ms=0, offset=0)])
+    line = SampledLine(envelope_of(piece), time_ms=0, offset=0)
+    [position] = positions_for([line], rule.kept_share, uses_own_values=rule.uses_own_values)
     return bool(position >= rule.kept_share)
 
 

@@ -22,7 +22,6 @@ from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.masking.columns import RecordColumns, mask_columns
 from millstream_server.logs.masking.rule import MaskRule
-from millstream_server.policies.rewriting.messages import PolicyRule
 from millstream_server.policies.rewriting.records.interface import GrownTooLargeError
 from millstream_server.policies.rewriting.sampling.positions import sample_positions
 from millstream_server.policies.rewriting.version_0_5.rows import (
@@ -98,12 +97,14 @@ class ColumnarRecords:
         """Return for each selected row whether version 0.5.0 may have had another result."""
         return may_have_differed(term, self._selection(among), matches=matches)
 
-    def positions(self, rule: PolicyRule, among: Mask) -> NDArray[np.float64]:
+    def positions(
+        self, among: Mask, kept_share: float, *, uses_own_values: bool
+    ) -> NDArray[np.float64]:
         """Return the position of each selected row in a sample."""
         selected = self._selection(among)
-        if rule.uses_own_values:
+        if uses_own_values:
             return sample_positions(selected)
-        return former_positions(selected, rule.kept_share)
+        return former_positions(selected, kept_share)
 
     def mask(self, rule: MaskRule, is_selected: Mask) -> Mask:
         """Mask some rows, and return those that have changed."""

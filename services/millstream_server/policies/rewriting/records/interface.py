@@ -11,7 +11,6 @@ from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.masking.rule import MaskRule
-from millstream_server.policies.rewriting.messages import PolicyRule
 from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.terms.term import Term
 
@@ -43,7 +42,9 @@ class TaskRecords(Protocol):
     def may_have_differed(self, term: Term, among: Mask, *, matches: bool) -> Mask:
         """Return for each selected row whether version 0.5.0 may have had another result."""
 
-    def positions(self, rule: PolicyRule, among: Mask) -> NDArray[np.float64]:
+    def positions(
+        self, among: Mask, kept_share: float, *, uses_own_values: bool
+    ) -> NDArray[np.float64]:
         """Return the position of each selected row in a sample."""
 
     def mask(self, rule: MaskRule, is_selected: Mask) -> Mask:

@@ -20,7 +20,6 @@ from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.logs.masking.records import RawRecord, record_mask
 from millstream_server.logs.masking.rule import MaskRule
-from millstream_server.policies.rewriting.messages import PolicyRule
 from millstream_server.policies.rewriting.records.interface import GrownTooLargeError
 from millstream_server.policies.rewriting.records.line_positions import positions_for
 from millstream_server.policies.rewriting.sampling.positions import SampledLine
@@ -85,10 +84,12 @@ class ListedRecords:
         lines = map(self._line, _rows(among))
         return np.array([line_may_have_differed(term, line, matches=matches) for line in lines])
 
-    def positions(self, rule: PolicyRule, among: Mask) -> NDArray[np.float64]:
+    def positions(
+        self, among: Mask, kept_share: float, *, uses_own_values: bool
+    ) -> NDArray[np.float64]:
         """Return the position of each selected row in a sample."""
         lines = [SampledLine(self._line(row), self._times_ms[row], row) for row in _rows(among)]
-        return positions_for(rule, lines)
+        return positions_for(lines, kept_share, uses_own_values=uses_own_values)
 
     def mask(self, rule: MaskRule, is_selected: Mask) -> Mask:
         """Mask some rows, and return those that have changed."""

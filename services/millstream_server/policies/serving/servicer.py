@@ -25,8 +25,8 @@ from millstream_server.cluster.unconfirmed_policies import is_unconfirmed, would
 from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.replacements import replacement_of
 from millstream_server.policies.definitions import checked_policy, mask_rule
-from millstream_server.policies.previews import PolicyPreviews
 from millstream_server.policies.risks import stored_risks
+from millstream_server.policies.serving.previews import PolicyPreviews
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
     TOPIC,

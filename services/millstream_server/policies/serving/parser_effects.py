@@ -19,8 +19,8 @@ from millstream_server.cluster.topic_parsers import decode_rule, selects
 from millstream_server.cluster.topic_policies import removes_lines
 from millstream_server.logs.masking.replacements import REPLACEMENT_PREFIX
 from millstream_server.policies.definitions import topic_rules
-from millstream_server.policies.previews import PolicyPreviews
 from millstream_server.policies.records import PlainRecord
+from millstream_server.policies.serving.previews import PolicyPreviews
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.language.needs import needs_of

@@ -23,7 +23,7 @@ from millstream_server.cluster.topic_parsers import rules_for
 from millstream_server.cluster.topic_policies import is_compacted, removes_lines
 from millstream_server.cluster.unconfirmed_policies import is_unconfirmed
 from millstream_server.policies.definitions import mentions_for, query_of, topic_rules
-from millstream_server.policies.preview_lines import PreviewLines
+from millstream_server.policies.mask_checks.preview_lines import PreviewLines
 from millstream_server.policies.records import PlainRecord
 from millstream_server.policies.rewriting.messages import ERRORS_QUERY, TopicRules
 from millstream_server.policies.risks import definition_warnings, error_risk, risks_of

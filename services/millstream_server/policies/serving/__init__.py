@@ -1,0 +1,1 @@
+"""Serves the calls that store, list and preview policies."""
