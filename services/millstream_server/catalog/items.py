@@ -78,7 +78,6 @@ class Items(ABC, Generic[Wanted, Stored]):
 
     def delete(self, name: str, revision: int = 0) -> None:
         """Delete an item."""
-        check_allowed(self.collection, self.metadata_version, self.image.metadata_version)
         self.editable(name, revision)
         getattr(self.transaction.change, f"removed_{self.collection}").append(name)
         self._set_revision(name, 0)
