@@ -2,7 +2,7 @@
 
 from hashlib import blake2b
 
-from millstream_server.logs.fields.split_lines import new_split_id
+from millstream_server.logs.fields.split_lines import new_split_id, unchecked_split_id
 
 
 class SplitIds:
@@ -13,4 +13,5 @@ class SplitIds:
 
     def at(self, offset: int) -> str:
         """Return the id of the line that begins at an offset."""
-        return blake2b(f"{self._seed}:{offset}".encode(), digest_size=8).hexdigest()
+        digest = blake2b(f"{self._seed}:{offset}".encode(), digest_size=8)
+        return unchecked_split_id(digest.hexdigest())

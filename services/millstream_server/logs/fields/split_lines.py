@@ -60,6 +60,16 @@ def kept_split_id(split_id: str) -> str:
     return KEPT_ID_PREFIX + split_id[len(KEPT_ID_PREFIX) :]
 
 
+def unchecked_split_id(split_id: str) -> str:
+    """Return an id that does not begin with ``KEPT_ID_PREFIX`` by chance."""
+    return "1" + split_id[1:] if split_id.startswith(KEPT_ID_PREFIX) else split_id
+
+
+def has_kept_id(headers: Iterable[tuple[str, bytes | None]]) -> bool:
+    """True if a record claims to be a piece of a line that the policies have kept as a whole."""
+    return any(split_id.startswith(KEPT_ID_PREFIX) for split_id in split_ids_in(headers))
+
+
 def split_ids_in(headers: Iterable[tuple[str, bytes | None]]) -> list[str]:
     """Return the ids of the lines that a record is a piece of."""
     return [

@@ -10,7 +10,7 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.split_lines import KEPT_ID_PREFIX, split_ids_in
+from millstream_server.logs.fields.split_lines import has_kept_id, split_ids_in
 from millstream_server.policies.rewriting.messages import (
     ERRORS_QUERY,
     PolicyRule,
@@ -95,9 +95,7 @@ def _pieces(records: TaskRecords, among: Mask, stage: SplitStage) -> dict[int, P
 
 
 def _is_checked(piece: ParsedLine, stage: SplitStage) -> bool:
-    return stage is SplitStage.CHECKED and any(
-        split_id.startswith(KEPT_ID_PREFIX) for split_id in split_ids_in(piece.headers)
-    )
+    return stage is SplitStage.CHECKED and has_kept_id(piece.headers)
 
 
 def _removes_piece(rule: PolicyRule, piece: ParsedLine) -> bool:

@@ -3,7 +3,8 @@
 For a piece, a term is true, false or *unknown*, and the operators follow Kleene's logic. A piece is
 removed only if the condition is true. Another piece may have any word or field, so only a condition
 on the topic can be false: ``NOT level>=warning`` is unknown for every piece. The text of a piece
-may also begin within a message, so a pair in it may be just a mention.
+may also begin within a message, so a pair in it may be just a mention, and even a complete event
+may be one that an error quotes.
 """
 
 import re
@@ -12,10 +13,11 @@ from collections.abc import Iterator
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.derived_fields.fields import DerivedField
 from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.places import Position, Source
 from millstream_server.logs.fields.spelling.requirements import Requirements
-from millstream_server.logs.fields.split_lines import split_ids_in
+from millstream_server.logs.fields.split_lines import has_kept_id, split_ids_in
 from millstream_server.search.terms.field_term import FieldTerm
 from millstream_server.search.terms.operators import AllOf, AnyOf, Not
 from millstream_server.search.terms.secrets import HasSecret
@@ -79,6 +81,11 @@ def _is_reliable_match(piece: ParsedLine, term: Term) -> bool:
     # The text of another piece may override a header such as ``service`` or ``level``.
     if field.is_own_in_headers and term.matches(envelope_of(piece)):
         return True
+    # Only a broker writes such an id. A sender must not protect a whole event by copying it.
+    return has_kept_id(piece.headers) and _is_field_of_complete_event(piece, field)
+
+
+def _is_field_of_complete_event(piece: ParsedLine, field: LineField) -> bool:
     values = field.read(piece)
     is_in_layer = any(place.source in _IN_LAYERS for place, _ in values.own)
     is_repeated = any(place.position is Position.REPEATED for place, _ in values.occurrences)
@@ -86,8 +93,7 @@ def _is_reliable_match(piece: ParsedLine, term: Term) -> bool:
 
 
 def _is_complete_event(piece: ParsedLine) -> bool:
-    """True for JSON or logfmt with a level and a message. A short line must not escape a policy
-    just because its sender has added the header of pieces."""
+    """True for JSON or logfmt with a level and a message."""
     layers = piece.shape.layers
     is_structured = bool(layers) and (layers[0].is_object or layers[0].is_logfmt)
     has_message = is_structured and piece.layers[0].inner is not None

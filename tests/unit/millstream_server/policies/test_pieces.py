@@ -4,13 +4,15 @@ import json
 
 import pytest
 
+from millstream_server.logs.entries.reader import EntryReader
+from millstream_server.logs.entries.split_ids import SplitIds
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.split_lines import pieces_of
+from millstream_server.logs.fields.split_lines import KEPT_ID_PREFIX, pieces_of
 from millstream_server.policies.rewriting.messages import PolicyRule
 from millstream_server.search.language.parser import parse_query
 from tests.unit.millstream_server.policies.test_conditions import effects, unaffected
 
-HEADERS = [("service", b"cart"), ("team", b"red"), ("split_line", b"0000456789abcdef")]
+HEADERS = [("service", b"cart"), ("team", b"red"), ("split_line", b"0123456789abcdef")]
 STEP = "level=debug msg=step status=200 "
 STEPS = STEP * 30
 ERRORS = [
@@ -41,7 +43,7 @@ ERRORS = [
         ("secret=<email>", "row 1", True),
         ("level=debug", "DEBUG row 1", False),
         ("level=debug", "with level=debug set", False),
-        ("level=debug", "level=debug msg=noise", True),
+        ("level=debug", "level=debug msg=noise", False),
     ],
 )
 def test_a_drop_and_its_preview_need_proof_from_a_piece(where, text, is_dropped, uses_own_values):
@@ -55,6 +57,7 @@ def test_a_drop_and_its_preview_need_proof_from_a_piece(where, text, is_dropped,
     "where",
     [
         "NOT level>=warning",
+        "level<warning",
         "level=debug",
         "status<400",
         "user!=*",
@@ -69,9 +72,34 @@ def test_no_piece_of_a_line_that_would_be_kept_is_dropped(line, where):
     pieces = [
         each.decode() for size in range(150, 400, 7) for each in pieces_of(line.encode(), size)
     ]
-    kept = unaffected(rule, pieces, headers=HEADERS)
-    # A piece that is exactly one event looks the same as a short line with a false header.
-    assert set(pieces) - set(kept) <= {STEP}
+    assert unaffected(rule, pieces, headers=HEADERS) == pieces
+
+
+@pytest.mark.parametrize("where", ["NOT level>=warning", "level<warning", "level=debug"])
+@pytest.mark.parametrize(
+    "event",
+    [f"level=debug msg={'x' * 40}", json.dumps({"level": "debug", "msg": "x" * 40})],
+    ids=["logfmt", "json"],
+)
+def test_a_shipped_error_keeps_a_last_piece_that_looks_like_an_event(where, event):
+    reader = EntryReader(entry_bytes_max=1000)
+    text = f"ERROR the child failed: {'é' * 470}\n\t{event}\n"
+    pieces = reader.feed(text.encode(), 0) + reader.finish(0)
+    _, last = pieces
+    texts = [last.value.decode()]
+    assert texts[0].strip() == event
+    assert unaffected(PolicyRule("p", where, 0.0), texts, headers=last.headers) == texts
+
+
+def test_the_prefix_of_checked_lines_does_not_protect_a_complete_event():
+    rule = PolicyRule("p", "level=debug", 0.0)
+    texts = ["level=debug msg=noise", "with level=debug set"]
+    assert unaffected(rule, texts, headers=[("split_line", b"0000456789abcdef")]) == texts[1:]
+
+
+def test_a_sender_never_gives_its_pieces_the_prefix_of_checked_lines():
+    ids = SplitIds("seed")
+    assert not any(ids.at(offset).startswith(KEPT_ID_PREFIX) for offset in range(200_000))
 
 
 def test_a_split_header_of_another_form_or_in_the_text_protects_no_line():
