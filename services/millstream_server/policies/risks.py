@@ -10,6 +10,7 @@ from millstream.v1 import policy_service_pb2 as pb
 from millstream_server.cluster.topic_policies import removes_lines
 from millstream_server.policies.definitions import normalized_regex
 from millstream_server.policies.rewriting.messages import ERRORS_QUERY
+from millstream_server.runtime.text.masked_values import masked_values
 from millstream_server.runtime.text.quantities import counted
 
 #: A policy counts as dropping errors for this long after it has removed one.
@@ -75,8 +76,8 @@ def dropping_risk(error_count: int) -> str:
 
 def definition_warnings(policy: pb.Policy, replaced: pb.Policy) -> Iterator[str]:
     """Yield the warnings that need no lines. A user may expect that an edit adds to a mask."""
-    kept = _masked_values(policy.mask)
-    if lost := [value for value in _masked_values(replaced.mask) if value not in kept]:
+    kept = _normalized_values(policy.mask)
+    if lost := [value for value in _normalized_values(replaced.mask) if value not in kept]:
         yield f"The policy {policy.name} will no longer mask: {', '.join(lost)}."
     if any("\n" in regex for regex in policy.mask.regexes):
         yield (
@@ -85,9 +86,5 @@ def definition_warnings(policy: pb.Policy, replaced: pb.Policy) -> Iterator[str]
         )
 
 
-def _masked_values(mask: pb.MaskAction) -> list[str]:
-    return [
-        *mask.detectors,
-        *(f"field {name}" for name in mask.fields),
-        *(f"regex {normalized_regex(regex)}" for regex in mask.regexes),
-    ]
+def _normalized_values(mask: pb.MaskAction) -> list[str]:
+    return masked_values(mask.detectors, mask.fields, map(normalized_regex, mask.regexes))

@@ -11,6 +11,7 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Output, Table
 from millstream_server.cli.invocation.wrapping import terminal_width, wrapped_for
 from millstream_server.runtime.text.control_characters import visible
+from millstream_server.runtime.text.masked_values import masked_values
 from millstream_server.runtime.text.quantities import counted, format_size
 
 if TYPE_CHECKING:
@@ -123,15 +124,6 @@ def effect_of(policy: "Policy", trial: "PolicyTrial", source: str) -> str:
     )
 
 
-def _masked_values(policy: "Policy") -> list[str]:
-    """Name each detector, field and expression of a mask."""
-    return [
-        *policy.mask,
-        *(f"field {name}" for name in policy.mask_fields),
-        *(f"regex {regex}" for regex in policy.mask_regexes),
-    ]
-
-
 def _start_of_excerpt(original: str, masked: str, width: int) -> int:
     """Return a position that puts the first change into the first third of a row, unless the rest
     of both lines fits."""
@@ -157,7 +149,8 @@ def _percentage(part: int, whole: int) -> str:
 
 def _action(policy: "Policy") -> str:
     if policy.masks:
-        return f"{'hash' if policy.hash else 'mask'} {', '.join(_masked_values(policy))}"
+        values = masked_values(policy.mask, policy.mask_fields, policy.mask_regexes)
+        return f"{'hash' if policy.hash else 'mask'} {', '.join(values)}"
     if policy.sample is not None:
         return f"keep {100 * policy.sample:g}%"
     return "drop" if policy.drop else "unknown to this release"
