@@ -82,6 +82,8 @@ class PolicyPreviews:
         else:
             readable = " that you may read" if caller.access.enforced else ""
             response.warnings.append(f"No topic{readable} matches {', '.join(policy.topics)} yet.")
+            if not removes_lines(policy):
+                await self._add_parser_warnings(response, record, request, caller)
         response.risks.extend(risks_of(policy, response))
         return response
 
@@ -144,9 +146,8 @@ class PolicyPreviews:
     ) -> None:
         masked = deepcopy(request)  # The checks append terms, which bind more tightly than OR.
         masked.query = self._as_policy_reads(f"({response.query})", record.policy)
-        topics = [counts.topic for counts in response.topics if counts.selected_lines]
         checks = self._parser_checks(record, caller)
-        response.warnings.extend(await checks.on_stored_lines(masked, topics))
+        response.warnings.extend(await checks.on_stored_lines(masked, response.topics))
 
     async def _error_count(self, records: Sequence[PlainRecord], topic: str, caller: Caller) -> int:
         """Count errors by dropping them in a worker, which also applies the topic's parsers."""

@@ -97,6 +97,22 @@ def test_a_preview_names_the_parsers_that_it_had_no_time_for(admin, address, top
     assert "not checked against these parsers: tills" in trial.warnings[0]
 
 
+def test_a_preview_names_a_parser_that_has_no_lines_to_check(admin, address):
+    def warnings():
+        trial = admin.test_policy(Policy("p", "empty", mask="ip-address"))
+        return [warning for warning in trial.warnings if "parser" in warning]
+
+    admin.apply_parsers([Parser("tills", topics=["empty"], regex=r"^(?P<client>[\d.]+) E ")])
+    [without_topic] = warnings()
+    assert "not checked against these parsers: tills (they match no searched line" in without_topic
+    admin.create_topics([NewTopic("empty", 1)])
+    assert warnings() == [without_topic]
+    send(address, "empty", ["another program greets 203.0.113.7"])
+    assert warnings() == [without_topic]
+    send(address, "empty", ["12 E 17"])
+    assert warnings() == []
+
+
 def test_the_server_reports_unmasked_values_and_misspelled_fields(admin, address, topic):
     send(address, topic, ['{"user": {"password": "x"}}'])
     admin.create_policy(Policy("edited", topic, mask=["email", "jwt"]))
@@ -124,24 +140,41 @@ def test_the_trial_of_a_parser_reports_lines_that_a_mask_keeps_from_matching(
     assert any("A mask keeps the parser" in each for each in trial.warnings) == is_broken
 
 
-def test_cluster_apply_checks_its_masks_against_its_own_parsers(
-    address, topic, tmp_path, capsys, caplog
-):
+@pytest.fixture
+def apply(address, topic, tmp_path, capsys, caplog):
+    """Apply a file with a mask and a parser, and return the command's stderr."""
     # The command line changes these levels, and caplog restores them.
     for name in ("millstream", "millstream.reach", "millstream.offsets"):
         caplog.set_level("NOTSET", name)
 
-    def apply(regex):
+    def apply(regex, *options):
         parser = {"name": "declared", "topics": topic, "regex": regex}
         mask = {"name": "declared", "topics": topic, "mask": "ip-address"}
         file = tmp_path / "cluster.json"
         file.write_text(json.dumps({"parsers": [parser], "policies": [mask]}))
-        assert main(["cluster", "apply", str(file), "-b", address]) == 0
+        assert main(["cluster", "apply", str(file), "-b", address, *options]) == 0
         return " ".join(capsys.readouterr().err.split())
 
+    return apply
+
+
+def test_cluster_apply_checks_its_masks_against_its_own_parsers(address, topic, apply):
     send(address, topic, [SALE])
     assert "would break the parser declared" in apply(TILLS)
     assert "warning" not in apply(TILLS)
     send(address, topic, ["203.0.113.7 refund"])
     assert "A mask keeps the parser" in apply(r"^(?P<client>[\d.]+) refund")
     assert "warning" not in apply(r"^(?P<client>\S+) refund")
+
+
+def test_cluster_apply_says_that_it_has_no_lines_for_its_parser(apply):
+    assert "not checked against it" in apply(TILLS, "--dry-run")
+    assert "not checked against these parsers: declared" in apply(TILLS)
+
+
+def test_a_dry_run_checks_its_masks_against_its_own_parsers(address, topic, apply):
+    send(address, topic, [SALE])
+    assert "parser declared: The mask declared would break it" in apply(TILLS, "--dry-run")
+    harmless = apply(r"^(?P<client>\S+) E", "--dry-run")
+    assert "would break" not in harmless
+    assert "not fully checked against it" in harmless

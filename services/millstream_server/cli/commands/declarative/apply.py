@@ -16,6 +16,7 @@ from millstream_server.cli.commands.parsers import reports as parser_reports
 from millstream_server.cli.commands.parsers.affected_policies import warn_about_policies
 from millstream_server.cli.commands.policies import approval
 from millstream_server.cli.commands.policies import reports as policy_reports
+from millstream_server.cli.commands.policies.older_brokers import warn_about_older_brokers
 from millstream_server.cli.commands.policies.time_limits import CHANGE_S, FILE_PREVIEWS_S, limit_s
 from millstream_server.cli.commands.security import acl_output
 from millstream_server.cli.commands.security.resources import USER_PREFIX
@@ -123,6 +124,7 @@ def apply(
             planned = _when_ready(
                 invocation, deadline_s, lambda: admin.apply_policies(policies, validate_only=True)
             )
+            warn_about_older_brokers(invocation.output, admin)
             _confirm_policies(invocation, admin, policies, planned.actions, bool(parsers))
         if parsers:
             effects = _when_ready(invocation, deadline_s, lambda: admin.preview_parsers(parsers))
@@ -133,7 +135,7 @@ def apply(
         if parsers:
             actions = admin.apply_parsers(parsers, validate_only=invocation.dry_run)
             parser_reports.note_changes(invocation, actions)
-            changed_parsers = [name for name, action in actions.items() if action != "unchanged"]
+            changed_parsers = [each for each in parsers if actions[each.name] != "unchanged"]
         # A sender may be waiting for its topic or its login, and its first lines must be masked.
         if policies:
             policy_changes = admin.apply_policies(
@@ -144,8 +146,10 @@ def apply(
         if policies and not invocation.dry_run:
             names = [policy.name for policy in policies]
             policy_reports.warn_about_stored_risks(invocation.output, admin, names)
-            warnings = broken_parser_warnings(admin, changed_parsers, policies)
-            policy_reports.warn(invocation.output, warnings)
+        warnings = broken_parser_warnings(
+            admin, changed_parsers, policies, are_stored=not invocation.dry_run
+        )
+        policy_reports.warn(invocation.output, warnings)
         if acls or passwords:
             _when_ready(
                 invocation, deadline_s, lambda: _apply_access(invocation, admin, acls, passwords)

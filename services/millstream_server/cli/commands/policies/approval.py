@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from millstream import Admin, Policy, PolicyTrial
 
 _EXAMPLES_MAX = 3
+_RECENT = "1d"
 
 
 @dataclass(frozen=True)
@@ -29,18 +30,14 @@ class Preview:
 def preview(
     invocation: Invocation, admin: "Admin", policy: "Policy", action: str, deadline_s: float
 ) -> Preview:
-    """Print the effect of a created or updated policy on the last day, or on all lines if that day
-    has none. A search that fails or passes the deadline is only a warning."""
+    """Print the effect of a created or updated policy on recent lines. A search that fails or
+    passes the deadline is only a warning."""
     from millstream import MillstreamError
 
     output = invocation.output
     trial = None
     try:
-        since: str | None = "1d"
-        trial = admin.test_policy(policy, since=since, timeout=remaining_s(deadline_s))
-        if not trial.tested_lines:
-            since = None
-            trial = admin.test_policy(policy, timeout=remaining_s(deadline_s))
+        trial, since = recent_trial(admin, policy, deadline_s)
         _print_trial(invocation, policy, trial, since)
         risks = trial.risks
     except MillstreamError as error:
@@ -52,6 +49,17 @@ def preview(
         risks = () if policy.masks else ("could not be tested on all lines",)
     reports.warn(output, (f"The policy {policy.name} {risk}." for risk in risks))
     return Preview(trial, bool(risks))
+
+
+def recent_trial(
+    admin: "Admin", policy: "Policy", deadline_s: float
+) -> tuple["PolicyTrial", str | None]:
+    """Test a policy on the last day, or on all lines if that day has none. Returns the result and
+    the ``since`` that it used. Raises MillstreamError."""
+    trial = admin.test_policy(policy, since=_RECENT, timeout=remaining_s(deadline_s))
+    if trial.tested_lines:
+        return trial, _RECENT
+    return admin.test_policy(policy, timeout=remaining_s(deadline_s)), None
 
 
 def confirm(invocation: Invocation, names: Sequence[str]) -> None:
