@@ -16,7 +16,12 @@ from millstream_server.logs.masking.escapes import (
     Notation,
 )
 from millstream_server.logs.masking.expressions import Span, compiled, span_at
-from millstream_server.logs.masking.literals import AFTER_QUOTE, IN_SHELL_QUOTES, PADDED_VALUE
+from millstream_server.logs.masking.literals import (
+    AFTER_QUOTE,
+    IN_SHELL_QUOTES,
+    LITERAL,
+    PADDED_VALUE,
+)
 
 _OPENS = r"(?:(?<![^\s=:,(\[{|].)|(?<=\bb.))"
 _ASSIGNED_NAME = r"(--?[\w.-]++|[A-Z][A-Z0-9_]*+)="
@@ -35,7 +40,11 @@ _NOTATIONS = {"csv": CSV_QUOTES, "shell": SHELL_QUOTES, "parameter": PERCENTS}
 # The argument after -c is a whole command.
 _BEFORE_ARGUMENT = r"""(?:(?:\[|(?<!-c["']),)\s*+b?|(?:-e|env|export|-arg) )["']\Z"""
 _BEFORE_BYTES_MAX = 64
-_NEXT_ARGUMENT = r" --?[A-Za-z][a-z-]*+[ =]| [A-Z_]{3,}+="
+_NEXT_ARGUMENT = r" --?[A-Za-z][a-z-]*+[ =]|\A[^-].*? [A-Z_]{3,}+="
+_VARIABLE = rf"""(?=["'][A-Z][A-Z0-9_]*+=){LITERAL}"""
+_AFTER_VARIABLE = rf"{_VARIABLE},\s*+.\Z"
+_BEFORE_VARIABLE = rf"{LITERAL},\s*+{_VARIABLE}"
+_VARIABLE_BYTES_MAX = 512
 
 
 class Enclosure(NamedTuple):
@@ -65,8 +74,19 @@ def assigned_name(content: bytes, text: bytes, start: int) -> bytes | None:
     """Return the name if the quoted content at a position is one argument or environment variable,
     as in ``["DB_PASSWORD=a b"]``. All the rest of such a content is its value."""
     name = compiled(_ASSIGNED_NAME).match(content)
-    if name is None or compiled(_NEXT_ARGUMENT).search(content):
+    if name is None:
+        return None
+    if compiled(_NEXT_ARGUMENT).search(content) and not _is_in_environment(text, start):
         return None
     before = text[max(start - _BEFORE_BYTES_MAX, 0) : start]
     is_option = content.startswith(b"-") and compiled(r"[^:=] .\Z").search(before)
     return name[1] if is_option or compiled(_BEFORE_ARGUMENT).search(before) else None
+
+
+def _is_in_environment(text: bytes, start: int) -> bool:
+    """True if the string at a position is next to an environment variable in a list."""
+    before = text[max(start - _VARIABLE_BYTES_MAX, 0) : start]
+    return bool(
+        compiled(_AFTER_VARIABLE).search(before)
+        or compiled(_BEFORE_VARIABLE).match(text, start - 1)
+    )

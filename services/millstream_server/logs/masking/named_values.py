@@ -8,7 +8,7 @@ from typing import NamedTuple
 from millstream_server.logs.masking.expressions import Span, span_at
 from millstream_server.logs.masking.listed_pairs import listed_value_start
 from millstream_server.logs.masking.names import MaskedNames
-from millstream_server.logs.masking.pair_syntax import pair_start
+from millstream_server.logs.masking.pair_syntax import Syntax, pair_start
 from millstream_server.logs.masking.pair_values import PairValue, ValueReader
 from millstream_server.logs.masking.prose import is_prose
 
@@ -66,6 +66,8 @@ def _value_after(
         return None
     if pair.name.startswith(b"--") and pair.separator in (b" =", b" :"):
         start -= 1  # The sign is the first character of an argument.
+    elif pair.syntax is Syntax.LINE and pair.separator.startswith(b"=>"):
+        start = name.start("separator") + 1  # The value of a variable begins with ">".
     # The values of a user's field may well be words.
     is_certain = names.is_field(name) and not name["option"]
     if not is_certain and is_prose(pair, text, start):

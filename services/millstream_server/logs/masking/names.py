@@ -24,6 +24,8 @@ _WRAPPED_WORD = re.compile(
 )
 _FIELD_START = r"(?:(?<!\w)(?<!\w-)|(?<=%5B))"
 _WORD_START = r"(?:(?<![a-z])|(?-i:(?=[A-Z][a-z])))"
+_FLAG_PREFIX = re.compile(rb"(?i)(?<![a-z])(?:has|is|uses?|needs?|requires?|show)[_-]?\Z")
+_FLAG_BYTES_MAX = 16
 
 
 class MaskedNames:
@@ -83,7 +85,7 @@ class MaskedNames:
         if self.is_field(name):
             return True
         secret = self._secret_of(name)
-        if secret is None or secret.accepts is None:
+        if secret is None or secret.accepts is None or _is_flag(name, value):
             return False
         ending = name["name"]
         items = [] if secret.value_hint else _items_of(value)
@@ -104,6 +106,13 @@ class MaskedNames:
         """Return the fields that are masked within the value of a name."""
         parent = name["parent"] if self._has_fields else None
         return tuple(self._inner[parent.lower()]) if parent else ()
+
+
+def _is_flag(name: re.Match[bytes], value: bytes) -> bool:
+    """True for a pair such as ``has_api_key=1``."""
+    start = name.start("name")
+    before = name.string[max(start - _FLAG_BYTES_MAX, 0) : start]
+    return value in (b"0", b"1") and _FLAG_PREFIX.search(before) is not None
 
 
 def _items_of(value: bytes) -> list[bytes]:

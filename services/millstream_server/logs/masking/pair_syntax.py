@@ -147,6 +147,8 @@ def _syntax_of_line(found: re.Match[bytes], before: bytes, name: bytes) -> Synta
     neighbours = (earlier.rpartition(b"\n")[2], later)
     variable = compiled(_VARIABLE)
     if variable.match(label):
+        if all(map(variable.match, neighbours)):
+            return Syntax.LINE
         is_command = compiled(_BEFORE_COMMAND).match(rest) and not any(
             map(variable.match, neighbours)
         )

@@ -11,7 +11,6 @@ the rest would leak.
 """
 
 import re
-from functools import cached_property
 from typing import NamedTuple
 
 from millstream_server.logs.fields.pairs import (
@@ -19,7 +18,6 @@ from millstream_server.logs.fields.pairs import (
     OPENING_BRACKETS,
     PAIR_NAME,
     PAIR_SEPARATOR,
-    WHOLE_LOGFMT,
     trimmed,
 )
 from millstream_server.logs.masking.expressions import compiled
@@ -36,6 +34,7 @@ from millstream_server.logs.masking.literals import (
     SCHEMES,
     SHELL_QUOTE,
 )
+from millstream_server.logs.masking.logfmt_lines import LogfmtLines
 from millstream_server.logs.masking.pair_syntax import PairStart, Syntax
 
 # The first form that closes properly applies. Its last group is the content.
@@ -47,7 +46,11 @@ _QUOTED_FORMS = (
     rf"'({IN_SHELL_QUOTES})'",
 )
 _QUOTED = rf"(?s){PREFIX}(?:{'|'.join(_QUOTED_FORMS)}){AFTER_QUOTE}"
-_QUOTED_LINE = rf"{_QUOTED}(?![^\s,;&|])"
+# The quotes are part of the value, unless a pair, a comment, a command or a word follows them.
+_QUOTED_LINE = (
+    rf"{_QUOTED}(?=[,;&|]*+[ \t]*+(?:[\r\n]|\Z)|[,;&| ]++{PAIR_NAME}[=:]"
+    r"|[,;&|]*+[ \t]++(?:[#\\]|&&|\|\||\.?/[a-z]|\(?[A-Za-z][a-z]))"
+)
 # A quote with an unusual text after it still closes a value, unless it may open the next one.
 _LOOSELY_QUOTED = rf"(?s){LITERAL}(?<![\s:,(\[{{].)(?<!\w=.)(?!\w++(?!=))"
 _OPENING_QUOTE = r"""b?(["'])"""
@@ -133,6 +136,7 @@ class ValueReader:
     def __init__(self, text: bytes) -> None:
         self._text = text
         self._bracket_budget_bytes = _READINGS_MAX * len(text)
+        self._logfmt = LogfmtLines(text)
 
     def value_at(self, start: int, pair: PairStart) -> PairValue | None:
         """Return the value that starts at a position, or None if there is none."""
@@ -161,7 +165,7 @@ class ValueReader:
         opening = self._end_of(CALL, start)
         if not self._text.startswith((b"(", b"[", b"{", b'"', b"'"), opening):
             return start
-        if self._is_in_logfmt(pair):
+        if self._logfmt.contains(pair, start):
             return start
         if pair.syntax is Syntax.LINE:
             end = self._end_of(_LOOSELY_QUOTED, start)
@@ -174,7 +178,7 @@ class ValueReader:
     def _ended_by_syntax(self, start: int, pair: PairStart) -> PairValue | None:
         if (end := self._delimited_end(start, pair)) is not None:
             return PairValue(start, end)
-        if pair.syntax is Syntax.QUERY or self._is_in_logfmt(pair):
+        if pair.syntax is Syntax.QUERY or self._logfmt.contains(pair, start):
             return PairValue(start, self._word_end(start, self._end_of(_SCHEME, start), pair))
         if quote := compiled(_OPENING_QUOTE).match(self._text, start):
             return self._badly_quoted(quote, pair)
@@ -247,22 +251,13 @@ class ValueReader:
             if _ends_word(found, start, pair)
         )
         word = _as_text(self._text[start:end])
-        if word[-1:].isalnum() or self._is_in_logfmt(pair):
+        if word[-1:].isalnum() or self._logfmt.contains(pair, start):
             return end
         marks = _closing_marks(pair)
         if word.endswith((".", ":")) and word[-2:-1] in tuple(marks):
             word = word[:-1]
         marks += _FINAL_SEPARATORS.get(pair.syntax, ",;")
         return max(start + len(trimmed(word, marks)), position)
-
-    def _is_in_logfmt(self, pair: PairStart) -> bool:
-        """True if only a space separates a pair from the previous one, in a line of pairs."""
-        follows_space = pair.before.endswith(b" ") and not pair.before.endswith((b", ", b"; "))
-        return follows_space and self._has_only_pairs
-
-    @cached_property
-    def _has_only_pairs(self) -> bool:
-        return WHOLE_LOGFMT.fullmatch(_as_text(self._text.rstrip())) is not None
 
     def _end_of(self, pattern: str, start: int) -> int:
         found = compiled(pattern).match(self._text, start)

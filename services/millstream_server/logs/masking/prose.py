@@ -8,7 +8,7 @@ sign as well. Without such a sign the text is ambiguous, and it is masked.
 from millstream_server.logs.masking.expressions import compiled
 from millstream_server.logs.masking.literals import LOOKUP
 from millstream_server.logs.masking.pair_syntax import PairStart
-from millstream_server.logs.masking.secret_values import ERROR_CLASS, STATES
+from millstream_server.logs.masking.secret_values import ERROR_CLASS, STATES, is_token
 
 _END = r"(?=[.,:;!)]?(?:\s|\Z))"
 _WORD = (
@@ -118,6 +118,8 @@ def _continues(clause: bytes, name: bytes, text: bytes, start: int) -> bool:
     has_failed = compiled(_FAILED_ACTION).search(clause) is not None
     if name.lower() == b"secret" and compiled(_OBJECT_NAME).match(text, start):
         return has_failed or compiled(_ACTION_OR_RESULT).search(clause) is not None
+    if name.lower() == b"token" and (word := compiled(_WORD).match(text, start)):
+        return not is_token(name, word[0])  # Parsers report "unexpected token: identifier".
     if not compiled(_PHRASE).match(text, start):
         return False
     if has_failed or _is_logger(clause, name):

@@ -24,6 +24,9 @@ _NOT_KEY = "|".join(
 )
 _PRIVATE_KEY = r"-----BEGIN [A-Z ]*PRIVATE KEY-----"
 _UNPRONOUNCEABLE = r"(?i:[a-z]*(?:[b-df-gj-np-tv-xz]{5}|q[a-km-tv-z])[a-z]*+\Z)"
+_WORD = rf"(?=.{{,19}}\Z)(?!{_UNPRONOUNCEABLE})(?:[A-Z]?[a-z_.:-]++|[A-Z_]++)"
+# One in 64 passwords in Base64 begins with a slash too, so the first name must be readable.
+_PATH = r"/(?:(?:[A-Z]?[a-z_-]{3,}+[0-9]?|[a-z0-9_.-]++(?=/))(?:/[\w./@ \x80-\xff-]*+)?)?"
 # An object has a readable class or first field, and its brackets match.
 _OBJECT_OUTLINE = (
     r"(?:(?=[\w.:]*(?:[a-z]{3}|JWT|UUID|\([a-z_]{3,}+=))(?:new )?[\w.:]++ ?)?"
@@ -34,7 +37,6 @@ _NOT_TOKEN = "|".join(
         r"-?[0-9]{1,6}+\.[0-9]++(?:e-?[0-9]++)?(?:[mnu]?s|\xc2\xb5s)?",  # A measurement
         r"[0-9]{4}-[0-9]{2}-[0-9]{2}(?:T[0-9:.+Z-]++)?",
         rf"{ERROR_CLASS}:?|(?:com|org)\..*|(?:[a-z]++\.)++[\w$]++@[0-9a-f]++",
-        rf"(?=.{{,19}}\Z)(?!{_UNPRONOUNCEABLE})(?:[A-Z]?[a-z_.:-]++|[A-Z_]++)",  # A word
         r"(?=.* )(?=.*\b[A-Za-z][a-z]{2,}+\b|[^a-z]*+\Z)[\w ,.:'()/\x80-\xff-]++",  # A sentence
         rf"{SCHEMES} .*|[A-Z][\w-]++ [A-Za-z_]{{2,}}+=.*",
         # An object is searched for the names within it.
@@ -65,7 +67,7 @@ def is_password(_name: bytes, value: bytes) -> bool:
 
 def is_password_or_other(name: bytes, value: bytes) -> bool:
     """For ``PWD`` and ``passwd``, which also name a folder and a file."""
-    return is_password(name, value) and not compiled(r"/[\w./@ \x80-\xff-]*+").fullmatch(value)
+    return is_password(name, value) and not compiled(_PATH).fullmatch(value)
 
 
 def is_key(name: bytes, value: bytes) -> bool:
@@ -90,6 +92,15 @@ def is_key_or_other(name: bytes, value: bytes) -> bool:
 
 def is_token(_name: bytes, value: bytes) -> bool:
     """False for a word, a sentence, a measurement, a class, an object and any short value."""
+    return _may_be_token(value) and not compiled(_WORD).fullmatch(value)
+
+
+def is_token_or_word(name: bytes, value: bytes) -> bool:
+    """Like ``is_token``, for the value of a pair, where a person may have chosen a word."""
+    return is_token(name, value) or (_may_be_token(value) and is_key(name, value))
+
+
+def _may_be_token(value: bytes) -> bool:
     return len(value) >= _TOKEN_BYTES_MIN and not compiled(_NOT_TOKEN).fullmatch(value)
 
 

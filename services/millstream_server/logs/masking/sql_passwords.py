@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from millstream_server.logs.masking.escapes import fully_unescaped
 from millstream_server.logs.masking.expressions import Span, compiled, last_groups
-from millstream_server.logs.masking.literals import DOLLAR_QUOTED, PREFIX
+from millstream_server.logs.masking.literals import AFTER_QUOTE, DOLLAR_QUOTED, PREFIX
 
 #: An RE2 expression with a match in each text in which ``find_sql_passwords`` finds anything.
 SQL_HINT = (
@@ -36,6 +36,8 @@ _QUOTED = re.compile(
     rb"""["'](?![\s,:\]}])((?:[^"'\\]++|\\++[^"'\\])++)(?<![\s\[{])(?=\\*+["'](?!\s*+:))"""
 )
 _COPY_BYTES_MIN = 4
+# Without their escapes, the quotes of different strings can seem to enclose a password.
+_END_OF_STRING = f'"{AFTER_QUOTE}'
 
 
 def find_sql_passwords(text: bytes) -> Iterator[Span]:
@@ -61,7 +63,11 @@ def copies_of_sql_passwords(line: bytes) -> list[Span]:
         return []
     text = fully_unescaped(line)
     spans = [*find_sql_passwords(text), *last_groups(_ASSIGNED, text.lower())]
-    passwords = {text[start:end] for start, end in spans if end - start >= _COPY_BYTES_MIN}
+    passwords = {
+        text[start:end]
+        for start, end in spans
+        if end - start >= _COPY_BYTES_MIN and not compiled(_END_OF_STRING).search(text[start:end])
+    }
     if not passwords:
         return []
     return [

@@ -142,8 +142,8 @@ NAMES = (
     SecretNames(
         "bearer-token",
         "token phpsessid jsessionid connect_sid csrf xsrf",
-        "8 or more characters, but no word, measurement or class",
-        values.is_token,
+        "8 or more characters, but no measurement or class",
+        values.is_token_or_word,
         values.credentials_in,
         unless_after="to_first tofirst _per _output cancellation",
     ),

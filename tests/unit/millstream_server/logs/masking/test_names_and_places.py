@@ -143,6 +143,23 @@ def test_each_name_of_the_reference_is_masked_by_its_detector(row):
         "<p>{&quot;password&quot;: &quot;«a\\&quot; &lt;b»&quot;, &quot;n&quot;: 1}</p>",
         "got password=&#39;«a b»&#39; status=401",
         "https://ann:«7a/b+c/d»@git/a@b",
+        "password=«abc,» user=ann status=401",
+        "password=«abc», user=ann, status=401",
+        "started\nuser=\"o'neil\" password=«abc',» status=401\nstopped",
+        '["A=b", "DB_PASSWORD=«a B_CD=e»"] ["DB_PASSWORD=«a B_CD=e»", "A=b"]',
+        "JUPYTER_TOKEN=«mysecrettoken»",
+        '{"token": "«my-secret-token»"} token=«tirosaneko»',
+        "got token: «bxjqgsxhcev»",
+        "pwd=«/x» Server=db;Pwd=«/K3madeUp7xq/0zw»;Uid=ann",
+        "has_api_key=«madeUp1234»",
+        "run '--password=«ab ETY=cd»' 'a b'",
+        "HOME=/root\nSECRET_KEY=«> ab cd»\nLANG=C",
+        'Host: a\r\nX-Api-Key: «"ab" }&»\r\nAccept: */*',
+        'DB_PASSWORD="«a b»" # the primary',
+        "12:00:00 [main] app[7]: user=ann password=«'abc,» status=401",
+        "login(name=a user=ann password=«abc») status=401",
+        "HOME=/root\nDB_PASSWORD=«ab zkw:cd»\nLANG=C",
+        'DB_PASSWORD=«"ab",6 cd»',
         "│ password = '«a b │\n│     c d»'+28 │\n│ user = 'ann' │",
         "│ password = '«a │\n│     bcd»… │\n│ user = 'ann' │",
     ],
@@ -185,6 +202,10 @@ def test_a_secret_ends_with_the_syntax_around_it(marked):
         f"session_id={RANDOM} sessionId={RANDOM} sessionid = 0x14ed93111f20005 auth=basic",
         'msg="enter password=" user="ann"',
         "password: connection refused",
+        "unexpected token: identifier",
+        "token=unauthorized token=REDACTED token=undefined",
+        'has_api_key=1 use_password=0 {"hasPassword": 1}',
+        "PWD=/ OLDPWD=/Users/ann pwd=/u01/app pwd=/my-app",
         "invalid password: ValidationError",
         "failed to reset password: SMTPError",
         "could not load private key: /etc/ssl/shop: No such file",
@@ -194,6 +215,14 @@ def test_a_secret_ends_with_the_syntax_around_it(marked):
 )
 def test_text_that_only_mentions_a_secret_stays(line):
     assert_masks_marked_text(line)
+
+
+def test_the_quotes_of_two_wrappers_enclose_no_sql_password():
+    chain = ["python-bytes", "nginx"]
+
+    [masked] = masked_lines(RULE, [wrapped('["PASSWORD=\'abc", "A=b"]', chain)])
+
+    assert unwrapped(masked, chain) == '["PASSWORD=MASKED-x", "A=b"]'
 
 
 def test_the_cookies_and_credentials_in_the_headers_of_a_record_are_masked():

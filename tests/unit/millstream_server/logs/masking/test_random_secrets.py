@@ -30,10 +30,10 @@ def _fields(name, secret):
     return {"user": "o'neil (x)", name: secret, "status": "401", "note": 'a "b" [c]) & d'}
 
 
-def _logfmt(name, secret):
+def _logfmt(fields):
     return " ".join(
         key + "=" + (json.dumps(value) if re.search('[ ="]', value) else value)
-        for key, value in _fields(name, secret).items()
+        for key, value in fields.items()
     )
 
 
@@ -53,7 +53,8 @@ SYNTAXES = {
     "tuples": lambda name, secret: repr(list(_fields(name, secret).items())),
     "call": lambda name, secret: f"Settings(a='b', {name}={secret!r}, c=['d'])",
     "traceback": _traceback,
-    "logfmt": _logfmt,
+    "logfmt": lambda name, secret: _logfmt(_fields(name, secret)),
+    "first-pair": lambda name, secret: _logfmt({name: secret, "user": "ann", "status": "401"}),
     "query": lambda name, secret: f'"GET /?{urlencode(_fields(name, secret))} HTTP/1.1" 502 "-"',
     "form": lambda name, secret: f"body {urlencode({name: secret, 'a': 'b c)'})} sent",
     "user-info": lambda _, secret: f"postgres://ann:{quote(secret, safe='')}@db/shop?a=b@c",
