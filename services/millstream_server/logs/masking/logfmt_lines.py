@@ -17,6 +17,8 @@ _AFTER_PAIR = r"""(?:=\S*+|")(?<![,;]) \Z"""
 _BEFORE_PAIR = rf"\S*+ {PAIR_NAME}="
 # The first value cannot show whether commas separate the pairs, but the second can.
 _BEFORE_TWO_PAIRS = rf"{_BEFORE_PAIR}\S*+(?<![,;]) "
+# The fields of a printed object, as in Token(id=1 value=x), only resemble the pairs of the line.
+_OBJECT = r"[\w.]{0,128}+[(\[{][A-Za-z_]\w{0,64}+="
 
 
 class LogfmtLines:
@@ -30,7 +32,7 @@ class LogfmtLines:
 
     def contains(self, pair: PairStart, value_start: int) -> bool:
         """True if only spaces separate a pair from its neighbours."""
-        if pair.before.endswith((b", ", b"; ")):
+        if pair.before.endswith((b", ", b"; ")) or compiled(_OBJECT).match(self._text, value_start):
             return False
         if pair.before.endswith(b" ") and self._has_only_pairs:
             return True

@@ -49,7 +49,8 @@ _QUOTED = rf"(?s){PREFIX}(?:{'|'.join(_QUOTED_FORMS)}){AFTER_QUOTE}"
 # The quotes are part of the value, unless a pair, a comment, a command or a word follows them.
 _QUOTED_LINE = (
     rf"{_QUOTED}(?=[,;&|]*+[ \t]*+(?:[\r\n]|\Z)|[,;&| ]++{PAIR_NAME}[=:]"
-    r"|[,;&|]*+[ \t]++(?:[#\\]|&&|\|\||\.?/[a-z]|\(?[A-Za-z][a-z]))"
+    r"|[,;&|]*+[ \t]++(?:[#\\]|&&|\|\||\.?/[a-z]|\(?[A-Za-z][0-9]?[a-z]"
+    r"|\| [a-z]{2}|2>&1|>>? ?[a-z/]{3}|\$\{?[A-Z]{3}))"
 )
 # A quote with an unusual text after it still closes a value, unless it may open the next one.
 _LOOSELY_QUOTED = rf"(?s){LITERAL}(?<![\s:,(\[{{].)(?<!\w=.)(?!\w++(?!=))"

@@ -61,6 +61,8 @@ _ACTION_OR_RESULT = rf"{_VERB_STEM}(?:ed?|t?ing)? \Z"
 _VALUE_AND_PAIR = r"[^\s:]++ [\w.-]++: "
 _PATH = r"(?<!\w)/(?:\S*/)?\Z"
 _LOGGER = r"(?:\b(?:TRACE|DEBUG|INFO|WARN|WARNING|ERROR|CRITICAL|FATAL)\W{1,8}|\] | - )[\w.]++\Z"
+_SYNTAX_ERROR = r"(?i)\b(?:unexpected|unrecognized|illegal) \Z"
+_QUOTED_WORD = r"""(["'])(?:[A-Z]?[a-z]{1,15}+|[A-Z_]{1,16}+)\1"""
 _OBJECT_NAME = r"[a-z]++(?:-[a-z0-9]++)++(?!\S)"
 # Unlike passwords, these secrets are not words.
 _GENERATED = (b"key", b"token")
@@ -118,8 +120,11 @@ def _continues(clause: bytes, name: bytes, text: bytes, start: int) -> bool:
     has_failed = compiled(_FAILED_ACTION).search(clause) is not None
     if name.lower() == b"secret" and compiled(_OBJECT_NAME).match(text, start):
         return has_failed or compiled(_ACTION_OR_RESULT).search(clause) is not None
-    if name.lower() == b"token" and (word := compiled(_WORD).match(text, start)):
-        return not is_token(name, word[0])  # Parsers report "unexpected token: identifier".
+    if name.lower() == b"token":  # Parsers report "unexpected token: identifier".
+        if word := compiled(_WORD).match(text, start):
+            return not is_token(name, word[0])
+        if compiled(_QUOTED_WORD).match(text, start):
+            return compiled(_SYNTAX_ERROR).search(clause) is not None
     if not compiled(_PHRASE).match(text, start):
         return False
     if has_failed or _is_logger(clause, name):

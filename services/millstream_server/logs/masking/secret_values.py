@@ -26,7 +26,8 @@ _PRIVATE_KEY = r"-----BEGIN [A-Z ]*PRIVATE KEY-----"
 _UNPRONOUNCEABLE = r"(?i:[a-z]*(?:[b-df-gj-np-tv-xz]{5}|q[a-km-tv-z])[a-z]*+\Z)"
 _WORD = rf"(?=.{{,19}}\Z)(?!{_UNPRONOUNCEABLE})(?:[A-Z]?[a-z_.:-]++|[A-Z_]++)"
 # One in 64 passwords in Base64 begins with a slash too, so the first name must be readable.
-_PATH = r"/(?:(?:[A-Z]?[a-z_-]{3,}+[0-9]?|[a-z0-9_.-]++(?=/))(?:/[\w./@ \x80-\xff-]*+)?)?"
+_FIRST_FOLDER = r"(?:[A-Z]?[a-z_.\x80-\xff-]{2,}+ ?)++[0-9]?|(?:[a-z0-9_.-]++|[A-Z]++)(?=/)"
+_PATH = rf"/(?:(?:{_FIRST_FOLDER})(?:/[\w./@ \x80-\xff-]*+)?)?"
 # An object has a readable class or first field, and its brackets match.
 _OBJECT_OUTLINE = (
     r"(?:(?=[\w.:]*(?:[a-z]{3}|JWT|UUID|\([a-z_]{3,}+=))(?:new )?[\w.:]++ ?)?"
