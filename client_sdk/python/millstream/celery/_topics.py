@@ -6,7 +6,13 @@ from contextlib import suppress
 from millstream._admin.sync_admin import Admin
 from millstream._admin.types import NewTopic, OffsetSpec
 from millstream._client.offsets import TopicPartition
-from millstream._errors import TopicAlreadyExistsError, UnknownGroupError, UnknownTopicError
+from millstream._errors import (
+    InvalidConfigError,
+    TopicAlreadyExistsError,
+    UnknownGroupError,
+    UnknownTopicError,
+    UnsupportedError,
+)
 from millstream.celery._settings import BrokerSettings
 
 
@@ -21,7 +27,7 @@ class Topics:
         """Create a topic unless it exists.
 
         A shared topic has ``configs`` and one partition, which keeps its messages in order. A
-        queue's topic has the cluster's defaults.
+        queue's topic has the cluster's defaults, but retention keeps its unfinished tasks.
         """
         if topic in self._existing:
             return
@@ -31,11 +37,21 @@ class Topics:
                 # Look first, because a client may be allowed to use a topic but not to create it.
                 admin.describe_topics([topic])
             except UnknownTopicError:
-                all_configs = {**self.settings.topic, **(configs or {})}
                 with suppress(TopicAlreadyExistsError):
-                    admin.create_topics([NewTopic(topic, 1 if configs else 0, configs=all_configs)])
+                    self._create(admin, topic, configs)
                 admin.wait_for_topics([topic])
         self._existing.add(topic)
+
+    def _create(self, admin: Admin, topic: str, configs: Mapping[str, str] | None) -> None:
+        common = self.settings.topic
+        if configs:
+            admin.create_topics([NewTopic(topic, 1, configs={**common, **configs})])
+            return
+        retained = {**common, "retention.queues": self.settings.namespace}
+        try:
+            admin.create_topics([NewTopic(topic, 0, configs=retained)])
+        except (InvalidConfigError, UnsupportedError):  # The cluster is too old for the setting.
+            admin.create_topics([NewTopic(topic, 0, configs=common)])
 
     def forget(self) -> None:
         """Look for each topic again at its next use, because one has been deleted."""
