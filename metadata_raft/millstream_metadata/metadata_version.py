@@ -29,7 +29,7 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
   dashboards.
 - Version 15 (release 0.5.0) adds queues, with the topic ``__share_group_state``.
 - Version 16 (release 0.6.0) adds the handover of leaders, missed trims, the accounts of single
-  sign-on, the cluster's clock, and the confirmation of policies.
+  sign-on, the cluster's clock, the confirmation of policies, and the retention of unfinished jobs.
 """
 
 from collections.abc import Mapping
@@ -88,6 +88,8 @@ CLOCK_VERSION = 16
 FIELDS_VERSION = 16
 #: The version that stores a revision for every item of the catalog.
 REVISIONS_VERSION = 16
+#: The version from which all brokers keep the unfinished jobs of protected topics.
+QUEUE_RETENTION_VERSION = 16
 #: The highest version that this software supports.
 LATEST_VERSION = 16
 

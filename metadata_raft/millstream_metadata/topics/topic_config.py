@@ -17,6 +17,7 @@ from millstream_metadata.image import FLUSH_FSYNC, FLUSH_PAGE_CACHE
 from millstream_metadata.topics import tiering
 from millstream_metadata.topics.config_key import INT32_MAX, INT64_MAX, ConfigKey
 from millstream_metadata.topics.inert_configs import INERT_KEYS
+from millstream_metadata.topics.queue_retention import QUEUE_RETENTION_KEYS, protecting_queues
 from millstream_metadata.topics.stored_configs import (
     ORIGINAL_TIMESTAMP_TYPE,
     TIERED,
@@ -209,7 +210,7 @@ _KEYS = (
 )
 
 TOPIC_CONFIG_KEYS: Mapping[str, ConfigKey] = MappingProxyType(
-    {key.name: key for key in (*_KEYS, *TIERING_KEYS.values(), *INERT_KEYS)}
+    {key.name: key for key in (*_KEYS, *QUEUE_RETENTION_KEYS, *TIERING_KEYS.values(), *INERT_KEYS)}
 )
 
 
@@ -355,6 +356,8 @@ class TopicSettings(Struct, frozen=True):
     original_log_append_time: bool
     retention_bytes: int
     retention_ms: int
+    # Retention deletes only the records that all of these queues have finished.
+    protecting_queues: frozenset[str]
     sealing: bool
     segment_bytes: int
     segment_ms: int
@@ -476,6 +479,7 @@ def _settings(own: _Items, defaults: _Items, is_log_topic: bool) -> TopicSetting
         original_log_append_time=original_type == "LogAppendTime",
         retention_bytes=int(values["retention.bytes"]),
         retention_ms=int(values["retention.ms"]),
+        protecting_queues=protecting_queues(configs),
         sealing=values[SEAL_ENABLE] == "true",
         segment_bytes=int(values["segment.bytes"]),
         segment_ms=int(values["segment.ms"]),

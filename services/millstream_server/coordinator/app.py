@@ -192,4 +192,4 @@ class CoordinatorApp:
         """Periodically measure all queues, including those without workers."""
         while True:
             await asyncio.sleep(self._config.lag_interval_ms / 1000)
-            await self.queues.metrics.sample()
+            await self.queues.sample()

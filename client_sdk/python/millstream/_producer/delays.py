@@ -46,7 +46,8 @@ class Delays:
             raise InvalidRequestError(
                 f"the delay of {MILLISECONDS.spell(rounded_ms)} exceeds the retention of topic "
                 f"{topic!r} ({MILLISECONDS.spell(retention_ms)}), so the record would be deleted "
-                "before it is due; raise the topic's retention.ms"
+                "before it is due; name its queue in the topic's retention.queues, or raise its "
+                "retention.ms"
             )
 
     def add_header(self, headers: HeadersInput, delay_ms: int) -> RecordHeaders:

@@ -455,6 +455,67 @@ class WriteDeadLettersResponse(_message.Message):
 Global___WriteDeadLettersResponse: _TypeAlias = WriteDeadLettersResponse  # noqa: Y015
 
 @_typing.final
+class ReportFinishedRequest(_message.Message):
+    """Tells the leader of a protected topic which records retention may delete."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    PARTITION_FIELD_NUMBER: _builtins.int
+    GROUP_ID_FIELD_NUMBER: _builtins.int
+    FINISHED_OFFSET_FIELD_NUMBER: _builtins.int
+    OFFSET_FIELD_NUMBER: _builtins.int
+    LAST_EPOCH_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    """Id of the topic, 16 bytes."""
+    partition: _builtins.int
+    """Partition number."""
+    group_id: _builtins.str
+    """Id of the group."""
+    finished_offset: _builtins.int
+    """The group has finished all records below this offset, and has stored that."""
+    offset: _builtins.int
+    """The first offset that the group has not examined. With `last_epoch`, it reveals a truncation."""
+    last_epoch: _builtins.int
+    """Leader epoch of the previous offset. Unset: not known."""
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        partition: _builtins.int = ...,
+        group_id: _builtins.str = ...,
+        finished_offset: _builtins.int = ...,
+        offset: _builtins.int = ...,
+        last_epoch: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "last_epoch", b"last_epoch"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "finished_offset", b"finished_offset", "group_id", b"group_id", "last_epoch", b"last_epoch", "offset", b"offset", "partition", b"partition", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__last_epoch: _TypeAlias = _typing.Literal["last_epoch"]  # noqa: Y015
+    _WhichOneofArgType__last_epoch: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__last_epoch) -> _WhichOneofReturnType__last_epoch | None: ...
+
+Global___ReportFinishedRequest: _TypeAlias = ReportFinishedRequest  # noqa: Y015
+
+@_typing.final
+class ReportFinishedResponse(_message.Message):
+    """The leader has noted the offset."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReportFinishedResponse: _TypeAlias = ReportFinishedResponse  # noqa: Y015
+
+@_typing.final
 class ExchangeRequest(_message.Message):
     """Requests that share a message."""
 
@@ -514,6 +575,7 @@ class QueueLogRequest(_message.Message):
     LOOK_UP_FIELD_NUMBER: _builtins.int
     LOCATE_FIELD_NUMBER: _builtins.int
     WRITE_DEAD_LETTERS_FIELD_NUMBER: _builtins.int
+    REPORT_FINISHED_FIELD_NUMBER: _builtins.int
     correlation_id: _builtins.int
     """Identifies the response. It is unique within the stream."""
     leader_epoch: _builtins.int
@@ -534,6 +596,10 @@ class QueueLogRequest(_message.Message):
     def write_dead_letters(self) -> Global___WriteDeadLettersRequest:
         """Copies records to a dead-letter topic."""
 
+    @_builtins.property
+    def report_finished(self) -> Global___ReportFinishedRequest:
+        """Reports the finished records."""
+
     def __init__(
         self,
         *,
@@ -543,12 +609,13 @@ class QueueLogRequest(_message.Message):
         look_up: Global___LookUpRecordsRequest | None = ...,
         locate: Global___LocatePositionRequest | None = ...,
         write_dead_letters: Global___WriteDeadLettersRequest | None = ...,
+        report_finished: Global___ReportFinishedRequest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "locate", b"locate", "look_up", b"look_up", "scan", b"scan", "write_dead_letters", b"write_dead_letters"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "locate", b"locate", "look_up", b"look_up", "report_finished", b"report_finished", "scan", b"scan", "write_dead_letters", b"write_dead_letters"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["correlation_id", b"correlation_id", "kind", b"kind", "leader_epoch", b"leader_epoch", "locate", b"locate", "look_up", b"look_up", "scan", b"scan", "write_dead_letters", b"write_dead_letters"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["correlation_id", b"correlation_id", "kind", b"kind", "leader_epoch", b"leader_epoch", "locate", b"locate", "look_up", b"look_up", "report_finished", b"report_finished", "scan", b"scan", "write_dead_letters", b"write_dead_letters"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["scan", "look_up", "locate", "write_dead_letters"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["scan", "look_up", "locate", "write_dead_letters", "report_finished"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -566,6 +633,7 @@ class QueueLogResponse(_message.Message):
     LOOK_UP_FIELD_NUMBER: _builtins.int
     LOCATE_FIELD_NUMBER: _builtins.int
     WRITE_DEAD_LETTERS_FIELD_NUMBER: _builtins.int
+    REPORT_FINISHED_FIELD_NUMBER: _builtins.int
     correlation_id: _builtins.int
     """The id of the request."""
     @_builtins.property
@@ -588,6 +656,10 @@ class QueueLogResponse(_message.Message):
     def write_dead_letters(self) -> Global___WriteDeadLettersResponse:
         """The outcome for the dead letters."""
 
+    @_builtins.property
+    def report_finished(self) -> Global___ReportFinishedResponse:
+        """The confirmation of a report."""
+
     def __init__(
         self,
         *,
@@ -597,12 +669,13 @@ class QueueLogResponse(_message.Message):
         look_up: Global___LookUpRecordsResponse | None = ...,
         locate: Global___LocatePositionResponse | None = ...,
         write_dead_letters: Global___WriteDeadLettersResponse | None = ...,
+        report_finished: Global___ReportFinishedResponse | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "kind", b"kind", "locate", b"locate", "look_up", b"look_up", "scan", b"scan", "write_dead_letters", b"write_dead_letters"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "kind", b"kind", "locate", b"locate", "look_up", b"look_up", "report_finished", b"report_finished", "scan", b"scan", "write_dead_letters", b"write_dead_letters"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["correlation_id", b"correlation_id", "error", b"error", "kind", b"kind", "locate", b"locate", "look_up", b"look_up", "scan", b"scan", "write_dead_letters", b"write_dead_letters"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["correlation_id", b"correlation_id", "error", b"error", "kind", b"kind", "locate", b"locate", "look_up", b"look_up", "report_finished", b"report_finished", "scan", b"scan", "write_dead_letters", b"write_dead_letters"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["error", "scan", "look_up", "locate", "write_dead_letters"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["error", "scan", "look_up", "locate", "write_dead_letters", "report_finished"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 

@@ -568,6 +568,7 @@ class TopicLimits(_message.Message):
     RETENTION_MS_FIELD_NUMBER: _builtins.int
     RETENTION_BYTES_FIELD_NUMBER: _builtins.int
     ENDS_TIERING_FIELD_NUMBER: _builtins.int
+    PROTECTING_QUEUES_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
     retention_ms: _builtins.int
@@ -576,6 +577,10 @@ class TopicLimits(_message.Message):
     """The value of `retention.bytes`. Unset: no limit."""
     ends_tiering: _builtins.bool
     """True if tiering ends, which deletes the records that are only in the archive."""
+    @_builtins.property
+    def protecting_queues(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The queues whose unfinished records retention keeps."""
+
     def __init__(
         self,
         *,
@@ -583,10 +588,11 @@ class TopicLimits(_message.Message):
         retention_ms: _builtins.int | None = ...,
         retention_bytes: _builtins.int | None = ...,
         ends_tiering: _builtins.bool = ...,
+        protecting_queues: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "ends_tiering", b"ends_tiering", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "ends_tiering", b"ends_tiering", "protecting_queues", b"protecting_queues", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__retention_bytes: _TypeAlias = _typing.Literal["retention_bytes"]  # noqa: Y015
     _WhichOneofArgType__retention_bytes: _TypeAlias = _typing.Literal["_retention_bytes", b"_retention_bytes"]  # noqa: Y015

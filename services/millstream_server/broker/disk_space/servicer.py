@@ -24,7 +24,7 @@ def is_limited(context: BrokerContext, replica: Replica) -> bool:
 def is_limited_topic(context: BrokerContext, name: str, settings: TopicSettings) -> bool:
     """Return True if a disk limit may delete the records of a user's topic. Those of a tiered topic
     are evicted instead, once they are archived."""
-    is_kept = settings.cleanup_compact or settings.tiering
+    is_kept = settings.cleanup_compact or settings.tiering or settings.protecting_queues
     return not is_kept and context.config.log_topics.includes(name)
 
 

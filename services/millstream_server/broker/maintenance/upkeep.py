@@ -138,13 +138,10 @@ class Upkeep:
         # A follower that has sealed less than its leader is larger, and would delete too much.
         by_size = replica.state.leading or not (replica.settings.sealing or log.sealer.has_sealed)
         now = context.clock.timeline()
-        end_offset = replica.state.high_watermark
-        if replica.settings.tiering and not replica.state.leading:
-            end_offset = log.start_offset  # Only the leader decides what the archive keeps.
         job = partial(
             log.retain,
             now,
-            end_offset,
+            replica.retention_end(),
             by_size=by_size,
             lasting_bytes=lasting_bytes(context, replica),
         )

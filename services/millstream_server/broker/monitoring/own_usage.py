@@ -165,6 +165,15 @@ class OwnUsage:
         return response
 
     async def _expired(self, replica: Replica, limits: pb.TopicLimits) -> ExpiredPart | None:
+        """Return the records beyond the limits, without those that a queue still needs."""
+        expired = await self._beyond_limits(replica, limits)
+        if expired is None or not limits.protecting_queues or limits.ends_tiering:
+            return expired
+        end_offset = replica.retention_end(frozenset(limits.protecting_queues))
+        count = max(0, min(expired.record_count, end_offset - replica.log.start_offset))
+        return ExpiredPart(count, expired.size_bytes * count // max(1, expired.record_count))
+
+    async def _beyond_limits(self, replica: Replica, limits: pb.TopicLimits) -> ExpiredPart | None:
         """Return None if either tier cannot be read, because a part would understate the loss."""
         context = self._context
         log = replica.log

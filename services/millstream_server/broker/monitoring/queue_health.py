@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from millstream.v1 import monitoring_service_pb2 as monitoring_pb
 from millstream.v1 import queue_service_pb2 as pb
+from millstream_metadata.topics.queue_retention import QUEUES
 from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.v1.usage_service_pb2 import GetBrokerUsageResponse
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
@@ -24,6 +25,9 @@ _LARGE_TOPIC_SHARE = 0.5
 _FINDINGS_PER_CODE_MAX = 5
 _MINUTE_MS = 60_000
 
+#: Takes a group id and a topic.
+MayName = Callable[[str, str], bool]
+
 
 class TopicFacts(NamedTuple):
     """The facts about a topic that decide how long its records stay."""
@@ -33,6 +37,8 @@ class TopicFacts(NamedTuple):
     usage: monitoring_pb.TopicUsage
     #: The brokers whose disk limit deletes from this topic, or soon will.
     limiting_broker_ids: Collection[int] = ()
+    #: The queues in the topic's retention.queues.
+    group_ids: Sequence[str] = ()
 
 
 def brokers_near_limit(usage: Mapping[int, GetBrokerUsageResponse]) -> set[int]:
@@ -66,47 +72,78 @@ def limiting_brokers(
 def queue_findings(
     listing: pb.ListQueuesResponse,
     topics: Mapping[str, TopicFacts],
-    may_name: Callable[[str, str], bool],
+    may_name: MayName,
 ) -> list[Finding]:
-    """Return advisory findings. ``may_name`` takes a group id and a topic."""
+    """Return advisory findings."""
     texts: dict[FindingCode, list[str]] = {}
     for queue in listing.queues:
         for topic, grouped in groupby(queue.partitions, attrgetter("topic")):
             if topic in topics:
-                is_named = may_name(queue.group_id, topic)
-                names = _Names(queue.group_id, topic) if is_named else _Names("QUEUE", "TOPIC")
-                for code, text in _check(list(grouped), topics[topic], names, is_named=is_named):
-                    subject = f"queue {queue.group_id} on {topic}" if is_named else "a queue"
-                    texts.setdefault(code, []).append(f"{subject} {text}")
-    findings: list[Finding] = []
-    for code, found in texts.items():
-        shown = found[:_FINDINGS_PER_CODE_MAX]
-        if more := len(found) - len(shown):
-            shown[-1] += f" (and {counted(more, 'similar case')})"
-        findings += (Finding(code, Severity.WARNING, text, advisory=True) for text in shown)
+                names = QueueNames.of(queue.group_id, topic, may_name)
+                is_protected = queue.group_id in topics[topic].group_ids
+                checks = _check(list(grouped), topics[topic], names, is_protected=is_protected)
+                for code, text in checks:
+                    texts.setdefault(code, []).append(f"{names.subject} {text}")
+    findings = [
+        finding
+        for code, found in texts.items()
+        for finding in capped(code, Severity.WARNING, found)
+    ]
     if listing.problems:
         text = f"some queues were not checked: {listing.problems[0]}"
         findings.append(Finding(FindingCode.QUEUES_NOT_CHECKED, Severity.OK, text, advisory=True))
     return findings
 
 
-class _Names(NamedTuple):
-    group_id: str
-    topic: str
+def capped(code: FindingCode, severity: Severity, texts: Sequence[str]) -> list[Finding]:
+    """Return advisory findings for the first texts. The last finding counts the other texts."""
+    shown = list(texts[:_FINDINGS_PER_CODE_MAX])
+    if more := len(texts) - len(shown):
+        shown[-1] += f" (and {counted(more, 'similar case')})"
+    return [Finding(code, severity, text, advisory=True) for text in shown]
+
+
+class QueueNames(NamedTuple):
+    """A queue and one of its topics, or placeholders if the caller may not see them."""
+
+    group_id: str = "QUEUE"
+    topic: str = "TOPIC"
+    is_named: bool = False
+
+    @classmethod
+    def of(cls, group_id: str, topic: str, may_name: MayName) -> "QueueNames":
+        """Return the names that the caller may see."""
+        return cls(group_id, topic, is_named=True) if may_name(group_id, topic) else cls()
+
+    @property
+    def subject(self) -> str:
+        """The subject of a finding."""
+        return f"queue {self.group_id} on {self.topic}" if self.is_named else "a queue"
 
     @property
     def describe(self) -> str:
+        """The command that describes the queue."""
         return f"`millstream queue describe {shlex.quote(self.group_id)}`"
 
     def alter(self, assignment: str) -> str:
-        return f"`millstream topic alter-config {self.topic} --set {assignment}`"
+        """Return the command that changes a setting of the topic."""
+        return f"`millstream topic alter-config {self.topic} --set {shlex.quote(assignment)}`"
+
+    def protect(self, setting: str, group_ids: Sequence[str]) -> str:
+        """Return the command that adds the queue to the ones that a setting names."""
+        others = group_ids if self.is_named else ()
+        return self.alter(f"{setting}={','.join([*others, self.group_id])}")
 
 
 def _check(
-    partitions: Sequence[pb.QueuePartition], topic: TopicFacts, names: _Names, *, is_named: bool
+    partitions: Sequence[pb.QueuePartition],
+    topic: TopicFacts,
+    names: QueueNames,
+    *,
+    is_protected: bool,
 ) -> Iterator[tuple[FindingCode, str]]:
     if problem := next((one.problem for one in partitions if one.problem), ""):
-        failure = problem if is_named else "cannot read records or write dead letters"
+        failure = problem if names.is_named else "cannot read records or write dead letters"
         yield FindingCode.QUEUE_BLOCKED, f"{failure}; {names.describe} shows the partition"
     if lost := [one for one in partitions if one.expired and one.expired_age_ms < _DELETION_MS]:
         records = counted(sum(one.expired for one in lost), "unfinished record")
@@ -117,15 +154,16 @@ def _check(
             f"has lost {records} to retention or a trim, most recently {ago} ago: send them "
             "again, and add workers or raise the retention; this warning lasts for a day",
         )
-    if danger := next(_dangers(partitions, topic, names), ""):
+    if not is_protected and (danger := next(_dangers(partitions, topic, names), "")):
         yield FindingCode.QUEUE_NEAR_RETENTION, danger
     limit_ms, _ = topic.settings.retention_limits
     delay_ms = max(one.last_delay_ms for one in partitions)
-    if limit_ms is not None and delay_ms > limit_ms:
+    if not is_protected and limit_ms is not None and delay_ms > limit_ms:
         yield (
             FindingCode.QUEUE_DELAY_EXCEEDS_RETENTION,
             f"has a record that is delayed for {format_duration(delay_ms)}, but retention deletes "
-            f"it after {format_duration(limit_ms)}: run {names.alter('retention.ms=LONGER')}",
+            f"it after {format_duration(limit_ms)}: run "
+            f"{names.protect(QUEUES, topic.group_ids)}",
         )
     if topic.settings.cleanup_compact:
         yield (
@@ -136,7 +174,7 @@ def _check(
 
 
 def _dangers(
-    partitions: Sequence[pb.QueuePartition], topic: TopicFacts, names: _Names
+    partitions: Sequence[pb.QueuePartition], topic: TopicFacts, names: QueueNames
 ) -> Iterator[str]:
     """Describe each limit that is about to delete unfinished records."""
     limit_ms, limit_bytes = topic.settings.retention_limits
@@ -146,15 +184,12 @@ def _dangers(
         yield (
             f"has an unfinished record that is {format_duration(age_ms)} old, and retention "
             f"deletes records after {format_duration(limit_ms)}: {workers}, or run "
-            f"{names.alter('retention.ms=LONGER')}"
+            f"{names.protect(QUEUES, topic.group_ids)}"
         )
-    logs = {log.partition: log for log in topic.usage.partitions if log.HasField("high_watermark")}
-    for one in partitions:
-        if not one.depth or (log := logs.get(one.partition)) is None:
-            continue
+    for one, log in with_logs(partitions, topic.usage):
         # The oldest unfinished record is deleted once the newer records fill the limit.
-        offsets = log.high_watermark - max(one.start_offset, log.log_start_offset)
-        size_bytes = round(offsets * _bytes_per_offset(log))
+        offsets = _offsets_from(log, one.start_offset)
+        size_bytes = bytes_from(log, one.start_offset)
         if limit_bytes is not None and size_bytes > limit_bytes * _WARNING_SHARE:
             yield (
                 f"is about {format_size(size_bytes)} behind in partition {one.partition}, and "
@@ -167,6 +202,23 @@ def _dangers(
                 f"has not finished the oldest records of partition {one.partition}, which the disk "
                 f"limit of broker {min(hosts)} deletes next: {workers}, or raise the limit"
             )
+
+
+def with_logs(
+    partitions: Iterable[pb.QueuePartition], usage: monitoring_pb.TopicUsage
+) -> Iterator[tuple[pb.QueuePartition, monitoring_pb.PartitionUsage]]:
+    """Yield the partitions with unfinished records whose leaders have reported their logs."""
+    logs = {log.partition: log for log in usage.partitions if log.HasField("high_watermark")}
+    return ((one, logs[one.partition]) for one in partitions if one.depth and one.partition in logs)
+
+
+def bytes_from(log: monitoring_pb.PartitionUsage, offset: int) -> int:
+    """Estimate the size of the records from an offset on."""
+    return round(_offsets_from(log, offset) * _bytes_per_offset(log))
+
+
+def _offsets_from(log: monitoring_pb.PartitionUsage, offset: int) -> int:
+    return max(0, log.high_watermark - max(offset, log.log_start_offset))
 
 
 def _bytes_per_offset(log: monitoring_pb.PartitionUsage) -> float:

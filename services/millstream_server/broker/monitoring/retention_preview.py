@@ -32,7 +32,9 @@ def lowered_limits(
     for topic, changed in changes:
         before = topic_config.settings(topic.configs, defaults)
         ends_tiering = before.tiering and not changed.tiering
-        if ends_tiering or any(map(_is_lower, changed.retention_limits, before.retention_limits)):
+        ends_protection = before.protecting_queues - changed.protecting_queues
+        is_lower = any(map(_is_lower, changed.retention_limits, before.retention_limits))
+        if ends_tiering or ends_protection or is_lower:
             age_ms, size_bytes = changed.retention_limits
             lowered.append(
                 usage_pb.TopicLimits(
@@ -40,6 +42,7 @@ def lowered_limits(
                     retention_ms=age_ms,
                     retention_bytes=size_bytes,
                     ends_tiering=ends_tiering,
+                    protecting_queues=sorted(changed.protecting_queues),
                 )
             )
     return lowered

@@ -14,6 +14,7 @@ from millstream.v1.metadata_service_pb2 import DescribeQuorumResponse
 from millstream.v1.queue_service_pb2 import ListQueuesResponse
 from millstream_metadata.image import Image, NodeState, TopicState
 from millstream_metadata.topics import topic_config
+from millstream_metadata.topics.queue_retention import QUEUES, group_ids
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as usage_pb
 from millstream_server.alerts.evaluator.evaluation import AlertEvaluator
@@ -21,7 +22,7 @@ from millstream_server.broker.disk_space.servicer import is_limited_topic
 from millstream_server.broker.features.policies import PolicyFeature
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.queue_listing import list_queues
-from millstream_server.broker.monitoring import queue_health
+from millstream_server.broker.monitoring import protected_topic_health, queue_health
 from millstream_server.broker.monitoring.health import NodeReports, cluster_facts, health_response
 from millstream_server.broker.monitoring.own_usage import PARTITIONS_PER_STEP
 from millstream_server.broker.monitoring.retention_preview import lowered_limits, preview_response
@@ -84,7 +85,7 @@ class MonitoringServicer:
         a script that has just stopped a node does not see a healthy cluster."""
         self._check_image()
         may_name = partial(caller.access.permits, TOPIC)
-        reports, alerts, queues, of_policies = await asyncio.gather(
+        reports, alerts, (queues, listed_image), of_policies = await asyncio.gather(
             self._health_reports.get(),
             self._alerts.overview(),
             self._queues.get(),
@@ -99,7 +100,7 @@ class MonitoringServicer:
         )
         backup_reports = [usage.backup for usage in reports.usage.values()]
         backups = await self._context.backups.health(backup_reports, may_name)
-        of_queues = await self._queue_findings(image, queues, reports, caller.access)
+        of_queues = await self._queue_findings(image, queues, listed_image, reports, caller.access)
         if image.clock.has_time:
             of_clocks = clock_findings(image.clock, self._context.clock.wall_ms())
         else:
@@ -207,11 +208,18 @@ class MonitoringServicer:
         silent_ids = {node.node_id for node in _brokers(image) if not node.fenced} - own.keys()
         return NodeReports(quorum, own, silent_ids, ages_ms, usage)
 
-    async def _list_queues(self) -> ListQueuesResponse:
-        return await list_queues(self._peers, self._plane.image, self._context.node_id)
+    async def _list_queues(self) -> tuple[ListQueuesResponse, Image]:
+        """Also return the image before the listing, because a newer topic may name a new queue."""
+        image = self._plane.image
+        return await list_queues(self._peers, image, self._context.node_id), image
 
     async def _queue_findings(
-        self, image: Image, listing: ListQueuesResponse, reports: NodeReports, access: Access
+        self,
+        image: Image,
+        listing: ListQueuesResponse,
+        listed_image: Image,
+        reports: NodeReports,
+        access: Access,
     ) -> list[Finding]:
         """The sizes of partitions are collected only if a limit on them applies to a backlog."""
         defaults, log_topics = self._plane.retention.topic_configs, self._context.config.log_topics
@@ -222,7 +230,11 @@ class MonitoringServicer:
             if (topic := image.topic(name)) is not None
         }
         behind = {partition.topic for partition in partitions if partition.depth} & settings.keys()
-        measured = {name for name in behind if settings[name].retention_limits[1] is not None}
+        measured = {
+            name
+            for name in behind
+            if settings[name].retention_limits[1] is not None or settings[name].protecting_queues
+        }
         full_ids = queue_health.brokers_near_limit(reports.usage)
         limited = set()
         if full_ids and any(map(log_topics.includes, behind)):
@@ -241,15 +253,27 @@ class MonitoringServicer:
         limiting = queue_health.limiting_brokers((usage[name] for name in limited), full_ids)
         facts = {
             name: queue_health.TopicFacts(
-                one, usage.get(name, pb.TopicUsage()), limiting.get(name, ())
+                one,
+                usage.get(name, pb.TopicUsage()),
+                limiting.get(name, ()),
+                group_ids(topic_by_name(image, name).configs, QUEUES),
             )
             for name, one in settings.items()
         }
-        return queue_health.queue_findings(
-            listing,
-            facts,
-            lambda group, topic: access.permits(GROUP, group) and access.permits(TOPIC, topic),
-        )
+        space_bytes = {
+            node_id: report.disk.limit_bytes or report.usage.disk_total_bytes
+            for node_id, report in reports.usage.items()
+        }
+
+        def may_name(group_id: str, topic: str) -> bool:
+            return access.permits(GROUP, group_id) and access.permits(TOPIC, topic)
+
+        return [
+            *queue_health.queue_findings(listing, facts, may_name),
+            *protected_topic_health.retained_findings(listing, facts, space_bytes, may_name),
+            *protected_topic_health.missing_queue_findings(listed_image, listing, may_name),
+            *protected_topic_health.unprotected_findings(image, defaults, may_name),
+        ]
 
     async def _transaction_ages(self, image: Image) -> dict[tuple[bytes, int], int]:
         """Return the age of each partition's oldest open transaction. A broker that does not

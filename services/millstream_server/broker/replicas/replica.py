@@ -21,6 +21,7 @@ from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.trims import trimmed_start
 from millstream_server.broker.resources.counters import TopicCounters
 from millstream_server.broker.state.appends import Append, Outcome
+from millstream_server.broker.state.finished_offsets import FinishedOffsets
 from millstream_server.broker.state.partition import Partition, Role
 from millstream_server.broker.state.record_times import timestamp_warning
 from millstream_server.storage.batches.timestamp_types import retyped
@@ -112,6 +113,7 @@ class Replica:
         self.settings = settings
         # A leader epoch, and the offset up to which the archive matches that leader's log.
         self.leader_archived_end = (-1, 0)
+        self.finished = FinishedOffsets()
         # The last stable offset at each backup's cut that is still being copied.
         self.captures: dict[object, int] = {}
         # True while the writer may have a job that swaps in compacted segments.
@@ -136,6 +138,16 @@ class Replica:
         self._pushed = (self._published, -1, -1, False)
         # Called when a client begins to read from this replica while it is a follower.
         self.on_follower_read: Callable[[], None] = lambda: None
+
+    def retention_end(self, protecting_queues: frozenset[str] | None = None) -> int:
+        """Return the offset from which retention may delete no record. By default, the topic's
+        settings name the queues."""
+        state = self.state
+        if protecting_queues is None:
+            protecting_queues = self.settings.protecting_queues
+        if not state.leading and (self.settings.tiering or protecting_queues):
+            return self.log.start_offset  # Only the leader knows which records must stay.
+        return self.finished.limit(state.high_watermark, state.leader_epoch, protecting_queues)
 
     # Appending
 

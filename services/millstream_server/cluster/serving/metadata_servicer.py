@@ -10,6 +10,7 @@ from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import SECURITY_VERSION
 from millstream_metadata.security.principals import principal_text
 from millstream_metadata.topics import topic_config
+from millstream_metadata.topics.queue_retention import QUEUES, group_ids
 from millstream_metadata.topics.stored_configs import as_set
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
@@ -110,7 +111,7 @@ class MetadataServicer:
         defaults = self._topic_defaults()
         for topic in found:
             age_ms, _ = topic_config.settings(topic.configs, defaults).retention_limits
-            if age_ms is not None:
+            if age_ms is not None and not group_ids(topic.configs, QUEUES):
                 response.retention_ms[topic.name] = age_ms
         return response
 

@@ -10,7 +10,7 @@ from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.kafka.groups.local_groups import WAIT_S, LocalGroups
 from millstream_server.queues.coordinator.coordinator import QueueCoordinator
-from millstream_server.queues.serving.shards import ensure_queue_shards
+from millstream_server.queues.coordinator.shards import ensure_queue_shards
 from millstream_server.queues.state.group import ShareGroup
 
 T = TypeVar("T")

@@ -81,7 +81,18 @@ class QueueReads:
         response.end_offset = self._reader.end_offset(replica, isolation)
         return response
 
-    def _truncated_offset(self, replica: Replica, request: pb.ScanQueueRequest) -> int | None:
+    def note_finished(self, request: pb.ReportFinishedRequest) -> pb.ReportFinishedResponse:
+        """Let retention delete the finished records, but none that has replaced a truncated one."""
+        replica = self._replicas.find(request.topic_id, request.partition)
+        offset = request.finished_offset
+        if (truncated_offset := self._truncated_offset(replica, request)) is not None:
+            offset = min(offset, truncated_offset)
+        replica.finished.note(replica.state.leader_epoch, request.group_id, offset)
+        return pb.ReportFinishedResponse()
+
+    def _truncated_offset(
+        self, replica: Replica, request: pb.ScanQueueRequest | pb.ReportFinishedRequest
+    ) -> int | None:
         """Return the offset from which the log differs from the one that the queue has read."""
         state = replica.state
         truncated = None

@@ -61,6 +61,8 @@ class QueueLogServicer:
             return pb.QueueLogResponse(look_up=await self._reads.look_up(body))
         if kind == "locate":
             return pb.QueueLogResponse(locate=await self._reads.locate(body))
+        if kind == "report_finished":
+            return pb.QueueLogResponse(report_finished=self._reads.note_finished(body))
         return pb.QueueLogResponse(write_dead_letters=await self._dead_letters.write(body, caller))
 
 

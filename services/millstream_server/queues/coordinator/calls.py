@@ -20,16 +20,10 @@ from millstream_server.queues.state.group import (
     member_value,
 )
 from millstream_server.queues.state.settings import (
-    AUTO_OFFSET_RESET,
-    ISOLATION_LEVEL,
     QueueConfig,
     list_settings,
     settings_of,
 )
-
-# The settings of a queue that a gRPC client starts, unless it has its own. Unlike Kafka's defaults,
-# they neither skip the jobs that were sent before the first worker started, nor run aborted jobs.
-_SAFE_SETTINGS = {AUTO_OFFSET_RESET: "earliest", ISOLATION_LEVEL: "read_committed"}
 
 
 class QueueCalls:
@@ -97,7 +91,7 @@ class QueueCalls:
             is_first = not group.was_joined
             group.join(request.member_id, member, now.monotonic_ms)
             if is_first:
-                group.configure({**_SAFE_SETTINGS, **group.own_settings}, {})
+                group.use_safe_defaults()
         return await runtime.dispatcher(group).receive(request, partitions)
 
     def _partitions_of(self, request: pb.ReceiveRequest) -> list[tuple[TopicState, int]]:

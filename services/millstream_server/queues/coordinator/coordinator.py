@@ -1,5 +1,7 @@
 """Builds and stops the part of a coordinator that runs queues."""
 
+import asyncio
+from contextlib import suppress
 from functools import partial
 
 from millstream_metadata.delta import Delta
@@ -14,12 +16,19 @@ from millstream_server.queues.coordinator.calls import QueueCalls
 from millstream_server.queues.coordinator.descriptions import QueueDescriptions
 from millstream_server.queues.coordinator.leader_logs import LeaderLogs
 from millstream_server.queues.coordinator.metrics import QueueMetrics
+from millstream_server.queues.coordinator.protected_topics import (
+    has_topics_to_adopt,
+    report_finished,
+)
 from millstream_server.queues.coordinator.runtime import QUEUES, QueueRuntime
+from millstream_server.queues.coordinator.shards import ensure_queue_shards
 from millstream_server.queues.state.settings import QueueConfig
 from millstream_server.queues.state.shard import QueueShard
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, NodeChannels
 from millstream_server.runtime.system.interfaces import Clock
+
+_CREATION_MS = 5_000
 
 
 class QueueCoordinator:
@@ -72,6 +81,19 @@ class QueueCoordinator:
         for runtime in self.shards.serving():
             runtime.follow(delta.image, delta.previous)
 
+    async def sample(self) -> None:
+        """Measure all queues, including those without workers, and report their progress to the
+        leaders of protected topics. The next sample makes up for any failure."""
+        if not self._cluster.image.queue_shards and has_topics_to_adopt(self._cluster.image):
+            with suppress(ServiceError):
+                await ensure_queue_shards(self._cluster, _CREATION_MS)
+        await self.metrics.sample()
+        await asyncio.gather(*map(self._report_finished, self.shards.serving()))
+
+    async def _report_finished(self, runtime: QueueRuntime) -> None:
+        with suppress(ServiceError):
+            await report_finished(runtime, self._cluster.image, self._leaders)
+
     # An id names either a consumer group or a queue. One lease covers both shards of an id, so
     # their owner can check the other shard in the step in which it creates a group.
 
@@ -82,8 +104,13 @@ class QueueCoordinator:
         number = image.shard_of_group(group_id)
         if number is None or not self.shards.is_serving(number):
             return
-        if group_id in self.shards.loaded_shard(image, number).core.groups:
+        runtime = self.shards.loaded_shard(image, number)
+        if (group := runtime.core.groups.get(group_id)) is None:
+            return
+        # A topic's setting needs no permission on the group, so it must not take the id.
+        if not group.is_only_adopted:
             raise _id_in_use(group_id, "a queue (share group)", "a consumer group")
+        runtime.delete(group)
 
     def _check_not_a_consumer_group(self, group_id: str) -> None:
         image = self._cluster.image

@@ -10,7 +10,9 @@ from millstream_metadata.image import Image, TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.queue_log_service_pb2 import LocatePositionResponse
 from millstream_server.coordinator.shards.owned_shards import Shards
+from millstream_server.queues.coordinator.feed import PartitionFeed
 from millstream_server.queues.coordinator.logs import QueueLogs
+from millstream_server.queues.coordinator.protected_topics import adopt_topics
 from millstream_server.queues.coordinator.runtime import QueueRuntime
 from millstream_server.queues.coordinator.survey import LogSurvey
 from millstream_server.queues.state.group import PartitionKey, ShareGroup, check_id
@@ -49,6 +51,7 @@ class QueueDescriptions:
             raise ServiceError(Reason.UNKNOWN_GROUP, f"there is no queue {group_id!r}")
         runtime = self._shards.shard(image, number)
         runtime.begin()
+        adopt_topics(runtime, image)
         group = runtime.core.group(group_id)
         queue = await self._describe(runtime, group, _WAIT_S)
         if queue is None:
@@ -65,6 +68,7 @@ class QueueDescriptions:
 
         async def describe_shard(runtime: QueueRuntime) -> list[pb.Queue]:
             try:
+                adopt_topics(runtime, self._image())
                 groups = runtime.groups().values()
                 found = await asyncio.gather(
                     *(self._describe(runtime, one, wait_s) for one in groups)
@@ -88,13 +92,12 @@ class QueueDescriptions:
     ) -> pb.Queue | None:
         """Return None if the group was deleted or loaded again meanwhile."""
 
-        async def skip_to_job(key: PartitionKey, end_offset: int) -> None:
+        def feed_of(key: PartitionKey) -> PartitionFeed | None:
             is_current = runtime.groups().get(group.group_id) is group
-            if is_current and (feed := runtime.dispatcher(group).feeds.get(key)) is not None:
-                await feed.skip_to_job(end_offset)
+            return runtime.dispatcher(group).feeds.get(key) if is_current else None
 
         facts = await self._survey.of(
-            group, self._topics(group), self._dead_letters(group), skip_to_job, wait_s
+            group, self._topics(group), self._dead_letters(group), feed_of, wait_s
         )
         if runtime.groups().get(group.group_id) is not group:
             return None
@@ -156,7 +159,7 @@ def _fill(
         described.next_offset = position.next_offset
         described.depth = state.unfinished_count
         described.in_progress = state.locked_count
-        described.delayed = state.delayed.count
+        described.delayed = state.delayed.count_not_due(now.continuous_ms)
         described.accepted = position.accepted
         described.dead_letters = position.dead_letters
         described.discarded = position.discarded

@@ -73,7 +73,7 @@ class Dispatcher:
             raise ServiceError(Reason.THROTTLED, "too many calls are waiting for this queue")
         now_ms = self._context.clock.monotonic_ms()
         wait_ms = wait_ms_of(request)
-        feeds = [self._feed(topic, number) for topic, number in partitions]
+        feeds = [self.feed(topic, number) for topic, number in partitions]
         for feed in feeds:
             feed.want(now_ms + wait_ms)
         receiver = _Receiver(request, set(feeds), now_ms)
@@ -103,7 +103,8 @@ class Dispatcher:
             if request.member_id == member_id and (chosen is None or request.lock_id in chosen):
                 self._finish(receiver)
 
-    def _feed(self, topic: TopicState, number: int) -> PartitionFeed:
+    def feed(self, topic: TopicState, number: int) -> PartitionFeed:
+        """Return the feed of a partition, and subscribe to its topic if necessary."""
         key = topic.topic_id, number
         if key not in self.feeds:
             self.group.subscribe(topic.topic_id, len(topic.partitions))
@@ -164,7 +165,7 @@ class Dispatcher:
                 self.group.forget_topic(topic_id)
         for topic_id, number in self.group.partitions:
             if topic_id in topics:
-                self._feed(topics[topic_id], number)
+                self.feed(topics[topic_id], number)
         for receiver in list(self._waiting):
             self._finish(receiver)
         self.plan()

@@ -30,6 +30,13 @@ _RETRY_MS_MAX = 1_000
 _PROBLEM_MS = 10_000
 
 
+def initial_position(group: ShareGroup, key: PartitionKey, now_ms: int) -> broker_pb.Position:
+    """Return where a queue begins in a partition for which it has no state yet."""
+    if group.was_added(key):
+        return broker_pb.Position(earliest=True)
+    return group.settings.start(now_ms)
+
+
 class _Job:
     """Repeats a step in the background while it is needed, and retries it after a failure."""
 
@@ -113,6 +120,7 @@ class PartitionFeed:
         state = group.partitions.get(key)
         #: None until the group has a position in the partition.
         self.stock = None if state is None else Stock(state)
+        self._is_stopped = False
         self._wanted_until_ms = self._filled_ms = 0
         # The offset of the last job that `skip_to_job` has found.
         self._job_offset: int | None = None
@@ -150,6 +158,7 @@ class PartitionFeed:
         for job in self._jobs:
             job.stop()
         self.stock = None
+        self._is_stopped = True
 
     def _now_ms(self) -> int:
         return self.context.clock.monotonic_ms()
@@ -171,14 +180,20 @@ class PartitionFeed:
         return (self.stock is None or not self.stock.has_new) and self._is_wanted()
 
     async def _scan(self) -> None:
-        stock = self.stock or await self._start()
+        await self.ensure_position()
+        assert self.stock is not None
+        await self._read_next(self.stock, self._read_bytes(), _SCAN_WAIT_MS)
+
+    async def _read_next(self, stock: Stock, bytes_max: int, wait_ms: int) -> None:
         state = stock.state
-        position = state.position
-        offset = position.next_offset
-        scan = await self._scan_next(stock, self._read_bytes(), _SCAN_WAIT_MS)
+        offset = state.position.next_offset
+        scan = await self._scan_next(stock, bytes_max, wait_ms)
+        if self.stock is not stock:
+            return
         stock.end_offset = scan.end_offset
         self.note_log_start(scan.start_offset)
-        if position.next_offset != offset:  # The log now starts at a higher offset.
+        # The log may now start at a higher offset, or another scan may have finished first.
+        if state.position.next_offset != offset or stock.has_new:
             return
         if scan.HasField("truncated_offset"):
             self.log.warning(
@@ -188,6 +203,7 @@ class PartitionFeed:
             )
             self._look_ups.stop()
             self._dead_letters.stop()
+            self._job_offset = None
             stock.clear()
             state.rewind(scan.truncated_offset)
             return
@@ -212,37 +228,36 @@ class PartitionFeed:
         return await self.context.logs.scan(request)
 
     async def skip_to_job(self, end_offset: int) -> None:
-        """While no member reads, move past the offsets before the next job, which would otherwise
-        count as a backlog: transaction markers, aborted records and records for other groups. A
-        job that waits is read only once. Raises ServiceError."""
+        """While no member reads, move past the offsets before the next job that is due, which would
+        otherwise count as waiting: delayed jobs, transaction markers, aborted records and records
+        for other groups. A job that waits is read only once. Raises ServiceError."""
         while (stock := self.stock) is not None and not stock.has_new and not self._is_wanted():
-            state = stock.state
-            offset = state.position.next_offset
-            if offset >= end_offset or offset == self._job_offset:
+            position = stock.state.position
+            offset = position.next_offset
+            if offset in (end_offset, self._job_offset):
                 return
-            scan = await self._scan_next(stock, _READ_BYTES_MIN, wait_ms=0)
-            if self.stock is not stock or state.position.next_offset != offset:
-                return
-            next_offset = min([scan.next_offset, *scan.offsets[:1], *scan.delayed_offsets[:1]])
-            state.advance(next_offset, scan.leader_epoch, ())
-            if scan.offsets or scan.delayed_offsets:
-                self._job_offset = next_offset
-            if next_offset == offset:
+            await self._read_next(stock, _READ_BYTES_MIN, wait_ms=0)
+            if stock.has_new and not self._is_wanted():
+                self._job_offset = position.next_offset
+                stock.clear()
+            if position.next_offset == offset:
                 return
 
-    async def _start(self) -> Stock:
+    async def ensure_position(self) -> None:
+        """Give the group its first position in the partition. Raises ServiceError."""
+        if self.stock is not None:
+            return
         group = self._group
-        position = group.settings.start(self.context.clock.wall_ms())
         request = pb.LocatePositionRequest(
             topic_id=self.key[0],
             partition=self.key[1],
-            position=broker_pb.Position(earliest=True) if group.was_added(self.key) else position,
+            position=initial_position(group, self.key, self.context.clock.wall_ms()),
             isolation_level=group.settings.isolation_level,
         )
         located = await self.context.logs.locate(request)
-        self.stock = Stock(group.start_at(self.key, located.offset))
-        self.on_change()
-        return self.stock
+        if self.stock is None and not self._is_stopped:
+            self.stock = Stock(group.start_at(self.key, located.offset))
+            self.on_change()
 
     def note_log_start(self, start_offset: int) -> None:
         """Finish the records that were deleted from the log, and report them."""

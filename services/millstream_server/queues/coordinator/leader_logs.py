@@ -68,6 +68,10 @@ class LeaderLogs:
         wrapped = pb.QueueLogRequest(write_dead_letters=request)
         return (await self._call(wrapped, request, _WRITE_TIMEOUT_MS)).write_dead_letters
 
+    async def report_finished(self, request: pb.ReportFinishedRequest) -> None:
+        """Let retention delete the records that a queue has finished."""
+        await self._call(pb.QueueLogRequest(report_finished=request), request, _READ_TIMEOUT_MS)
+
     async def close(self) -> None:
         """Close the connections. Pending and later requests fail."""
         self._is_closed = True

@@ -22,3 +22,6 @@ class QueueLogs(Protocol):
         self, request: pb.WriteDeadLettersRequest
     ) -> pb.WriteDeadLettersResponse:
         """Copy records to a dead-letter topic."""
+
+    async def report_finished(self, request: pb.ReportFinishedRequest) -> None:
+        """Let retention delete the records that a queue has finished."""

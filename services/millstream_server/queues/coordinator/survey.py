@@ -1,7 +1,7 @@
 """Asks the leaders for the facts about logs that the description of a queue needs."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -12,14 +12,15 @@ from millstream_metadata.image import TopicState
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import queue_log_service_pb2 as pb
 from millstream_protocol.v1.queue_record_pb2 import DeadLetterBacklogValue
+from millstream_server.queues.coordinator.feed import PartitionFeed, initial_position
 from millstream_server.queues.coordinator.logs import QueueLogs
 from millstream_server.queues.state.group import PartitionKey, ShareGroup
 from millstream_server.runtime.system.interfaces import Clock
 
 _APPEND_TIMES_MAX = 20_000
 
-#: Moves a partition's position to its next job, given the end offset of the log.
-SkipToJob = Callable[[PartitionKey, int], Awaitable[None]]
+#: Returns the feed of a partition, unless the queue has none or is no longer served here.
+FeedOf = Callable[[PartitionKey], PartitionFeed | None]
 
 
 class LogFacts(Struct):
@@ -47,15 +48,13 @@ class LogSurvey:
         group: ShareGroup,
         topics: Sequence[TopicState],
         dead_letter_topics: Sequence[TopicState],
-        skip_to_job: SkipToJob,
+        feed_of: FeedOf,
         wait_s: float,
     ) -> LogFacts:
         """Return the facts that arrive within ``wait_s``."""
         facts = LogFacts()
         steps = [
-            self._read_partition(group, key, skip_to_job, facts)
-            for one in topics
-            for key in _keys(one)
+            self._read_partition(group, key, feed_of, facts) for one in topics for key in _keys(one)
         ]
         steps += (self._read_dead_letters(group, topic, facts) for topic in dead_letter_topics)
         with suppress(TimeoutError):
@@ -64,15 +63,23 @@ class LogSurvey:
         return facts
 
     async def _read_partition(
-        self, group: ShareGroup, key: PartitionKey, skip_to_job: SkipToJob, facts: LogFacts
+        self, group: ShareGroup, key: PartitionKey, feed_of: FeedOf, facts: LogFacts
     ) -> None:
+        if key not in group.partitions and (feed := feed_of(key)) is not None:
+            await feed.ensure_position()
         state = group.partitions.get(key)
         if state is None:
-            facts.oldest[key] = await self._locate(group, key, self._initial_position(group, key))
+            initial = initial_position(group, key, self._clock.wall_ms())
+            facts.oldest[key] = await self._locate(group, key, initial)
             return
         # Each fact is stored as it arrives, because the survey may time out at any later step.
         start_offset = state.start_offset()
         facts.oldest[key] = await self._locate(group, key, broker_pb.Position(offset=start_offset))
+        if (feed := feed_of(key)) is not None:
+            await feed.skip_to_job(facts.oldest[key].end_offset)
+        if state.start_offset() != start_offset:
+            moved = broker_pb.Position(offset=state.start_offset())
+            facts.oldest[key] = await self._locate(group, key, moved)
         if (last := state.delayed.last_due()) is not None:
             due_ms, offset, _ = last
             found = await self._locate(group, key, broker_pb.Position(offset=offset))
@@ -80,16 +87,6 @@ class LogSurvey:
                 now = self._clock.timeline().as_known()
                 waited_ms = now.age_ms(found.append_timestamp_ms)
                 facts.last_delays_ms[key] = max(0, waited_ms + due_ms - now.continuous_ms)
-        await skip_to_job(key, facts.oldest[key].end_offset)
-        if state.start_offset() != start_offset:
-            moved = broker_pb.Position(offset=state.start_offset())
-            facts.oldest[key] = await self._locate(group, key, moved)
-
-    def _initial_position(self, group: ShareGroup, key: PartitionKey) -> broker_pb.Position:
-        """Return where the queue will begin in a partition for which it has no state yet."""
-        if group.was_added(key):
-            return broker_pb.Position(earliest=True)
-        return group.settings.start(self._clock.wall_ms())
 
     async def _locate(
         self, group: ShareGroup, key: PartitionKey, position: broker_pb.Position

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from millstream.v1 import metadata_service_pb2 as metadata_pb
 from millstream_metadata.image import INTERNAL_TOPICS, Image, TopicState
 from millstream_metadata.topics import topic_config
+from millstream_metadata.topics.queue_retention import DEAD_LETTER_QUEUES, QUEUES, group_ids
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 
@@ -38,7 +39,7 @@ def check_dead_letter_topic(
 
 
 def creation_of(
-    name: str, sources: Sequence[TopicState], defaults: Mapping[str, str]
+    name: str, group_id: str, sources: Sequence[TopicState], defaults: Mapping[str, str]
 ) -> metadata_pb.CreateTopicRequest:
     """Return the request that creates a dead-letter topic with one partition. It accepts every
     record of its sources, and keeps records at least as long as they and other topics do."""
@@ -46,7 +47,7 @@ def creation_of(
     record_bytes = max(one.max_message_bytes for one in settings) + _ADDED_HEADERS_BYTES
     ages_ms = [one.retention_limits[0] for one in (*settings, topic_config.settings({}, defaults))]
     retention_ms = _NO_LIMIT if None in ages_ms else max(age_ms or 0 for age_ms in ages_ms)
-    return metadata_pb.CreateTopicRequest(
+    request = metadata_pb.CreateTopicRequest(
         name=name,
         partition_count=1,
         replication_factor=max(len(source.partitions[0].target) for source in sources),
@@ -57,3 +58,6 @@ def creation_of(
             "retention.ms": str(retention_ms),
         },
     )
+    if any(group_id in group_ids(source.configs, QUEUES) for source in sources):
+        request.configs[DEAD_LETTER_QUEUES] = group_id
+    return request

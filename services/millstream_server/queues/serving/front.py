@@ -24,9 +24,10 @@ from millstream_server.cluster.groups.router import GROUP_MOVES, CoordinatorRout
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.serving.watch_streams import out_of_touch
 from millstream_server.queues.coordinator.dispatcher import bytes_max_of, wait_ms_of
+from millstream_server.queues.coordinator.protected_topics import has_topics_to_adopt
+from millstream_server.queues.coordinator.shards import ensure_queue_shards
 from millstream_server.queues.serving import permissions
 from millstream_server.queues.serving.forwarding import SERVICE, QueueForwarder, path_of
-from millstream_server.queues.serving.shards import ensure_queue_shards
 from millstream_server.queues.serving.topics import QueueTopics
 from millstream_server.queues.state.group import changed_settings, check_id, check_topic_count
 from millstream_server.queues.state.settings import QueueConfig, list_settings, settings_of
@@ -317,9 +318,12 @@ class QueueFront:
         return self._local
 
     async def _has_shards(self) -> bool:
-        """Return False if the cluster has never had a queue. This does not create the shards."""
+        """Return False if the cluster has never had a queue. This creates the shards only if a
+        topic names a queue."""
         if not self._plane.image.queue_shards:  # Another node may have just created them.
             await self._images.confirm()
+            if has_topics_to_adopt(self._plane.image):
+                await ensure_queue_shards(self._plane, self._config.coordinator_wait_ms)
         return bool(self._plane.image.queue_shards)
 
     async def _check_used(self, request: Any) -> None:

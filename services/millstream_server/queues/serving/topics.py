@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping
 from millstream._units.settings import MILLISECONDS
 from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.topics import topic_config
+from millstream_metadata.topics.queue_retention import QUEUES, group_ids
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as controller_pb
@@ -64,7 +65,7 @@ class QueueTopics:
         for name in await self._missing(routes.values()):
             image = self._plane.image
             sources = [topic_by_name(image, source) for source in routes if routes[source] == name]
-            creation = creation_of(name, sources, self._topic_defaults())
+            creation = creation_of(name, request.group_id, sources, self._topic_defaults())
             try:
                 write = controller_pb.ExecuteRequest(create_topic=creation)
                 response = await self._plane.execute(write, caller=caller)
@@ -84,7 +85,8 @@ class QueueTopics:
             for one in request.acknowledgements
             if one.delay_ms and one.type == pb.ACKNOWLEDGE_TYPE_RELEASE and not one.worker_lost
         ]
-        ages_ms = {name: self._retention_ms(name) for name in {one.topic for one in delayed}}
+        names = {one.topic for one in delayed}
+        ages_ms = {name: self._retention_ms(name, request.group_id) for name in names}
         for one in delayed:
             if (age_ms := ages_ms[one.topic]) is not None and one.delay_ms > age_ms:
                 one.type = pb.ACKNOWLEDGE_TYPE_REJECT
@@ -94,8 +96,9 @@ class QueueTopics:
                 )
                 one.error = f"{cause}: {one.error}" if one.error else cause
 
-    def _retention_ms(self, name: str) -> int | None:
-        if (topic := self._plane.image.topic(name)) is None:
+    def _retention_ms(self, name: str, group_id: str) -> int | None:
+        topic = self._plane.image.topic(name)
+        if topic is None or group_id in group_ids(topic.configs, QUEUES):
             return None
         return topic_config.settings(topic.configs, self._topic_defaults()).retention_limits[0]
 

@@ -6,6 +6,7 @@ stored again. An entry thus takes about 20 bytes of memory, and is written only 
 """
 
 from array import array
+from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping
 from heapq import heapify, heappop, heappush
 from itertools import islice
@@ -87,6 +88,13 @@ class DelayedRecords:
         """Return the offset of the oldest delayed record."""
         offsets = [page.bounds()[0] for page in self._pages.items.values()]
         return min([*offsets, *(entry[1] for entry in self._loose)], default=None)
+
+    def count_not_due(self, now_ms: int) -> int:
+        """Return the number of records whose due times are still to come."""
+        count = sum(due_ms > now_ms for due_ms, _, _ in self._loose)
+        for page in self._pages.items.values():
+            count += len(page.due_ms) - bisect_right(page.due_ms, now_ms, page.taken)
+        return count
 
     def last_due(self) -> Entry | None:
         """Return the record that is due last."""

@@ -10,7 +10,13 @@ from millstream_protocol.v1 import queue_record_pb2 as pb
 from millstream_server.queues.state.dead_letters import DeadLetterBacklogs
 from millstream_server.queues.state.partition import SharePartition
 from millstream_server.queues.state.records import QueueRecord
-from millstream_server.queues.state.settings import QueueConfig, check_setting_name, settings_of
+from millstream_server.queues.state.settings import (
+    AUTO_OFFSET_RESET,
+    ISOLATION_LEVEL,
+    QueueConfig,
+    check_setting_name,
+    settings_of,
+)
 from millstream_server.queues.state.slots import Part
 
 # The id of a topic, and a partition number.
@@ -22,6 +28,9 @@ _TOPICS_MAX = 1_000
 _CLIENT_ID_CHARACTERS_MAX = 255
 # Kafka's epochs are signed 32-bit numbers.
 _EPOCH_MAX = (1 << 31) - 1
+# Unlike Kafka's defaults, these neither skip the jobs that were sent before the first worker
+# started, nor run aborted jobs.
+_SAFE_SETTINGS = {AUTO_OFFSET_RESET: "earliest", ISOLATION_LEVEL: "read_committed"}
 
 
 class Member(Struct):
@@ -113,6 +122,18 @@ class ShareGroup:
         # An empty name is kept, so that a worker does not replace that choice with its default.
         self.dead_letter_topics.update(dead_letters)
         self._on_change(self)
+
+    def use_safe_defaults(self) -> None:
+        """Give the group the settings of a queue that a gRPC client or a topic starts, unless it
+        has its own."""
+        if not _SAFE_SETTINGS.keys() <= self.own_settings.keys():
+            self.configure({**_SAFE_SETTINGS, **self.own_settings}, {})
+
+    @property
+    def is_only_adopted(self) -> bool:
+        """True if the group exists only because a topic has named it."""
+        is_used = self.was_joined or self.dead_letter_topics or self.own_settings != _SAFE_SETTINGS
+        return not is_used and bool(self.topics) and not any(self.topics.values())
 
     # Members
 

@@ -117,7 +117,7 @@ async def test_an_idle_queue_moves_past_offsets_without_jobs_and_loses_no_job(qu
         assert (await queues.describe()).partitions[0].depth == 3
     await settle()
     await queues.fail_over()
-    assert queues.state().position.next_offset == 6_010
+    assert queues.state().position.next_offset == 6_011
     assert await queues.receive("a") == {6_011: 1, 6_012: 1}
     await queues.pass_time(2_000)
     assert await queues.receive("a") == {6_010: 1}

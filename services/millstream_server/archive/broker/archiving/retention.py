@@ -37,6 +37,7 @@ class ArchiveRetention:
         log = self._replica.log
         config = self._replica.log.config
         start_offset = await self._due_start(config)
+        start_offset = min(start_offset, self._replica.retention_end())
         if start_offset > log.start_offset:
             await self._manifest.check()
             if log.config != config:

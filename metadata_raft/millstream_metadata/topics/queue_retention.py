@@ -1,0 +1,50 @@
+"""The topic settings under which retention keeps the records that a queue has not finished.
+
+A topic with either setting is *protected*. The settings name the queues, because the topic's first
+job may arrive long before any worker has created its queue.
+"""
+
+from collections.abc import Mapping
+
+from millstream_metadata.metadata_version import QUEUE_RETENTION_VERSION, check_allowed
+from millstream_metadata.topics.config_key import ConfigKey
+
+QUEUES = "retention.queues"
+DEAD_LETTER_QUEUES = "retention.dead.letter.queues"
+
+QUEUE_RETENTION_KEYS = (
+    ConfigKey(
+        DEAD_LETTER_QUEUES,
+        "",
+        "The queues whose dead letters in this topic retention keeps until they are retried or "
+        f"discarded. A dead-letter topic that is created for a topic with {QUEUES} has it.",
+        several=True,
+    ),
+    ConfigKey(
+        QUEUES,
+        "",
+        "The queues whose unfinished jobs retention keeps, however old they are. Age and size then "
+        "delete only the segments below the oldest such job, and the disk limit deletes none. The "
+        "queues are created and monitored without a worker, also again after their deletion.",
+        several=True,
+    ),
+)
+
+
+def group_ids(configs: Mapping[str, str], setting: str) -> list[str]:
+    """Return the queues that one of the two settings names."""
+    names = (name.strip() for name in configs.get(setting, "").split(","))
+    return list(dict.fromkeys(filter(None, names)))
+
+
+def protecting_queues(configs: Mapping[str, str]) -> frozenset[str]:
+    """Return the queues that must have finished a record before retention may delete it."""
+    return frozenset(group_ids(configs, QUEUES) + group_ids(configs, DEAD_LETTER_QUEUES))
+
+
+def check_supported(configs: Mapping[str, str], metadata_version: int) -> None:
+    """Raise ServiceError UNSUPPORTED if a broker of this cluster might ignore the settings."""
+    if protecting_queues(configs):
+        check_allowed(
+            f"{QUEUES} and {DEAD_LETTER_QUEUES}", QUEUE_RETENTION_VERSION, metadata_version
+        )

@@ -1,0 +1,148 @@
+"""Checks the topics that keep their unfinished jobs, and those that should, without I/O."""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from itertools import groupby
+from operator import attrgetter
+from typing import NamedTuple
+
+from millstream.record.queue_headers import DEAD_LETTER_SUFFIX
+from millstream.v1 import queue_service_pb2 as pb
+from millstream_metadata.image import Image
+from millstream_metadata.metadata_version import QUEUE_RETENTION_VERSION
+from millstream_metadata.topics import topic_config
+from millstream_metadata.topics.queue_retention import (
+    DEAD_LETTER_QUEUES,
+    QUEUES,
+    group_ids,
+    protecting_queues,
+)
+from millstream_server.broker.monitoring.queue_health import (
+    MayName,
+    QueueNames,
+    TopicFacts,
+    bytes_from,
+    capped,
+    with_logs,
+)
+from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
+from millstream_server.runtime.text.quantities import format_size
+from millstream_server.runtime.text.time_formats import format_duration
+
+# A warning begins when unfinished jobs retain this part of a broker's space.
+_RETAINED_SHARE = 0.1
+# Every Celery application has this topic beside the topics ``NAMESPACE.QUEUE`` of its tasks.
+_CELERY_SUFFIX = "-bindings"
+
+
+class _OldestJob(NamedTuple):
+    """The oldest unfinished job of a partition, which keeps all later records too."""
+
+    names: QueueNames
+    partition: pb.QueuePartition
+    retained_bytes: int
+    broker_ids: list[int]
+    is_beyond_retention: bool
+
+    def __str__(self) -> str:
+        partition = self.partition
+        return (
+            f"{self.names.subject} has not finished the job at offset {partition.start_offset} of "
+            f"partition {partition.partition}, which is {format_duration(partition.oldest_age_ms)} "
+            f"old and retains about {format_size(self.retained_bytes)}"
+        )
+
+
+def retained_findings(
+    listing: pb.ListQueuesResponse,
+    topics: Mapping[str, TopicFacts],
+    space_bytes: Mapping[int, int],
+    may_name: MayName,
+) -> list[Finding]:
+    """Name the jobs that keep records from being deleted. ``space_bytes`` has the disk limit of
+    each broker, or else the size of its disk."""
+    jobs = sorted(_oldest_jobs(listing, topics, may_name), key=attrgetter("retained_bytes"))[::-1]
+    totals = Counter[int]()
+    for job in jobs:
+        totals.update(dict.fromkeys(job.broker_ids, job.retained_bytes))
+    crowded = {
+        node_id
+        for node_id, size_bytes in totals.items()
+        if 0 < _RETAINED_SHARE * space_bytes.get(node_id, 0) <= size_bytes
+    }
+    warnings = []
+    notes = []
+    for job in jobs:
+        if hosts := crowded.intersection(job.broker_ids):
+            node_id = min(hosts)
+            warnings.append(
+                f"{job}; unfinished jobs retain {totals[node_id] / space_bytes[node_id]:.0%} of "
+                f"the space of broker {node_id}, which the logs cannot use: check the workers "
+                f"with {job.names.describe}, or send long delays to a topic of their own"
+            )
+        elif job.is_beyond_retention:
+            notes.append(f"{job}, although it is older than the topic's retention")
+    code = FindingCode.QUEUE_RETAINS_RECORDS
+    return capped(code, Severity.WARNING, warnings) + capped(code, Severity.OK, notes)
+
+
+def _oldest_jobs(
+    listing: pb.ListQueuesResponse, topics: Mapping[str, TopicFacts], may_name: MayName
+) -> Iterator[_OldestJob]:
+    for queue in listing.queues:
+        for name, partitions in groupby(queue.partitions, attrgetter("topic")):
+            topic = topics.get(name)
+            if topic is None or queue.group_id not in topic.group_ids:
+                continue
+            limit_ms, _ = topic.settings.retention_limits
+            for partition, log in with_logs(partitions, topic.usage):
+                yield _OldestJob(
+                    QueueNames.of(queue.group_id, name, may_name),
+                    partition,
+                    bytes_from(log, partition.start_offset),
+                    [replica.node_id for replica in log.replicas],
+                    limit_ms is not None and partition.oldest_age_ms > limit_ms,
+                )
+
+
+def missing_queue_findings(
+    image: Image, listing: pb.ListQueuesResponse, may_name: MayName
+) -> list[Finding]:
+    """Name the topics that wait for a queue that does not exist, and therefore only grow."""
+    if listing.problems or not image.queue_shards or image.backups.is_importing:
+        return []
+    existing = {queue.group_id for queue in listing.queues}
+    texts = []
+    for name, topic_id in sorted(image.topic_ids.items()):
+        for group_id in sorted(protecting_queues(image.topics[topic_id].configs) - existing):
+            names = QueueNames.of(group_id, name, may_name)
+            texts.append(
+                f"retention deletes nothing from {names.topic}, because its settings name the "
+                f"queue {names.group_id}, which does not exist or is a consumer group: remove it "
+                f"from {QUEUES} and {DEAD_LETTER_QUEUES}"
+            )
+    return capped(FindingCode.QUEUE_MISSING, Severity.WARNING, texts)
+
+
+def unprotected_findings(
+    image: Image, defaults: Mapping[str, str], may_name: MayName
+) -> list[Finding]:
+    """Name the topics of Celery's tasks that lack the settings, even if no worker reads them."""
+    if image.metadata_version < QUEUE_RETENTION_VERSION:
+        return []
+    texts = []
+    for name, topic_id in sorted(image.topic_ids.items()):
+        namespace, is_nested, _ = name.partition(".")
+        if not is_nested or namespace + _CELERY_SUFFIX not in image.topic_ids:
+            continue
+        configs = image.topics[topic_id].configs
+        settings = topic_config.settings(configs, defaults)
+        if namespace in settings.protecting_queues or settings.retention_limits == (None, None):
+            continue
+        is_dead_letters = name.endswith(DEAD_LETTER_SUFFIX)
+        setting = DEAD_LETTER_QUEUES if is_dead_letters else QUEUES
+        names = QueueNames.of(namespace, name, may_name)
+        records = "waiting dead letters" if is_dead_letters else "unfinished tasks"
+        command = names.protect(setting, group_ids(configs, setting))
+        texts.append(f"retention can delete {records} from {names.topic}: run {command}")
+    return capped(FindingCode.QUEUE_TOPIC_UNPROTECTED, Severity.OK, texts)
