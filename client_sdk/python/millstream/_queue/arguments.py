@@ -1,8 +1,8 @@
 """The arguments of a queue's consumer, and the changes of the queue that they ask for. No I/O."""
 
 import difflib
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, fields
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, fields
 from enum import Enum
 
 from millstream._client.config import SYNONYMS, QueueConsumerConfig
@@ -17,8 +17,10 @@ _JITTER = 0.2
 # The coordinator's limits, which its errors state with other names and units.
 _LOCK_MS_MIN, _LOCK_MS_MAX = 1_000, 3_600_000
 _ATTEMPTS_MAX = 1_000
+_PRIORITIES = range(-(1 << 31), 1 << 31)
 _ARGUMENTS = (
     "group",
+    "priorities",
     "dead_letters",
     "max_attempts",
     "lock_duration",
@@ -56,6 +58,8 @@ class QueueArguments:
     processing_ms_max: int | None
     retry_delay_ms: int
     retry_delay_ms_max: int
+    # By topic.
+    priorities: dict[str, int] = field(default_factory=dict)
 
     def delay_ms(self, attempt: int, random: Random) -> int:
         """Return the delay after a failed attempt."""
@@ -113,7 +117,7 @@ def check_option_names(names: Iterable[str]) -> None:
 
     ``QueueConsumerConfig`` reports the other unknown keywords.
     """
-    settings = [*(field.name for field in fields(QueueConsumerConfig)), *SYNONYMS]
+    settings = [*(one.name for one in fields(QueueConsumerConfig)), *SYNONYMS]
     for name in names:
         if name in _MISTAKES:
             raise InvalidConfigError(_MISTAKES[name])
@@ -132,6 +136,7 @@ def check_arguments(
     max_processing_time: Duration | None,
     retry_delay: Duration,
     retry_delay_max: Duration,
+    priorities: Mapping[str, int] | None = None,
 ) -> QueueArguments:
     """Check and convert the arguments of a consumer. Raises InvalidRequestError."""
     names = tuple(dict.fromkeys(topics)) if isinstance(topics, list | tuple | set) else (topics,)
@@ -178,7 +183,22 @@ def check_arguments(
         processing_ms_max,
         retry_delay_ms,
         retry_delay_ms_max,
+        {} if priorities is None else _check_priorities(priorities, checked),
     )
+
+
+def _check_priorities(priorities: Mapping[str, int], topics: Sequence[str]) -> dict[str, int]:
+    if not isinstance(priorities, Mapping):
+        raise InvalidRequestError(f"priorities must map topics to numbers, not {priorities!r}")
+    for topic, priority in priorities.items():
+        if topic not in topics:
+            raise InvalidRequestError(f"priorities names {topic!r}, which is not one of the topics")
+        is_number = isinstance(priority, int) and not isinstance(priority, bool)
+        if not is_number or int(priority) not in _PRIORITIES:
+            raise InvalidRequestError(
+                f"priorities[{topic!r}] must be a whole number of 32 bits, not {priority!r}"
+            )
+    return dict(priorities)
 
 
 def check_count(name: str, count: int) -> int:

@@ -34,6 +34,7 @@ class BaseQueueConsumer:
         topics: str | Sequence[str],
         *,
         group: str = "",  # Required. The default lets the error for `group_id=` be a helpful one.
+        priorities: Mapping[str, int] | None = None,
         dead_letters: str | Default | None = Default.DEAD_LETTERS,
         max_attempts: int | None = None,
         lock_duration: Duration | None = None,
@@ -47,6 +48,9 @@ class BaseQueueConsumer:
         **options: Unpack[QueueConsumerOptions],
     ) -> None:
         """Create a member of the queue ``group``, without connecting.
+
+        ``priorities`` gives some of the topics a number. This consumer receives the waiting jobs of
+        lower numbers first, and a topic that is left out has 0. A 0.5.0 coordinator ignores them.
 
         Three arguments change the queue for all its workers. If one is not given, the queue keeps
         its value. ``dead_letters`` is the topic for jobs that have failed for good; a new queue
@@ -64,6 +68,7 @@ class BaseQueueConsumer:
         arguments = check_arguments(
             topics,
             group,
+            priorities=priorities,
             dead_letters=dead_letters,
             max_attempts=max_attempts,
             lock_duration=lock_duration,

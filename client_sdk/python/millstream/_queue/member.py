@@ -128,6 +128,7 @@ class QueueMember:
             max_records=max_records,
             wait_ms=wait_ms,
             lock_id=self._last_lock_id,
+            topic_priorities=self._arguments.priorities,
         )
 
     def abandon(self, lock_id: int) -> None:

@@ -269,6 +269,26 @@ class ReceiveRequest(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class TopicPrioritiesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     GROUP_ID_FIELD_NUMBER: _builtins.int
     MEMBER_ID_FIELD_NUMBER: _builtins.int
     CLIENT_ID_FIELD_NUMBER: _builtins.int
@@ -279,6 +299,7 @@ class ReceiveRequest(_message.Message):
     WAIT_MS_FIELD_NUMBER: _builtins.int
     LOCK_ID_FIELD_NUMBER: _builtins.int
     COMPLETES_BATCH_FIELD_NUMBER: _builtins.int
+    TOPIC_PRIORITIES_FIELD_NUMBER: _builtins.int
     group_id: _builtins.str
     """Id of the group, at most 255 bytes."""
     member_id: _builtins.str
@@ -305,6 +326,12 @@ class ReceiveRequest(_message.Message):
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___QueuePartitionId]:
         """Replaces `topics` for a member that has joined with Kafka's ShareGroupHeartbeat. A new queue then has Kafka's defaults."""
 
+    @_builtins.property
+    def topic_priorities(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The priority of each topic. Lower numbers are delivered first, and a topic that is not listed has 0. A response has records
+        of only one priority. Millstream 0.5.0 ignores this field.
+        """
+
     def __init__(
         self,
         *,
@@ -318,10 +345,11 @@ class ReceiveRequest(_message.Message):
         wait_ms: _builtins.int = ...,
         lock_id: _builtins.int = ...,
         completes_batch: _builtins.bool = ...,
+        topic_priorities: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_id", b"client_id", "completes_batch", b"completes_batch", "group_id", b"group_id", "lock_id", b"lock_id", "max_bytes", b"max_bytes", "max_records", b"max_records", "member_id", b"member_id", "partitions", b"partitions", "topics", b"topics", "wait_ms", b"wait_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_id", b"client_id", "completes_batch", b"completes_batch", "group_id", b"group_id", "lock_id", b"lock_id", "max_bytes", b"max_bytes", "max_records", b"max_records", "member_id", b"member_id", "partitions", b"partitions", "topic_priorities", b"topic_priorities", "topics", b"topics", "wait_ms", b"wait_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,7 +1,7 @@
 """Divides the records of one queue among the members that wait for them."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 
 from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.image import TopicState
@@ -10,6 +10,7 @@ from millstream_server.queues.coordinator.context import QueueContext
 from millstream_server.queues.coordinator.feed import PartitionFeed
 from millstream_server.queues.state.group import PartitionKey, ShareGroup
 from millstream_server.queues.state.partition import Lock, SharePartition
+from millstream_server.queues.state.priorities import UrgentRead
 from millstream_server.queues.state.stock import Order
 
 _WAIT_MS_DEFAULT = 5_000
@@ -32,12 +33,25 @@ def bytes_max_of(request: pb.ReceiveRequest) -> int:
     return min(request.max_bytes or _BYTES_DEFAULT, _BYTES_MAX)
 
 
+def _by_priority(
+    request: pb.ReceiveRequest, feeds: Iterable[PartitionFeed]
+) -> list[set[PartitionFeed]]:
+    """Group feeds by the priorities of their topics, the most urgent first."""
+    priorities = dict(request.topic_priorities)
+    levels: dict[int, set[PartitionFeed]] = {}
+    for feed in feeds:
+        levels.setdefault(priorities.get(feed.topic, 0), set()).add(feed)
+    return [levels[priority] for priority in sorted(levels)]
+
+
 class _Receiver:
     """A call that waits for records."""
 
-    def __init__(self, request: pb.ReceiveRequest, feeds: set[PartitionFeed], now_ms: int) -> None:
+    def __init__(
+        self, request: pb.ReceiveRequest, feeds: Iterable[PartitionFeed], now_ms: int
+    ) -> None:
         self.request = request
-        self.feeds = feeds
+        self.levels = _by_priority(request, feeds)
         self.arrived_ms = now_ms
         self.response = pb.ReceiveResponse()
         self.locks: list[tuple[SharePartition, Lock]] = []
@@ -57,6 +71,8 @@ class Dispatcher:
         self._loop = asyncio.get_running_loop()
         # The feed that was used last is at the end, so that the partitions take turns.
         self.feeds: dict[PartitionKey, PartitionFeed] = {}
+        # The feeds that some member prefers to others.
+        self._urgent: dict[PartitionFeed, UrgentRead] = {}
         self._waiting: dict[_Receiver, None] = {}
         self._is_planned = False
         self._has_ticked = False
@@ -76,7 +92,10 @@ class Dispatcher:
         feeds = [self.feed(topic, number) for topic, number in partitions]
         for feed in feeds:
             feed.want(now_ms + wait_ms)
-        receiver = _Receiver(request, set(feeds), now_ms)
+        receiver = _Receiver(request, feeds, now_ms)
+        for level in receiver.levels[:-1]:
+            for feed in level:
+                self._urgent.setdefault(feed, UrgentRead(now_ms)).note_request(wait_ms, now_ms)
         self._waiting[receiver] = None
         timer = self._loop.call_later(wait_ms / 1000, self._finish, receiver)
         self.plan()
@@ -181,6 +200,7 @@ class Dispatcher:
 
     def _stop_feeds(self) -> None:
         feeds, self.feeds = self.feeds, {}
+        self._urgent.clear()
         for feed in feeds.values():
             feed.stop()
 
@@ -198,15 +218,35 @@ class Dispatcher:
             return
         has_ticked, self._has_ticked = self._has_ticked, False
         for feed in self.feeds.values():
-            feed.refill()
+            self._refill(feed)
         for receiver in list(self._waiting):
             stocked = [feed for feed in self.feeds.values() if self._can_deliver(feed)]
             if not stocked:
                 break
             if not receiver.done.done():
-                feeds = [feed for feed in stocked if feed in receiver.feeds]
-                self._serve(receiver, feeds, has_ticked)
+                self._serve_most_urgent(receiver, stocked, has_ticked)
         self._on_change()
+
+    def _refill(self, feed: PartitionFeed) -> None:
+        feed.refill()
+        if (read := self._urgent.get(feed)) is not None:
+            read.note_stock(feed.stock, self._context.clock.monotonic_ms())
+
+    def _serve_most_urgent(
+        self, receiver: _Receiver, stocked: Sequence[PartitionFeed], has_ticked: bool
+    ) -> None:
+        """Serve a member from the first of its priorities that has records for it."""
+        now_ms, wait_ms = self._context.clock.monotonic_ms(), wait_ms_of(receiver.request)
+        for level in receiver.levels:
+            if feeds := [feed for feed in stocked if feed in level]:
+                share = self._share_of(level)
+                if not has_ticked and self._has_few_locks(receiver, feeds, share):
+                    return  # Small deliveries cause small acknowledgements, and so remain small.
+                self._serve(receiver, feeds, share)
+            if receiver.locks or level is receiver.levels[-1]:
+                return
+            if any(self._urgent[feed].is_awaited(wait_ms, now_ms) for feed in level):
+                return
 
     def _can_deliver(self, feed: PartitionFeed) -> bool:
         stock = feed.stock
@@ -214,25 +254,27 @@ class Dispatcher:
             stock and not stock.is_empty and stock.state.free_locks(self.group.settings) > 0
         )
 
-    def _share_of(self, receiver: _Receiver) -> int:
+    def _share_of(self, feeds: Collection[PartitionFeed]) -> int:
         """Return a member's share of the backlog and of the locks, so that neither a large batch
         nor a large request leaves the other members idle."""
-        backlogs = [
-            count for feed in receiver.feeds if feed.stock and (count := feed.stock.backlog)
-        ]
+        backlogs = [count for feed in feeds if feed.stock and (count := feed.stock.backlog)]
         available = min(sum(backlogs), len(backlogs) * self.group.settings.locks_max)
         return max(1, -(-available // max(1, len(self.group.members))))
 
-    def _serve(self, receiver: _Receiver, feeds: Sequence[PartitionFeed], has_ticked: bool) -> None:
-        """Lock records for a member. If few locks are free, it waits for more or for a tick."""
+    def _has_few_locks(
+        self, receiver: _Receiver, feeds: Sequence[PartitionFeed], share: int
+    ) -> bool:
+        """Return True if a member should wait for more free locks, or for a tick."""
+        settings = self.group.settings
+        free = sum(feed.stock.state.free_locks(settings) for feed in feeds if feed.stock)
+        return free < min(receiver.request.max_records or 1, share, settings.locks_max // 2)
+
+    def _serve(self, receiver: _Receiver, feeds: Sequence[PartitionFeed], share: int) -> None:
+        """Lock up to ``share`` records for a member."""
         request, group = receiver.request, self.group
         now_ms = self._context.clock.monotonic_ms()
-        share = self._share_of(receiver)
         records_left = min(request.max_records or 1, share)
         extra_max = min(_BATCH_EXTRA_MAX, share - records_left) if request.completes_batch else 0
-        free = sum(feed.stock.state.free_locks(group.settings) for feed in feeds if feed.stock)
-        if free < min(records_left, group.settings.locks_max // 2) and not has_ticked:
-            return  # Small deliveries cause small acknowledgements, and so would remain small.
         bytes_left = bytes_max_of(request)
         allows_suspect = not any(
             state.suspects and state.has_suspect(request.member_id)
@@ -265,7 +307,7 @@ class Dispatcher:
             bytes_left -= taken.size
             allows_suspect = allows_suspect and not taken.has_suspect
             self.feeds[feed.key] = self.feeds.pop(feed.key)
-            feed.refill()
+            self._refill(feed)
         if receiver.locks:
             receiver.response.waited_ms = now_ms - receiver.arrived_ms
             self._finish(receiver)

@@ -68,6 +68,17 @@ class Stock:
         return not (self._ready or self.has_new)
 
     @property
+    def was_scanned(self) -> bool:
+        """True if a scan has returned since the stock was last cleared."""
+        return self._scan.next_offset > 0
+
+    @property
+    def awaits_records(self) -> bool:
+        """True if the next records to deliver are known to exist, but have not been read yet."""
+        is_behind = self.end_offset > self.state.position.next_offset
+        return self.awaits_ready or (is_behind and not self.has_new)
+
+    @property
     def backlog(self) -> int:
         """The estimated number of records that wait for a member."""
         return max(0, self.end_offset - self.state.position.next_offset) + len(self.state.ready)

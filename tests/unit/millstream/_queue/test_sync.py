@@ -408,6 +408,10 @@ def test_settings_are_sent_only_if_they_differ(server):
         {"dead_letters": TOPIC},
         {"dead_letters": False},
         {"max_attempts": 0},
+        {"priorities": [TOPIC]},
+        {"priorities": {"other": 1}},
+        {"priorities": {TOPIC: "high"}},
+        {"priorities": {TOPIC: 1 << 31}},
         {"lock_duration": "soon"},
         {"retry_delay": -1},
         {"retry_delay_max": float("nan")},
@@ -418,6 +422,13 @@ def test_settings_are_sent_only_if_they_differ(server):
 def test_a_bad_argument_is_named(server, arguments):
     with pytest.raises(InvalidRequestError, match=next(iter(arguments))):
         server.blocking(**arguments)
+
+
+def test_the_priorities_are_sent_with_each_request_for_jobs(server):
+    server.add(0)
+    with server.blocking([TOPIC, "reports"], priorities={"reports": 3}) as queue:
+        queue.receive()
+    assert server.requests["Receive"][0].topic_priorities == {"reports": 3}
 
 
 def test_two_signals_within_a_moment_let_the_running_job_finish(server, monkeypatch):

@@ -1,0 +1,66 @@
+"""Decides how long less urgent records wait for the read of a more urgent partition.
+
+The coordinator has only the records that it has read ahead. If it delivered whatever it has, a less
+urgent record would overtake at the end of each read. Every wait is limited and happens only once,
+so a partition whose leader does not respond blocks no other.
+"""
+
+from enum import Enum, auto
+
+from millstream_server.queues.state.stock import Stock
+
+# The longest wait for records that are known to exist.
+_BACKLOG_MS = 2_000
+# The wait for records that may exist. The read of an empty partition does not return, so this
+# time is lost if there are none.
+_UNKNOWN_MS = 200
+# A partition is read ahead for this long after the last member has waited for it.
+_READ_AHEAD_MS = 5_000
+
+
+class _Phase(Enum):
+    # Records have been read. The next read begins when they are gone.
+    STOCKED = auto()
+    # Records that are known to exist are being read.
+    BACKLOG = auto()
+    # A read has begun after a pause, in which records may have been appended.
+    UNKNOWN = auto()
+    # The read waits at the end of the log.
+    CAUGHT_UP = auto()
+
+
+class UrgentRead:
+    """Follows the reads of one partition. Times are monotonic."""
+
+    def __init__(self, now_ms: int) -> None:
+        self._phase = _Phase.UNKNOWN
+        self._since_ms = self._wanted_until_ms = now_ms
+
+    def note_request(self, wait_ms: int, now_ms: int) -> None:
+        """Note that a member begins to wait for records."""
+        if now_ms >= self._wanted_until_ms + _READ_AHEAD_MS:
+            self._phase, self._since_ms = _Phase.UNKNOWN, now_ms
+        self._wanted_until_ms = max(self._wanted_until_ms, now_ms + wait_ms)
+
+    def note_stock(self, stock: Stock | None, now_ms: int) -> None:
+        """Note the partition's stock after a change. None: the queue has no position yet."""
+        if stock is None or stock.awaits_records:
+            phase = _Phase.BACKLOG
+        elif stock.has_new:
+            phase = _Phase.STOCKED
+        elif self._phase is _Phase.STOCKED:
+            is_outdated = now_ms - self._since_ms >= _UNKNOWN_MS
+            phase = _Phase.UNKNOWN if is_outdated else _Phase.CAUGHT_UP
+        elif self._phase is _Phase.BACKLOG:
+            phase = _Phase.CAUGHT_UP if stock.was_scanned else _Phase.UNKNOWN
+        else:
+            return
+        if phase is not self._phase:
+            self._phase, self._since_ms = phase, now_ms
+
+    def is_awaited(self, wait_ms: int, now_ms: int) -> bool:
+        """Return True if a call that waits up to ``wait_ms`` must not take less urgent records."""
+        waited_ms = now_ms - self._since_ms
+        if self._phase is _Phase.UNKNOWN:
+            return waited_ms < _UNKNOWN_MS < wait_ms // 2
+        return self._phase is _Phase.BACKLOG and waited_ms < _BACKLOG_MS
