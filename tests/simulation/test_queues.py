@@ -17,10 +17,13 @@ STRUCK = {
     "locks-grow-and-shrink": {"change_lock_duration", "kill_coordinator"},
     "frozen-queue": {"pause_member", "pause_coordinator"},
     "dead-letters-held-up": {"pause", "kill"},
+    "jobs-outlive-retention": {"pause_member", "kill", "lose_queue_writes"},
 }
 
 
-@pytest.mark.parametrize("name", cases(STRUCK, default=["queue-writes-lost"]))
+@pytest.mark.parametrize(
+    "name", cases(STRUCK, default=["queue-writes-lost", "jobs-outlive-retention"])
+)
 def test_a_queue_keeps_its_locks_acceptances_and_jobs(name: str) -> None:
     plan = draw_scene(name, 1, QUEUE_SCENES)
     report = play(plan)

@@ -561,6 +561,11 @@ class Settings:
         self.broker = replace(self.broker, retention_interval_ms=_RETENTION_MS)
         self.coordinator = replace(self.coordinator, expiry_interval_ms=_RETENTION_MS)
 
+    def expect_protected_topics(self) -> None:
+        """Report the finished jobs, and delete them, several times within any fault."""
+        self.broker = replace(self.broker, retention_interval_ms=_RETENTION_MS)
+        self.coordinator = replace(self.coordinator, lag_interval_ms=_RETENTION_MS // 2)
+
     def restore(self, brokers: int) -> None:
         """Configure a new cluster that restores the backup in the bucket."""
         self.cluster_id = "restored"

@@ -95,7 +95,7 @@ class TopicPlan:
     @property
     def retained(self) -> bool:
         """True if retention deletes its oldest segments during the schedule."""
-        return "retention.bytes" in dict(self.configs)
+        return not {"retention.bytes", "retention.queues"}.isdisjoint(dict(self.configs))
 
     def with_configs(self, configs: dict[str, str]) -> "TopicPlan":
         """The same topic with these settings added or replaced."""
@@ -193,6 +193,8 @@ class QueuePlan:
     delayed_burst: int = 0
     # By how much the clock of each coordinator runs fast, in parts per million.
     drift_ppm: tuple[int, ...] = ()
+    # True if retention deletes every job as soon as the queue has finished it.
+    is_protected: bool = False
 
 
 @dataclass(frozen=True, slots=True)

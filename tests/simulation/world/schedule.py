@@ -186,6 +186,8 @@ class _Schedule:
         self._unreplicated = {one.name for one in plan.topics if one.replication_factor == 1}
         if plan.has_wrong_clocks:
             world.settings.expect_wrong_clocks()
+        if plan.queue and plan.queue.is_protected:
+            world.settings.expect_protected_topics()
         world.network.delay_s = plan.delay_s
         disturbed = zip(world.brokers, plan.drift_ppm, plan.sync_s, strict=True)
         for machine, drift_ppm, sync_s in disturbed:

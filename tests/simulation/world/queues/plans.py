@@ -9,6 +9,7 @@ from tests.simulation.world.group_plan import GROUP_CLASSES
 from tests.simulation.world.leader_plan import draw_leader_plan
 from tests.simulation.world.plan import Fault, Plan, QueuePlan, TopicPlan, draw_plan
 from tests.simulation.world.power_plan import draw_power_plan
+from tests.simulation.world.queues.worker import GROUP
 from tests.simulation.world.scenes import scene_plan
 
 # Additional fault classes, in the same format as ``plan.CLASSES``.
@@ -40,6 +41,7 @@ def draw_queue_plan(seed: int, *, faults: bool = True) -> Plan:
         pause_s=random.choice((0.1, 0.3)),
         delayed_burst=random.choice((0, 300, 550)),
         drift_ppm=tuple(random.randint(-200, 200) if faults else 0 for _ in range(2)),
+        is_protected=Random(f"{seed}/queue-retention").random() < 0.5,
     )
     # Jobs must stay until the queue has finished them.
     kept = [fault for fault in base.faults if fault.kind != "delete_records"]
@@ -48,7 +50,7 @@ def draw_queue_plan(seed: int, *, faults: bool = True) -> Plan:
     return replace(
         base,
         lasts_s=lasts_s,
-        topics=_topics(random.choice((1, 2, 3)), flush_mode),
+        topics=_topics(queue, random.choice((1, 2, 3)), flush_mode),
         writers=(),
         faults=tuple(sorted((one for one in drawn if one.at < lasts_s), key=lambda one: one.at)),
         coordinators=2,
@@ -56,10 +58,19 @@ def draw_queue_plan(seed: int, *, faults: bool = True) -> Plan:
     )
 
 
-def _topics(partitions: int, flush_mode: str = "fsync") -> tuple[TopicPlan, TopicPlan]:
+def _topics(
+    queue: QueuePlan, partitions: int, flush_mode: str = "fsync"
+) -> tuple[TopicPlan, TopicPlan]:
     configs = (("segment.bytes", "65536"), ("min.insync.replicas", "2"))
     jobs = TopicPlan("jobs", partitions, 3, (*configs, ("flush.mode", flush_mode)))
-    return jobs, TopicPlan("jobs.failed", 1, 3, configs)
+    dead_letters = TopicPlan("jobs.failed", 1, 3, configs)
+    if not queue.is_protected:
+        return jobs, dead_letters
+    brief = {"retention.ms": "100"}
+    return (
+        jobs.with_configs({**brief, "retention.queues": GROUP}),
+        dead_letters.with_configs({**brief, "retention.dead.letter.queues": GROUP}),
+    )
 
 
 def _faults(random: Random, lasts_s: float) -> list[Fault]:
@@ -82,7 +93,7 @@ _BUSY = QueuePlan(3_000, 3, 2_000, sdk_workers=1, raw_workers=2, pause_s=0.1)
 
 def _scene(faults: Iterable[Fault], queue: QueuePlan) -> Plan:
     plan = scene_plan(faults, coordinators=2, queue=queue)
-    return replace(plan, topics=_topics(2), writers=())
+    return replace(plan, topics=_topics(queue, 2), writers=())
 
 
 def _queue_writes_lost(random: Random) -> Plan:
@@ -130,7 +141,25 @@ def _dead_letters_held_up(random: Random) -> Plan:
     return _scene(faults, replace(_BUSY, delivery_count_limit=1))
 
 
+def _jobs_outlive_retention(random: Random) -> Plan:
+    """Jobs wait far beyond their retention, while workers are paused, leaders change, and
+    coordinators die with acceptances that they have not stored."""
+    faults = [Fault(1.0, "pause_member", worker, lasts_s=2.5) for worker in range(3)]
+    faults += [
+        Fault(2.5 + random.random(), "kill", random.randrange(3), lasts_s=1.0),
+        Fault(5.0 + random.random(), "lose_queue_writes", amount=1.0, lasts_s=0.5),
+        Fault(7.5 + random.random(), "pause", random.randrange(3), lasts_s=1.5),
+    ]
+    return _scene(faults, replace(_BUSY, is_protected=True))
+
+
 QUEUE_SCENES: dict[str, Callable[[Random], Plan]] = {
     scene.__name__.strip("_").replace("_", "-"): scene
-    for scene in (_queue_writes_lost, _locks_grow_and_shrink, _frozen_queue, _dead_letters_held_up)
+    for scene in (
+        _queue_writes_lost,
+        _locks_grow_and_shrink,
+        _frozen_queue,
+        _dead_letters_held_up,
+        _jobs_outlive_retention,
+    )
 }

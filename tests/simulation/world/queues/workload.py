@@ -42,7 +42,7 @@ class Queue:
         self._history = QueueHistory(queue.delivery_count_limit)
         self._clocks = Clocks(drift=max((0, *queue.drift_ppm)) / 1e6)
         # The offsets that the queue has examined, and those that it counts as finished.
-        self._examined = self._counted = 0
+        self._examined = self._counted = self._expired = 0
         self._operator = client_process(world, "queue-operator")
         self.writers.append(JobWriter(world, plan, queue))
         kinds = [RawWorker] * queue.raw_workers + [SdkWorker] * queue.sdk_workers
@@ -122,6 +122,7 @@ class Queue:
         positions = [state.position for state in states]
         self._examined = sum(position.next_offset for position in positions)
         self._counted = sum(one.accepted + one.dead_letters for one in positions)
+        self._expired = sum(position.expired for position in positions)
         is_at_end = [position.next_offset for position in positions] == list(ends)
         return is_at_end and not any(state.unfinished_count for state in states)
 
@@ -162,6 +163,8 @@ class Queue:
         if lossy:
             return []
         found = list(self._verdict().lost_jobs())
+        if self._expired:
+            found.append(("queue-jobs-expired", f"{self._expired} unfinished jobs were deleted"))
         if self._counted != self._examined:
             text = f"{self._counted} of {self._examined} jobs are counted as accepted or dead"
             found.append(("queue-totals-differ", text))

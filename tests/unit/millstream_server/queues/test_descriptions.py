@@ -3,12 +3,14 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
 from millstream.v1 import queue_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.queues.coordinator.descriptions import QueueDescriptions
 from millstream_server.queues.coordinator.metrics import QueueMetrics
+from millstream_server.queues.coordinator.protected_topics import report_finished
 from tests.fakes.queue_shard import GROUP, TOPIC, MemoryPartition, Queues, settle
 
 FAILED = "failed"
@@ -42,6 +44,19 @@ class DescribedQueues(Queues):
             self.read_count += 1
             found.append_timestamp_ms = self.appended_ms
         return found
+
+    def protect(self, topic=TOPIC, setting="retention.queues"):
+        self.metadata.put_topic(replace(self.image().topic(topic), configs={setting: GROUP}))
+
+    async def report_finished(self, request):
+        self.finished[self.image().topics[request.topic_id].name, request.partition] = (
+            request.finished_offset
+        )
+
+    async def reported(self):
+        self.finished = {}
+        await report_finished(self.runtime, self.image(), self)
+        return self.finished
 
     async def describe(self):
         return (await self.descriptions.describe(pb.DescribeQueueRequest(group_id=GROUP))).queue
@@ -121,6 +136,62 @@ async def test_an_idle_queue_moves_past_offsets_without_jobs_and_loses_no_job(qu
     assert await queues.receive("a") == {6_011: 1, 6_012: 1}
     await queues.pass_time(2_000)
     assert await queues.receive("a") == {6_010: 1}
+
+
+async def test_a_topic_that_names_a_queue_creates_it_without_a_worker(queues):
+    queues.protect()
+    queues.send(2, delay_ms=60_000)
+    queues.send(3)
+    (queue,) = (await queues.descriptions.list_own()).queues
+    assert (queue.group_id, queue.member_count) == (GROUP, 0)
+    assert [(one.depth, one.delayed) for one in queue.partitions] == [(5, 2), (0, 0)]
+    assert queues.group.is_only_adopted
+    assert await queues.receive("a") == {2: 1, 3: 1, 4: 1}
+    assert not queues.group.is_only_adopted
+
+
+async def test_a_queue_with_kafkas_defaults_reads_a_protected_topic_from_its_start(queues):
+    await queues.configure(share_auto_offset_reset="latest")
+    queues.send(3)
+    queues.protect()
+    assert (await queues.describe()).partitions[0].depth == 3
+
+
+@pytest.mark.parametrize("count", [3, 600])
+async def test_a_due_job_counts_as_waiting_although_no_worker_asks_for_it(queues, count):
+    queues.protect()
+    queues.send(count, delay_ms=1_000)
+    queues.send(count, delay_ms=60_000)
+    assert (await queues.describe()).partitions[0].delayed == 2 * count
+    await queues.pass_time(2_000)
+    described = (await queues.describe()).partitions[0]
+    assert (described.depth, described.delayed) == (2 * count, count)
+
+
+async def test_an_idle_queue_notices_a_truncation(queues):
+    queues.protect()
+    queues.send(5, delay_ms=60_000)
+    await queues.describe()
+    queues.logs.partitions[0].end_at(2)
+    described = (await queues.describe()).partitions[0]
+    assert (described.depth, described.next_offset) == (2, 2)
+
+
+async def test_the_leaders_learn_the_offset_of_the_oldest_unfinished_job(queues):
+    queues.send(4)
+    await queues.receive("a")
+    await queues.acknowledge("a", "accept", [0, 1, 3])
+    assert await queues.reported() == {}
+    queues.protect()
+    assert await queues.reported() == {(TOPIC, 0): 2, (TOPIC, 1): 0}
+
+
+async def test_a_dead_letter_is_finished_when_it_is_retried(queues):
+    queues.protect(FAILED, "retention.dead.letter.queues")
+    await queues.fail_jobs(3)
+    assert await queues.reported() == {(FAILED, 0): 0}
+    await queues.mark(2, 2)
+    assert await queues.reported() == {(FAILED, 0): 2}
 
 
 async def test_a_frozen_leader_leaves_only_its_own_partition_unknown(queues):

@@ -6,6 +6,7 @@ import pytest
 
 from millstream.record.queue_headers import NOT_BEFORE, ONLY_GROUP
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import queue_log_service_pb2 as pb
 
 FAR_FUTURE_MS = 4_000_000_000_000
 
@@ -185,3 +186,36 @@ async def test_a_scan_of_a_backlog_returns_each_record_once(leader):
     for value in sent:
         await leader.append(value)
     assert values(await leader.scan()) == sent
+
+
+async def report(leader, finished_offset, group_id="workers", **position):
+    position.setdefault("offset", finished_offset)
+    await leader.logs.report_finished(
+        pb.ReportFinishedRequest(
+            topic_id=leader.topic_id, group_id=group_id, finished_offset=finished_offset, **position
+        )
+    )
+
+
+def retention_end(leader, *group_ids):
+    return leader.node.replica("jobs").retention_end(frozenset(group_ids))
+
+
+async def test_retention_ends_at_the_lowest_offset_that_a_queue_has_finished(leader):
+    await leader.append(b"a", b"b", b"c")
+    await report(leader, 2)
+    assert retention_end(leader) == 3
+    assert retention_end(leader, "workers") == 2
+    assert retention_end(leader, "workers", "auditors") == 0
+    await report(leader, 1, "auditors")
+    assert retention_end(leader, "workers", "auditors") == 1
+
+
+async def test_a_report_does_not_cover_the_records_that_replace_truncated_ones(leader):
+    await leader.append(b"a")
+    await report(leader, 1)
+    await leader.elect(2)
+    await leader.append(b"b", b"c")
+    assert retention_end(leader, "workers") == 0
+    await report(leader, 3, last_epoch=1)
+    assert retention_end(leader, "workers") == 1
