@@ -140,10 +140,10 @@ class Deployment:
         return self.starts(label)
 
     def count(self, field: str) -> int:
-        """The sum of a field, such as ``depth``, over the partitions of the share group."""
+        """The sum of a field, such as ``depth``, over the partitions of the task topics."""
         with Admin(bootstrap_servers=self.servers) as admin:
             partitions = admin.describe_queue(self.namespace).partitions
-        return sum(getattr(partition, field) for partition in partitions)
+        return sum(getattr(one, field) for one in partitions if not one.topic.endswith(".failed"))
 
     def wait_for_count(self, field: str, count: int) -> None:
         wait_until(lambda: self.count(field) == count, lambda: self._report(field), pause_s=0.2)

@@ -13,3 +13,7 @@ TRANSPORT_ALIASES["millstreams"] = "millstream.celery._transport:TlsTransport"
 
 #: The encoder, the decoder and the content type of a serializer that cannot be used.
 PLUGIN = (None, None, "application/x-millstream-transport")
+
+
+class DeadLetterError(Exception):
+    """The result of a task that has become a dead letter. The message has the reason."""

@@ -16,6 +16,7 @@ from millstream.celery import _names as names
 from millstream.celery._bindings import LISTENERS, Bindings
 from millstream.celery._mailboxes import SHARED_TOPIC_CONFIGS, Mailboxes, address
 from millstream.celery._records import Outgoing, encode_envelope, seconds_until_due
+from millstream.celery._revocation_topic import store_if_revocation
 from millstream.celery._routing import Binding
 from millstream.celery._settings import BrokerSettings
 from millstream.celery._topics import Topics
@@ -96,6 +97,8 @@ class Broker:
             return self._producer.send(topic, message.body, headers=headers, delay=delay)
 
         if exchange and (topic := self.builtin_topic(exchange)):
+            if topic == names.control_topic(namespace):
+                store_if_revocation(message, self._producer, self.topics)
             receipt = send_to_mailboxes(topic)
             if topic == names.events_topic(namespace) or exchange.startswith("reply."):
                 receipt.add_done_callback(self._report_failure)

@@ -237,6 +237,11 @@ class Channel(StdChannel):
 
     # ---- consuming
 
+    @property
+    def task_topics(self) -> frozenset[str]:
+        """The topics of the durable queues that this channel consumes. Any thread may ask."""
+        return frozenset(self._by_topic)
+
     def basic_qos(
         self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False
     ) -> None:

@@ -8,6 +8,7 @@ from kombu.message import Message
 
 from millstream import Job
 from millstream._fetch.records import ConsumerRecord
+from millstream.celery import _dead_letter_errors as errors
 from millstream.celery._mailboxes import Mailbox
 from millstream.celery._receiver import Receiver
 from millstream.celery._records import decode
@@ -47,10 +48,23 @@ class TaskMessage(Message):
         # Celery's request, if a worker has created one. The worker then decides what becomes of
         # the message when its channel closes.
         self.request: Any = None
+        # Whether a custom strategy holds the task, so that Celery cannot know if it has started.
+        self.has_custom_strategy = False
         # Whether ``ack`` waits for the cluster's confirmation.
         self.confirms_ack = False
-        # Why the task raised ``Reject``, if Celery has reported that.
+        # The texts of ``_dead_letter_errors`` for ``reject`` without and with ``requeue``.
         self.reject_reason = ""
+        self.requeue_error = errors.REQUEUED
+
+    @property
+    def sent_ms(self) -> int:
+        """When the task was sent, in milliseconds since 1970."""
+        return self._job.timestamp_ms
+
+    @property
+    def is_settled(self) -> bool:
+        """True once the task has an outcome."""
+        return self.delivery_tag not in self.channel.unsettled
 
     @property
     def lock_lost(self) -> bool:
@@ -66,23 +80,23 @@ class TaskMessage(Message):
     def on_reject(self, *, requeue: bool) -> None:
         """Deliver the task again, unless this was its last attempt, or make it a dead letter."""
         if requeue:
-            self.release("the task was requeued, because it lost its process or raised Reject")
+            self.release(self.requeue_error)
         else:
             reason = self.reject_reason
             if self.request is None and "task" in self.headers:
-                reason = "it is not registered, or its message is invalid"
-            error = self._error("the worker rejected the task" + (f": {reason}" if reason else ""))
+                reason = errors.NOT_REGISTERED
+            error = self._error(errors.rejection(reason))
             self._settle(lambda: self._job.reject(error=error))
 
-    def release(self, reason: str) -> None:
+    def release(self, reason: str, delay_s: float = 0) -> None:
         """Report that the attempt has failed."""
-        self._settle(lambda: self._job.release(delay=0, error=self._error(reason)))
+        self._settle(lambda: self._job.release(delay=delay_s, error=self._error(reason)))
 
     def _error(self, reason: str) -> str:
-        """Return the error for a dead letter, which names the task as Celery's log does."""
+        """Return the error for a dead letter."""
         if "task" not in self.headers:
             return reason
-        return f"{self.headers['task']}[{self.headers.get('id')}]: {reason}"
+        return errors.with_task(reason, self.headers["task"], self.headers.get("id"))
 
     def give_back(self) -> None:
         """Report that the task has not started, so that this delivery does not count."""

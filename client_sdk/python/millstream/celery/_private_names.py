@@ -11,6 +11,7 @@ from billiard.pool import ApplyResult
 from billiard.process import BaseProcess
 from celery.concurrency import prefork
 from celery.exceptions import ImproperlyConfigured
+from celery.worker.consumer import Consumer
 from celery.worker.request import Request
 
 
@@ -22,6 +23,11 @@ def check_private_names(pool: object) -> None:
         _require(pool._pool, "_cache")
         _require(ApplyResult({}, None), "_cache", "_job", "_write_to")
         _require(BaseProcess, "_is_alive")
+
+
+def check_private_consumer_names() -> None:
+    """Raise ImproperlyConfigured if a name is missing that a worker needs before it starts."""
+    _require(Consumer, "_limit_post_eta")
 
 
 def _require(owner: object, *names: str) -> None:

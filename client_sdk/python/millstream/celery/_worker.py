@@ -4,11 +4,15 @@ Celery expects a broker to deliver all unacknowledged tasks again when a connect
 shutdown or a reconnect, it therefore forgets the tasks that it has prefetched, and lets the running
 ones finish. Here a lock is renewed until its task is settled. ``TaskLocks`` gives back exactly the
 forgotten tasks, so that they start elsewhere at once and the others run only once.
+
+A task with a custom strategy, as in celery-batches, reaches the pool without Celery's knowledge. It
+keeps its lock until it is acknowledged, or until the pool has stopped.
 """
 
 import weakref
 from collections.abc import Callable, Iterator
 from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 from celery import Celery, bootsteps, signals
@@ -17,15 +21,23 @@ from celery.worker import state
 from celery.worker.consumer import Gossip, Mingle
 from kombu import pools
 
+from millstream.celery import _dead_letter_errors as errors
 from millstream.celery._channel import Channel
+from millstream.celery._dead_letters import DeadLetterReports
 from millstream.celery._messages import TaskMessage
 from millstream.celery._pools import PoolWatch, watch_pool
-from millstream.celery._private_names import check_private_names
+from millstream.celery._private_names import check_private_consumer_names, check_private_names
+from millstream.celery._revoked_tasks import RevokedTasks
+
+_DEFAULT_STRATEGY = "celery.worker.strategy:default"
+# Stands for the request of a message whose strategy has not announced one.
+_UNKNOWN_REQUEST = SimpleNamespace(id=None)
 
 
 def extend(app: Celery) -> None:
     """Add the steps to the application's worker."""
-    app.steps["consumer"].update([SpareConnections, TaskLocks])
+    check_private_consumer_names()
+    app.steps["consumer"].update([SpareConnections, TaskLocks, RevokedTasks, DeadLetterReports])
     # Celery enables these only for the transports that it knows to support broadcasts.
     Mingle.compatible_transports.add("millstream")
     Gossip.compatible_transports.add("millstream")
@@ -59,6 +71,8 @@ class TaskLocks(bootsteps.StartStopStep):
         # solo pool or a warm shutdown. Those of this transport are thread-safe and need no loop.
         deferring = "call_soon_ack" if hasattr(consumer, "call_soon_ack") else "call_soon"
         setattr(consumer, deferring, _call_now)
+        create_handler = consumer.create_task_handler
+        consumer.create_task_handler = lambda: partial(_handle_message, create_handler())
 
     def start(self, consumer: Any) -> None:
         """Begin to watch the tasks of a new connection."""
@@ -74,6 +88,7 @@ class TaskLocks(bootsteps.StartStopStep):
         message = request.message
         if isinstance(message, TaskMessage) and self._pool is not None:
             message.request = request
+            message.has_custom_strategy = request.task.Strategy != _DEFAULT_STRATEGY
             # Without acks_late, a task must not run again after it has killed its worker. The
             # acknowledgement of a prefork pool is sent by the parent process, which survives.
             message.confirms_ack = self._pool.runs_tasks_in_worker and not request.task.acks_late
@@ -83,10 +98,10 @@ class TaskLocks(bootsteps.StartStopStep):
                 setattr(request, name, partial(_handle_or_reject, weakref.ref(request), name))
 
     def _on_failure(self, task_id: str, exception: BaseException, **_: Any) -> None:
-        if isinstance(exception, Reject) and exception.reason:
+        if isinstance(exception, Reject):
             for message, request in self._unsettled():
                 if request.id == task_id:
-                    message.reject_reason = str(exception.reason)
+                    message.reject_reason = str(exception.reason or "")
 
     def stop(self, consumer: Any) -> None:
         """Give back the tasks that will not start. Celery has just forgotten them."""
@@ -95,6 +110,8 @@ class TaskLocks(bootsteps.StartStopStep):
         if consumer.task_consumer is not None:
             consumer.task_consumer.cancel()  # Otherwise this worker would receive them again.
         for message, request in self._unsettled():
+            if message.has_custom_strategy:
+                continue
             if request._already_cancelled:
                 message.release("the worker cancelled the task")
             elif self._pool.withdraw(request):
@@ -107,7 +124,10 @@ class TaskLocks(bootsteps.StartStopStep):
         if self._pool is not None:
             self._pool.wait_for_survivors()
         for message, _ in self._unsettled():
-            message.release("the worker shut down while the task was running")
+            if message.has_custom_strategy and not _is_cold_shutdown():
+                message.give_back()  # All tasks that had started have finished.
+            else:
+                message.release("the worker shut down while the task was running")
         for channel in self._channels:
             channel.wait_for_outcomes()
 
@@ -116,6 +136,23 @@ class TaskLocks(bootsteps.StartStopStep):
             for message in list(channel.unsettled.values()):
                 if (request := message.request) is not None:
                     yield message, request
+
+
+def _handle_message(handle: Callable[[Any], object], message: Any) -> None:
+    """Pass a message to its task's strategy, and note whether that keeps it to itself."""
+    handle(message)
+    if not isinstance(message, TaskMessage) or message.is_settled:
+        return
+    if message.request is None:
+        message.request = _UNKNOWN_REQUEST
+        message.has_custom_strategy = True
+    elif message.has_custom_strategy and message.request in state.reserved_requests:
+        message.has_custom_strategy = False  # It only wraps the default strategy.
+
+
+def _is_cold_shutdown() -> bool:
+    """The flag is an exit code, which may be zero."""
+    return state.should_terminate is not None and state.should_terminate is not False
 
 
 def _must_not_start(reference: Callable[[], Any]) -> bool:
@@ -130,12 +167,30 @@ def _handle_or_reject(reference: Callable[[], Any], name: str, *args: Any, **opt
     would be renewed forever.
     """
     request = reference()
+    if name == "on_timeout":
+        _note_timeout(request.message, *args, **options)
+    else:
+        _note_failure(request.message, *args, **options)
     try:
         getattr(type(request), name)(request, *args, **options)
     except Exception as error:
-        request.message.reject_reason = f"its failure could not be recorded: {error!r}"
+        request.message.reject_reason = f"{errors.NOT_RECORDED}: {error!r}"
         request.message.on_reject(requeue=False)
         raise
+
+
+def _note_timeout(message: TaskMessage, soft: bool = False, *_: Any, **__: Any) -> None:
+    if not soft:
+        message.requeue_error = errors.TIMED_OUT
+
+
+def _note_failure(message: TaskMessage, exc_info: Any = None, *_: Any, **__: Any) -> None:
+    """From version 5.7 on, Celery reports a ``Reject``, and its signal replaces this reason."""
+    exception = getattr(exc_info, "exception", None)
+    exception = getattr(exception, "exc", exception)  # It may be wrapped with its traceback.
+    if isinstance(exception, Reject):
+        reason = f": {exception.reason}" if exception.reason else ""
+        message.reject_reason = errors.RAISED_REJECT + reason
 
 
 def _drop_if_lock_lost(request: Any) -> bool:
