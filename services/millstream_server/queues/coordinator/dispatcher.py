@@ -7,7 +7,7 @@ from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.queues.coordinator.context import QueueContext
-from millstream_server.queues.coordinator.feed import PartitionFeed
+from millstream_server.queues.coordinator.limited_feed import LimitedFeed
 from millstream_server.queues.state.group import PartitionKey, ShareGroup
 from millstream_server.queues.state.partition import Lock, SharePartition
 from millstream_server.queues.state.priorities import UrgentRead
@@ -34,11 +34,11 @@ def bytes_max_of(request: pb.ReceiveRequest) -> int:
 
 
 def _by_priority(
-    request: pb.ReceiveRequest, feeds: Iterable[PartitionFeed]
-) -> list[set[PartitionFeed]]:
+    request: pb.ReceiveRequest, feeds: Iterable[LimitedFeed]
+) -> list[set[LimitedFeed]]:
     """Group feeds by the priorities of their topics, the most urgent first."""
     priorities = dict(request.topic_priorities)
-    levels: dict[int, set[PartitionFeed]] = {}
+    levels: dict[int, set[LimitedFeed]] = {}
     for feed in feeds:
         levels.setdefault(priorities.get(feed.topic, 0), set()).add(feed)
     return [levels[priority] for priority in sorted(levels)]
@@ -48,7 +48,7 @@ class _Receiver:
     """A call that waits for records."""
 
     def __init__(
-        self, request: pb.ReceiveRequest, feeds: Iterable[PartitionFeed], now_ms: int
+        self, request: pb.ReceiveRequest, feeds: Iterable[LimitedFeed], now_ms: int
     ) -> None:
         self.request = request
         self.levels = _by_priority(request, feeds)
@@ -70,9 +70,9 @@ class Dispatcher:
         self._on_change = on_change
         self._loop = asyncio.get_running_loop()
         # The feed that was used last is at the end, so that the partitions take turns.
-        self.feeds: dict[PartitionKey, PartitionFeed] = {}
+        self.feeds: dict[PartitionKey, LimitedFeed] = {}
         # The feeds that some member prefers to others.
-        self._urgent: dict[PartitionFeed, UrgentRead] = {}
+        self._urgent: dict[LimitedFeed, UrgentRead] = {}
         self._waiting: dict[_Receiver, None] = {}
         self._is_planned = False
         self._has_ticked = False
@@ -122,12 +122,12 @@ class Dispatcher:
             if request.member_id == member_id and (chosen is None or request.lock_id in chosen):
                 self._finish(receiver)
 
-    def feed(self, topic: TopicState, number: int) -> PartitionFeed:
+    def feed(self, topic: TopicState, number: int) -> LimitedFeed:
         """Return the feed of a partition, and subscribe to its topic if necessary."""
         key = topic.topic_id, number
         if key not in self.feeds:
             self.group.subscribe(topic.topic_id, len(topic.partitions))
-            self.feeds[key] = PartitionFeed(self.group, key, topic.name, self._context, self.plan)
+            self.feeds[key] = LimitedFeed(self.group, key, topic.name, self._context, self.plan)
         return self.feeds[key]
 
     def _finish(self, receiver: _Receiver) -> None:
@@ -225,15 +225,30 @@ class Dispatcher:
                 break
             if not receiver.done.done():
                 self._serve_most_urgent(receiver, stocked, has_ticked)
+        if has_ticked:
+            self._note_limits()
         self._on_change()
 
-    def _refill(self, feed: PartitionFeed) -> None:
+    def _note_limits(self) -> None:
+        """Find the partitions whose records a limit keeps from a waiting member."""
+        for feed in self.feeds.values():
+            if (stock := feed.stock) is None or stock.is_empty:
+                continue
+            limits = (
+                stock.limit_for(receiver.request.member_id, self.group.settings)
+                for receiver in self._waiting
+                if any(feed in level for level in receiver.levels)
+            )
+            if limit := next(filter(None, limits), ""):
+                feed.note_held_back(limit)
+
+    def _refill(self, feed: LimitedFeed) -> None:
         feed.refill()
         if (read := self._urgent.get(feed)) is not None:
             read.note_stock(feed.stock, self._context.clock.monotonic_ms())
 
     def _serve_most_urgent(
-        self, receiver: _Receiver, stocked: Sequence[PartitionFeed], has_ticked: bool
+        self, receiver: _Receiver, stocked: Sequence[LimitedFeed], has_ticked: bool
     ) -> None:
         """Serve a member from the first of its priorities that has records for it."""
         now_ms, wait_ms = self._context.clock.monotonic_ms(), wait_ms_of(receiver.request)
@@ -248,37 +263,35 @@ class Dispatcher:
             if any(self._urgent[feed].is_awaited(wait_ms, now_ms) for feed in level):
                 return
 
-    def _can_deliver(self, feed: PartitionFeed) -> bool:
+    def _can_deliver(self, feed: LimitedFeed) -> bool:
         stock = feed.stock
         return bool(
-            stock and not stock.is_empty and stock.state.free_locks(self.group.settings) > 0
+            stock and not stock.is_empty and stock.state.lock_usage().free(self.group.settings)
         )
 
-    def _share_of(self, feeds: Collection[PartitionFeed]) -> int:
+    def _share_of(self, feeds: Collection[LimitedFeed]) -> int:
         """Return a member's share of the backlog and of the locks, so that neither a large batch
         nor a large request leaves the other members idle."""
         backlogs = [count for feed in feeds if feed.stock and (count := feed.stock.backlog)]
-        available = min(sum(backlogs), len(backlogs) * self.group.settings.locks_max)
+        available = min(sum(backlogs), len(backlogs) * self.group.settings.locks_capacity)
         return max(1, -(-available // max(1, len(self.group.members))))
 
-    def _has_few_locks(
-        self, receiver: _Receiver, feeds: Sequence[PartitionFeed], share: int
-    ) -> bool:
+    def _has_few_locks(self, receiver: _Receiver, feeds: Sequence[LimitedFeed], share: int) -> bool:
         """Return True if a member should wait for more free locks, or for a tick."""
-        settings = self.group.settings
-        free = sum(feed.stock.state.free_locks(settings) for feed in feeds if feed.stock)
-        return free < min(receiver.request.max_records or 1, share, settings.locks_max // 2)
+        request, settings = receiver.request, self.group.settings
+        usages = (feed.stock.state.lock_usage(request.member_id) for feed in feeds if feed.stock)
+        free = sum(usage.free(settings) for usage in usages)
+        return 0 < free < min(request.max_records or 1, share, settings.locks_max // 2)
 
-    def _serve(self, receiver: _Receiver, feeds: Sequence[PartitionFeed], share: int) -> None:
+    def _serve(self, receiver: _Receiver, feeds: Sequence[LimitedFeed], share: int) -> None:
         """Lock up to ``share`` records for a member."""
         request, group = receiver.request, self.group
         now_ms = self._context.clock.monotonic_ms()
         records_left = min(request.max_records or 1, share)
         extra_max = min(_BATCH_EXTRA_MAX, share - records_left) if request.completes_batch else 0
         bytes_left = bytes_max_of(request)
-        allows_suspect = not any(
-            state.suspects and state.has_suspect(request.member_id)
-            for state in group.partitions.values()
+        suspects = group.suspect_windows.quota(
+            request.member_id, group.partitions.values(), group.settings.delivery_count_limit
         )
         for feed in feeds:
             if feed.stock is None or records_left <= 0 or bytes_left <= 0:
@@ -288,7 +301,7 @@ class Dispatcher:
                 request.lock_id,
                 records_left,
                 bytes_left,
-                allows_suspect,
+                suspects,
                 extra_max,
                 is_first=not receiver.locks,
             )
@@ -305,7 +318,6 @@ class Dispatcher:
             receiver.locks.append((feed.stock.state, taken.lock))
             records_left -= len(taken.lock.counts)
             bytes_left -= taken.size
-            allows_suspect = allows_suspect and not taken.has_suspect
             self.feeds[feed.key] = self.feeds.pop(feed.key)
             self._refill(feed)
         if receiver.locks:

@@ -10,6 +10,12 @@ from millstream_server.queues.state.group import ShareGroup
 from millstream_server.queues.state.partition import Lock, SharePartition
 from millstream_server.queues.state.settings import QueueSettings
 
+_AFTER_PROCESSING = (
+    pb.ACKNOWLEDGE_TYPE_ACCEPT,
+    pb.ACKNOWLEDGE_TYPE_RELEASE,
+    pb.ACKNOWLEDGE_TYPE_REJECT,
+)
+
 
 def acknowledge(
     group: ShareGroup, request: pb.AcknowledgeRequest, topic_ids: Mapping[str, bytes], now: Moment
@@ -34,6 +40,10 @@ def acknowledge(
             finished = state.finished(others)
             result.finished_offsets.extend(sorted(finished))
             result.lost_offsets.extend(sorted(others - finished))
+        if outcome.type == pb.ACKNOWLEDGE_TYPE_RELEASE and outcome.worker_lost:
+            group.suspect_windows.note_lost(member_id)
+        elif state.suspects and outcome.type in _AFTER_PROCESSING:
+            group.suspect_windows.note_survived(member_id, len(state.suspects.intersection(held)))
         _apply(state, held, outcome, settings, now)
     if abandoned := set(request.abandoned_lock_ids) - {0}:
         _give_back(group, member_id, lambda lock: lock.lock_id in abandoned)

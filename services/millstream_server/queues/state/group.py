@@ -18,6 +18,7 @@ from millstream_server.queues.state.settings import (
     settings_of,
 )
 from millstream_server.queues.state.slots import Part
+from millstream_server.queues.state.suspects import SuspectWindows
 
 # The id of a topic, and a partition number.
 PartitionKey = tuple[bytes, int]
@@ -107,6 +108,7 @@ class ShareGroup:
             key: SharePartition(kinds, now_ms, partial(self._partition_changed, key))
             for key, kinds in parts.items()
         }
+        self.suspect_windows = SuspectWindows()
         self._changed_members: dict[str, None] = {}
         self._changed_partitions: dict[PartitionKey, None] = {}
         # Changes that must be stored before all others.
@@ -249,7 +251,8 @@ class ShareGroup:
             yield records
         changed, self._changed_partitions = self._changed_partitions, {}
         for key in changed:
-            yield self._records_of(key, self.partitions[key].take_changes())
+            for batch in self.partitions[key].take_batches():
+                yield self._records_of(key, batch)
 
     def _own_change(self) -> Iterator[QueueRecord]:
         value = pb.ShareGroupValue(

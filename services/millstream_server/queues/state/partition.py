@@ -10,11 +10,14 @@ Every offset below ``next_offset`` is finished, or is in exactly one of four sta
 Finished offsets are not stored, so a record that is stuck for days holds back nothing.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import chain
 
 from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.v1 import queue_record_pb2 as pb
 from millstream_server.queues.state.delays import DelayedRecords
+from millstream_server.queues.state.lock_limits import LockUsage
 from millstream_server.queues.state.settings import QueueSettings
 from millstream_server.queues.state.slots import Part, Slots
 
@@ -23,12 +26,14 @@ Counts = dict[int, int]
 
 ERROR_BYTES_MAX = 1_000
 LOCK_EXPIRED = "the lock expired: the worker died, lost its connection or took too long"
-# Further errors are shortened, so that a partition's changes always fit into one atomic batch.
+# Further errors are shortened, so that an atomic batch stays within its size limit.
 _LONG_ERRORS_MAX = 1_000
 _SHORT_ERROR_BYTES = 100
 _NEVER = 1 << 62
 # Due records become ready in portions of this size, because the ready records are stored together.
 _DUE_PORTION = 500
+# An atomic batch ends once this many locks and groups of dead records have changed.
+_BATCH_SLOTS = 1_500
 
 
 class Lock:
@@ -73,19 +78,21 @@ class SharePartition:
         self._stored_ready = stored.get(pb.QUEUE_RECORD_KIND_READY, {}).get(0)
         ready = pb.ReadyRecordsValue.FromString(self._stored_ready or b"")
         self.ready = _counts(ready)
-        #: The records whose locks keep expiring. A member receives only one of them at a time, so
-        #: that a record that kills its workers does not use up the deliveries of other records.
+        #: The ready and locked records whose locks keep expiring; see ``suspects``.
         self.suspects = set(ready.suspects)
         self.delayed = DelayedRecords(stored, now_ms)
         self._locks = Slots(_stored_locks(stored.get(pb.QUEUE_RECORD_KIND_LOCK, {}), now_ms))
         self._lock_of = {
             offset: lock for lock in self._locks.items.values() for offset in lock.counts
         }
+        self._locked_by = Counter(lock.member_id for lock in self._lock_of.values())
         self._next_expiry_ms = now_ms
         self._dead = Slots(_stored_dead(stored.get(pb.QUEUE_RECORD_KIND_DEAD, {})))
         self.dead_count = sum(len(dead.counts) for dead in self._dead.items.values())
         # The log start offset for which the delayed records were last checked.
         self._log_start_offset = 0
+        # The changes that have not been taken, except the newest. Each ends in a consistent state.
+        self._batches: list[list[Part]] = []
 
     # Figures
 
@@ -107,10 +114,9 @@ class SharePartition:
             offsets.append(delayed)
         return min(offsets)
 
-    def free_locks(self, settings: QueueSettings) -> int:
-        """Return how many more records may be locked. Dead records count as locked, so that they
-        cannot accumulate while the dead-letter topic is unavailable."""
-        return settings.locks_max - len(self._lock_of) - self.dead_count
+    def lock_usage(self, member_id: str = "") -> LockUsage:
+        """Return the locks in use, as a member sees them. By default, it is one without locks."""
+        return LockUsage(len(self._lock_of), self.dead_count, self._locked_by.get(member_id, 0))
 
     def finished(self, offsets: Iterable[int]) -> set[int]:
         """Select the records that are never delivered again."""
@@ -126,10 +132,13 @@ class SharePartition:
         """Return all locks."""
         return self._locks.items.values()
 
-    def has_suspect(self, member_id: str) -> bool:
-        """Return True if a suspect is locked for this member."""
-        locks = (self._lock_of.get(offset) for offset in self.suspects)
-        return any(lock is not None and lock.member_id == member_id for lock in locks)
+    def suspects_of(self, member_id: str) -> list[int]:
+        """Return the delivery count of each suspect that is locked for a member."""
+        return [
+            lock.counts[offset]
+            for offset in self._lock_of.keys() & self.suspects
+            if (lock := self._lock_of[offset]).member_id == member_id
+        ]
 
     def held(self, member_id: str, lock_id: int, offsets: Iterable[int] | None = None) -> list[int]:
         """Select the offsets that are locked for a member, from all by default. A ``lock_id`` of
@@ -195,7 +204,9 @@ class SharePartition:
     def _add_lock(self, lock: Lock) -> Lock:
         lock.slot = self._locks.add(lock)
         self._lock_of.update(dict.fromkeys(lock.counts, lock))
+        self._locked_by[lock.member_id] += len(lock.counts)
         self._next_expiry_ms = min(self._next_expiry_ms, lock.deadline_ms)
+        self._end_full_batch()
         self._on_change()
         return lock
 
@@ -214,9 +225,19 @@ class SharePartition:
             by_lock.setdefault(self._lock_of[offset], []).append(offset)
         for lock, some in by_lock.items():
             longest_ms = max(duration_ms, lock.deadline_ms - now_ms)
-            self._add_lock(
-                Lock(lock.member_id, lock.lock_id, self._unlock(some), longest_ms, now_ms)
-            )
+            renewed = lock if len(some) == len(lock.counts) else self._split(lock, some, now_ms)
+            renewed.duration_ms = longest_ms
+            renewed.deadline_ms = now_ms + longest_ms
+            # Repeated renewals must not fill batch after batch while nothing can be stored.
+            self._locks.refresh(renewed.slot)
+            self._on_change()
+
+    def _split(self, lock: Lock, offsets: Sequence[int], now_ms: int) -> Lock:
+        """Move some records of a lock to a lock of their own, which expires at the same time."""
+        counts = self._unlock(offsets)
+        part = Lock(lock.member_id, lock.lock_id, counts, lock.duration_ms, now_ms)
+        part.deadline_ms = lock.deadline_ms
+        return self._add_lock(part)
 
     def give_back(self, offsets: Sequence[int]) -> None:
         """Make records ready without counting their delivery."""
@@ -224,8 +245,8 @@ class SharePartition:
 
     def release(self, offsets: Sequence[int], settings: QueueSettings, error: str) -> Counts:
         """Make records ready again, unless this was their last delivery, and return them."""
-        self.suspects.difference_update(offsets)
         retried = self._count_failure(offsets, settings.delivery_count_limit, error)
+        self.suspects.difference_update(offsets)
         self.ready.update(retried)
         return retried
 
@@ -264,13 +285,19 @@ class SharePartition:
         return {offset: count for offset, count in counts.items() if count < limit}
 
     def _unlock(self, offsets: Iterable[int]) -> Counts:
+        self._end_full_batch()
         counts = {}
-        locks: dict[Lock, None] = {}
+        # The number of records that each lock had.
+        sizes: dict[Lock, int] = {}
         for offset in offsets:
             lock = self._lock_of.pop(offset)
+            if lock not in sizes:
+                sizes[lock] = len(lock.counts)
             counts[offset] = lock.counts.pop(offset)
-            locks[lock] = None
-        for lock in locks:
+        for lock, size in sizes.items():
+            self._locked_by[lock.member_id] -= size - len(lock.counts)
+            if not self._locked_by[lock.member_id]:
+                del self._locked_by[lock.member_id]
             if lock.counts:
                 self._locks.touch(lock.slot)
             else:
@@ -393,8 +420,23 @@ class SharePartition:
 
     # Storing
 
+    def take_batches(self) -> list[list[Part]]:
+        """Return the changes since the last call, in order. Each list must be stored atomically."""
+        batches, self._batches = [*self._batches, list(self._newest_changes())], []
+        renewed = list(_lock_parts(self._locks.take_refreshed()))
+        batches += (renewed[at : at + _BATCH_SLOTS] for at in range(0, len(renewed), _BATCH_SLOTS))
+        return [batch for batch in batches if batch]
+
     def take_changes(self) -> Iterator[Part]:
-        """Yield the parts that have changed since the last call."""
+        """Like ``take_batches``, for a caller that stores all changes or none."""
+        return chain.from_iterable(self.take_batches())
+
+    def _end_full_batch(self) -> None:
+        """Begin another batch if necessary. Every unfinished record must be in one of the parts."""
+        if self._locks.changed_count + self._dead.changed_count >= _BATCH_SLOTS:
+            self._batches.append(list(self._newest_changes()))
+
+    def _newest_changes(self) -> Iterator[Part]:
         position = self.position.SerializeToString()
         if position != self._stored_position:
             self._stored_position = position
@@ -405,8 +447,7 @@ class SharePartition:
         if (ready or None) != self._stored_ready:
             self._stored_ready = ready or None
             yield Part(pb.QUEUE_RECORD_KIND_READY, 0, self._stored_ready)
-        for slot, lock in self._locks.take_changes():
-            yield Part(pb.QUEUE_RECORD_KIND_LOCK, slot, None if lock is None else _lock_value(lock))
+        yield from _lock_parts(self._locks.take_changes())
         for slot, dead in self._dead.take_changes():
             yield Part(pb.QUEUE_RECORD_KIND_DEAD, slot, None if dead is None else _dead_value(dead))
         yield from self.delayed.take_changes()
@@ -438,6 +479,11 @@ def _stored_locks(stored: Mapping[int, bytes], now_ms: int) -> dict[int, Lock]:
 def _stored_dead(stored: Mapping[int, bytes]) -> dict[int, DeadRecords]:
     values = {slot: pb.DeadRecordsValue.FromString(data) for slot, data in stored.items()}
     return {slot: DeadRecords(_counts(value), value.error) for slot, value in values.items()}
+
+
+def _lock_parts(locks: Iterable[tuple[int, Lock | None]]) -> Iterator[Part]:
+    for slot, lock in locks:
+        yield Part(pb.QUEUE_RECORD_KIND_LOCK, slot, None if lock is None else _lock_value(lock))
 
 
 def _lock_value(lock: Lock) -> bytes:

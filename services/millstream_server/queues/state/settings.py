@@ -13,6 +13,10 @@ from millstream_protocol.errors import Reason, ServiceError
 
 AUTO_OFFSET_RESET = "share.auto.offset.reset"
 ISOLATION_LEVEL = "share.isolation.level"
+LOCKS_MAX = "share.partition.max.record.locks"
+#: The most locks of a partition without a fixed limit. All its ready records fit into one record.
+LOCKS_CAPACITY = 64_000
+_KAFKA_LOCKS_MAX = 2_000
 #: The settings whose defaults depend on whether a queue's first member uses gRPC or Kafka.
 SET_BY_FIRST_MEMBER = (AUTO_OFFSET_RESET, ISOLATION_LEVEL)
 _BY_DURATION = re.compile(
@@ -24,17 +28,24 @@ _UNIT_MS = (86_400_000, 3_600_000, 60_000, 1_000)
 
 
 class QueueSettings(Struct, frozen=True):
-    """The settings in effect for one queue. The defaults are Kafka's."""
+    """The settings in effect for one queue. The default values are Kafka's."""
 
     auto_offset_reset: str = "latest"
     delivery_count_limit: int = 5
     heartbeat_interval_ms: int = 5_000
     isolation: str = "read_uncommitted"
-    # The most records of one partition that are locked at the same time.
-    locks_max: int = 2_000
+    # A partition delivers no new records while this many are dead or ready.
+    locks_max: int = _KAFKA_LOCKS_MAX
+    # True if ``locks_max`` was chosen, and then also limits the locks of each partition.
+    has_fixed_locks: bool = False
     lock_duration_ms: int = 30_000
     renewals_enabled: bool = True
     session_timeout_ms: int = 45_000
+
+    @property
+    def locks_capacity(self) -> int:
+        """The most records of one partition that are locked at the same time."""
+        return self.locks_max if self.has_fixed_locks else LOCKS_CAPACITY
 
     @property
     def isolation_level(self) -> "broker_pb.IsolationLevel.ValueType":
@@ -103,7 +114,7 @@ _ROWS = {
     ISOLATION_LEVEL: _Row(
         "isolation", _choice({name: name for name in ("read_committed", "read_uncommitted")})
     ),
-    "share.partition.max.record.locks": _Row("locks_max", _number(1, 4_000)),
+    LOCKS_MAX: _Row("locks_max", _number(1, 4_000)),
     "share.record.lock.duration.ms": _Row("lock_duration_ms", _number(1_000, 3_600_000)),
     "share.renew.acknowledge.enable": _Row(
         "renewals_enabled", _choice({"true": True, "false": False})
@@ -137,7 +148,8 @@ def settings_of(own: Mapping[str, str], defaults: QueueSettings) -> QueueSetting
             raise ServiceError(
                 Reason.INVALID_CONFIG, f"{name} is {text!r}, but must be {allowed}"
             ) from None
-    return replace(defaults, **values)
+    has_fixed_locks = LOCKS_MAX in own or defaults.locks_max != _KAFKA_LOCKS_MAX
+    return replace(defaults, has_fixed_locks=has_fixed_locks, **values)
 
 
 def list_settings(
@@ -148,7 +160,7 @@ def list_settings(
     for name, row in _ROWS.items():
         if name in SET_BY_FIRST_MEMBER and name not in own and not was_joined:
             continue
-        value = getattr(settings, row.attribute)
+        value = settings.locks_capacity if name == LOCKS_MAX else getattr(settings, row.attribute)
         text = str(value).lower() if isinstance(value, bool) else str(value)
         listed.append(pb.QueueSetting(name=name, value=text, is_default=name not in own))
     return listed

@@ -26,6 +26,12 @@ class Slots(Generic[T]):
         self._end = max(self.items, default=-1) + 1
         self._free = [slot for slot in range(self._end) if slot not in self.items]
         self._changed: set[int] = set()
+        self._refreshed: set[int] = set()
+
+    @property
+    def changed_count(self) -> int:
+        """The number of slots that ``take_changes`` would return."""
+        return len(self._changed)
 
     def add(self, item: T) -> int:
         """Store an item in the lowest free slot, and return that slot."""
@@ -48,7 +54,17 @@ class Slots(Generic[T]):
         """Note that the item in a slot must be stored again."""
         self._changed.add(slot)
 
+    def refresh(self, slot: int) -> None:
+        """Like ``touch``, for a change that need not be stored together with any other."""
+        self._refreshed.add(slot)
+
+    def take_refreshed(self) -> list[tuple[int, T | None]]:
+        """Return the refreshed slots with their items. Call ``take_changes`` first."""
+        refreshed, self._refreshed = self._refreshed, set()
+        return [(slot, self.items[slot]) for slot in sorted(refreshed)]
+
     def take_changes(self) -> Iterator[tuple[int, T | None]]:
         """Return the slots that have changed since the last call, with their items."""
         changed, self._changed = self._changed, set()
+        self._refreshed -= changed
         return ((slot, self.items.get(slot)) for slot in sorted(changed))

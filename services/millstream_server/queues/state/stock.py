@@ -8,6 +8,7 @@ from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream_protocol.v1 import queue_log_service_pb2 as log_pb
 from millstream_server.queues.state.partition import Lock, SharePartition
 from millstream_server.queues.state.settings import QueueSettings
+from millstream_server.queues.state.suspects import SuspectQuota
 
 
 class Order(NamedTuple):
@@ -17,7 +18,7 @@ class Order(NamedTuple):
     lock_id: int
     records_max: int
     bytes_max: int
-    allows_suspect: bool
+    suspects: SuspectQuota
     # How many more records may be added if that completes a batch.
     extra_max: int = 0
     # False if the response already has records of another partition.
@@ -35,7 +36,6 @@ class Taken(NamedTuple):
     # The records, grouped by their delivery counts.
     runs: list[tuple[int, list[broker_pb.SubscribedRecord]]]
     size: int
-    has_suspect: bool
 
 
 class Stock:
@@ -107,13 +107,14 @@ class Stock:
     def take(self, order: Order, settings: QueueSettings, now_ms: int) -> Taken | None:
         """Lock records for a member: first the ready ones, and then new ones."""
         state = self.state
-        count_max = min(order.records_max, state.free_locks(settings))
+        free = state.lock_usage(order.member_id).free(settings)
+        count_max = min(order.records_max, free)
         ready, size = self._choose_ready(order, count_max)
         first = self._taken
         if self._may_take_new(settings):
             end = min(first + count_max - len(ready), len(self._offsets))
             if order.extra_max and end > first:
-                extra_max = min(order.extra_max, state.free_locks(settings) - count_max)
+                extra_max = min(order.extra_max, free - count_max)
                 end = self._end_of_batch(end, extra_max)
             for record_size in self._scan.sizes[first : max(first, end)]:
                 if not order.fits(size, record_size):
@@ -124,7 +125,6 @@ class Stock:
         if not (ready or new):
             return None
         self._advance()
-        has_suspect = not state.suspects.isdisjoint(ready)
         lock = state.lock(
             ready, new, order.member_id, order.lock_id, settings.lock_duration_ms, now_ms
         )
@@ -134,7 +134,19 @@ class Stock:
         ]
         if new:
             runs.append((1, self._scan.records[first : self._taken]))
-        return Taken(lock, runs, size, has_suspect)
+        return Taken(lock, runs, size)
+
+    def limit_for(self, member_id: str, settings: QueueSettings) -> str:
+        """Describe the limit that has just kept a member from taking records, if there is one."""
+        usage = self.state.lock_usage(member_id)
+        if not usage.free(settings):
+            return usage.explain(settings)
+        if not self.state.suspects.isdisjoint(self._ready):
+            return (
+                "some records may have killed their workers, so each worker gets only a few of "
+                "them until those have finished"
+            )
+        return ""
 
     def _end_of_batch(self, end: int, extra_max: int) -> int:
         """Move an index of the scan's records to the end of its batch, unless that is too far."""
@@ -146,15 +158,13 @@ class Stock:
     def _choose_ready(self, order: Order, count_max: int) -> tuple[list[int], int]:
         chosen: list[int] = []
         size = 0
-        allows_suspect = order.allows_suspect
-        for offset in sorted(self._ready.keys() & self.state.ready.keys()):
+        ready, suspects = self.state.ready, self.state.suspects
+        for offset in sorted(self._ready.keys() & ready.keys()):
             record_size = self._ready[offset].ByteSize()
             if len(chosen) >= count_max or not order.fits(size, record_size):
                 break
-            if offset in self.state.suspects:
-                if not allows_suspect:
-                    continue
-                allows_suspect = False
+            if offset in suspects and not order.suspects.claim(ready[offset] + 1):
+                continue
             chosen.append(offset)
             size += record_size
         return chosen, size
