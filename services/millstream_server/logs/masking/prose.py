@@ -120,7 +120,8 @@ def _continues(clause: bytes, name: bytes, text: bytes, start: int) -> bool:
     has_failed = compiled(_FAILED_ACTION).search(clause) is not None
     if name.lower() == b"secret" and compiled(_OBJECT_NAME).match(text, start):
         return has_failed or compiled(_ACTION_OR_RESULT).search(clause) is not None
-    if name.lower() == b"token":  # Parsers report "unexpected token: identifier".
+    # Parsers report "unexpected token: identifier".
+    if name.lower() == b"token" and not clause.lower().endswith((b"with ", b"using ")):
         if word := compiled(_WORD).match(text, start):
             return not is_token(name, word[0])
         if compiled(_QUOTED_WORD).match(text, start):

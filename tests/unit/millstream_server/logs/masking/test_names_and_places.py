@@ -150,6 +150,7 @@ def test_each_name_of_the_reference_is_masked_by_its_detector(row):
         "JUPYTER_TOKEN=«mysecrettoken»",
         '{"token": "«my-secret-token»"} token=«tirosaneko»',
         "got token: «bxjqgsxhcev»",
+        "connecting using token: «mysecrettoken»",
         "pwd=«/x» Server=db;Pwd=«/K3madeUp7xq/0zw»;Uid=ann",
         "has_api_key=«madeUp1234»",
         "run '--password=«ab ETY=cd»' 'a b'",
