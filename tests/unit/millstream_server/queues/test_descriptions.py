@@ -186,6 +186,21 @@ async def test_the_leaders_learn_the_offset_of_the_oldest_unfinished_job(queues)
     assert await queues.reported() == {(TOPIC, 0): 2, (TOPIC, 1): 0}
 
 
+async def test_an_acceptance_is_not_reported_before_it_is_stored(queues):
+    queues.protect()
+    queues.send(1)
+    await queues.receive("a")
+    queues.log.answering.clear()
+    acceptance = asyncio.create_task(queues.acknowledge("a", "accept", [0]))
+    await settle()
+    reports = asyncio.create_task(queues.reported())
+    await settle()
+    assert queues.finished == {}
+    queues.log.answering.set()
+    await acceptance
+    assert (await reports)[TOPIC, 0] == 1
+
+
 async def test_a_dead_letter_is_finished_when_it_is_retried(queues):
     queues.protect(FAILED, "retention.dead.letter.queues")
     await queues.fail_jobs(3)

@@ -128,7 +128,7 @@ async def test_a_limit_that_other_topics_fill_is_reported_and_spares_the_newest_
 
 @pytest.mark.parametrize(
     ("topic", "node_id", "epoch_change"),
-    [("orders", 1, 0), ("logs.state", 1, 0), ("logs", 2, 0), ("logs", 1, 1)],
+    [("orders", 1, 0), ("logs.state", 1, 0), ("logs.jobs", 1, 0), ("logs", 2, 0), ("logs", 1, 1)],
 )
 async def test_a_leader_checks_a_request_to_delete_records(
     start_broker, topic, node_id, epoch_change
@@ -136,6 +136,7 @@ async def test_a_leader_checks_a_request_to_delete_records(
     node = await start_broker()
     await create(node, "logs", "orders")
     await create(node, "logs.state", configs={"cleanup.policy": "compact"})
+    await create(node, "logs.jobs", configs={"retention.queues": "workers"})
     state = node.replica(topic).state
     request = DeleteOldestRequest(
         node_id=node_id, topic_id=state.topic_id, leader_epoch=state.leader_epoch + epoch_change
