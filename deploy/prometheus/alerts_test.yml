@@ -426,6 +426,41 @@ tests:
       - {eval_time: 43m, expr: *firing, exp_samples: []}
       - {eval_time: 80m, expr: *firing, exp_samples: []}
 
+  - name: The alerts for queues judge each topic, or the whole queue with metrics.level=cluster
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_queue_depth_records{cluster="a",instance="one",group="g",topic="idle"}', values: "5x30"}
+      - {series: 'millstream_queue_delayed_records{cluster="a",instance="one",group="g",topic="idle"}', values: "0x30"}
+      - {series: 'millstream_queue_in_progress_records{cluster="a",instance="one",group="g",topic="idle"}', values: "0x30"}
+      - {series: 'millstream_queue_accepted_records_total{cluster="a",instance="one",group="g",topic="idle"}', values: "0x30"}
+      - {series: 'millstream_queue_expired_records_total{cluster="a",instance="one",group="g",topic="idle"}', values: "0x4 1x25"}
+      - {series: 'millstream_queue_depth_records{cluster="a",instance="one",group="g",topic="busy"}', values: "5x30"}
+      - {series: 'millstream_queue_delayed_records{cluster="a",instance="one",group="g",topic="busy"}', values: "0x30"}
+      - {series: 'millstream_queue_in_progress_records{cluster="a",instance="one",group="g",topic="busy"}', values: "0x30"}
+      - {series: 'millstream_queue_accepted_records_total{cluster="a",instance="one",group="g",topic="busy"}', values: "0+1x30"}
+      - {series: 'millstream_queue_expired_records_total{cluster="a",instance="one",group="g",topic="busy"}', values: "0x30"}
+      - {series: 'millstream_queue_depth_records{cluster="a",instance="one",group="whole"}', values: "5x30"}
+      - {series: 'millstream_queue_delayed_records{cluster="a",instance="one",group="whole"}', values: "0x30"}
+      - {series: 'millstream_queue_in_progress_records{cluster="a",instance="one",group="whole"}', values: "0x30"}
+      - {series: 'millstream_queue_accepted_records_total{cluster="a",instance="one",group="whole"}', values: "0x30"}
+      - {series: 'millstream_queue_expired_records_total{cluster="a",instance="one",group="whole"}', values: "0x4 1x25"}
+      - {series: 'millstream_queue_dead_letter_topic_waiting_records{cluster="a",instance="one",group="g",topic="idle.failed"}', values: "2x30"}
+      - {series: 'millstream_queue_dead_letter_topic_waiting_records{cluster="a",instance="one",group="g",topic="busy.failed"}', values: "0x30"}
+      - {series: 'millstream_queue_dead_letters_waiting{cluster="a",instance="one",group="g"}', values: "2x30"}
+      - {series: 'millstream_queue_dead_letters_waiting{cluster="a",instance="one",group="whole"}', values: "3x30"}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, group, topic) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="MillstreamQueueStalled",group="g",topic="idle"}', value: 1}
+          - {labels: '{alertname="MillstreamQueueStalled",group="whole"}', value: 1}
+          - {labels: '{alertname="MillstreamQueueDeadLetters",group="g",topic="idle.failed"}', value: 1}
+          - {labels: '{alertname="MillstreamQueueDeadLetters",group="whole"}', value: 1}
+          - {labels: '{alertname="MillstreamQueueRecordsDeleted",group="g",topic="idle"}', value: 1}
+          - {labels: '{alertname="MillstreamQueueRecordsDeleted",group="whole"}', value: 1}
+
   - name: MillstreamQueueDeadLetters
     interval: 1m
     input_series:

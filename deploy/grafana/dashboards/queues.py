@@ -1,40 +1,45 @@
 """The overview's panels about queues."""
 
 from dashboards.panels import Panel, graph
-from dashboards.promql import TOP, metric, rate, top_gauges
+from dashboards.promql import TOP, first_of, metric, rate, top_gauges
 
 
-def _by_queue(title: str, text: str, aggregation: str, name: str, unit: str = "short") -> Panel:
+def _top(aggregation: str, name: str, labels: str = "group, topic") -> str:
+    return top_gauges(aggregation, labels, metric(f"queue_{name}"))
+
+
+def _by_topic(title: str, text: str, expression: str, unit: str = "short") -> Panel:
     return graph(
         title,
-        f"{text} The panel shows the {TOP} queues with the highest values.",
-        {"{{group}}": top_gauges(aggregation, "group", metric(f"queue_{name}"))},
+        f"{text} The panel shows the {TOP} topics with the highest values, or whole queues with "
+        "`metrics.level=cluster`.",
+        {"{{group}} {{topic}}": expression},
         unit,
     )
 
 
 def backlog_graphs() -> list[Panel]:
     return [
-        _by_queue(
+        _by_topic(
             "Queue depth",
             "Unfinished records, including the delayed ones and those in progress.",
-            "sum",
-            "depth_records",
+            _top("sum", "depth_records"),
         ).decimals(0),
-        _by_queue(
+        _by_topic(
             "Oldest record in a queue",
             "Time since the oldest unfinished record was appended. Keep it well below the "
             "retention of its topic.",
-            "max",
-            "oldest_record_age_seconds",
+            _top("max", "oldest_record_age_seconds"),
             "s",
         ),
-        _by_queue(
+        _by_topic(
             "Waiting dead letters",
             "`millstream queue dead-letters` shows their errors, and `millstream queue retry` "
             "sends them again.",
-            "max",
-            "dead_letters_waiting",
+            first_of(
+                _top("max", "dead_letter_topic_waiting_records"),
+                _top("max", "dead_letters_waiting", "group"),
+            ),
         ).decimals(0),
     ]
 
@@ -47,13 +52,16 @@ def work_graphs() -> list[Panel]:
         "deleted by retention": "expired_records",
     }
     return [
-        _by_queue(
+        _by_topic(
             "Records in progress",
             "Records that are locked for a worker.",
-            "sum",
-            "in_progress_records",
+            _top("sum", "in_progress_records"),
         ).decimals(0),
-        _by_queue("Queue workers", "Members of a queue.", "max", "members").decimals(0),
+        graph(
+            "Queue workers",
+            f"Members of a queue. The panel shows the {TOP} queues with the highest values.",
+            {"{{group}}": _top("max", "members", "group")},
+        ).decimals(0),
         graph(
             "Finished records by outcome",
             "Records that leave all queues per second. A failed record is discarded if its queue "

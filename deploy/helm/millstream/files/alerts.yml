@@ -171,25 +171,26 @@ groups:
           summary: "Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind in topic {{ $labels.topic }}."
           action: "Check with `millstream group describe {{ $labels.group }}` that its members are running and committing offsets."
       - alert: MillstreamQueueStalled
-        # Records wait although they are not delayed, and the queue finishes none.
-        expr: sum by (cluster, millstream_cluster, group) (millstream_queue_depth_records - millstream_queue_delayed_records - millstream_queue_in_progress_records) > 0 unless sum by (cluster, millstream_cluster, group) (increase(millstream_queue_accepted_records_total[10m])) > 0
+        # Records wait although they are not delayed, and the queue finishes none of their topic.
+        # With metrics.level=cluster, the series have no topic, and the rules for queues judge each queue as a whole.
+        expr: sum by (cluster, millstream_cluster, group, topic) (millstream_queue_depth_records - millstream_queue_delayed_records - millstream_queue_in_progress_records) > 0 unless sum by (cluster, millstream_cluster, group, topic) (increase(millstream_queue_accepted_records_total[10m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} records wait in queue {{ $labels.group }}, and its workers accept none."
-          action: "Check with `millstream queue describe {{ $labels.group }} --members` that its workers are running."
+          summary: "{{ $value }} records of queue {{ $labels.group }} wait{{ with $labels.topic }} in topic {{ . }}{{ end }}, and its workers accept none."
+          action: "Check with `millstream queue describe {{ $labels.group }} --members` that workers are running for the topic, and that more urgent topics do not occupy them all."
       - alert: MillstreamQueueDeadLetters
-        expr: max by (cluster, millstream_cluster, group) (millstream_queue_dead_letters_waiting) > 0
+        expr: max by (cluster, millstream_cluster, group, topic) (millstream_queue_dead_letter_topic_waiting_records) > 0 or on (cluster, millstream_cluster, group) max by (cluster, millstream_cluster, group) (millstream_queue_dead_letters_waiting) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} dead letters of queue {{ $labels.group }} are waiting."
+          summary: "{{ $value }} dead letters of queue {{ $labels.group }} are waiting{{ with $labels.topic }} in topic {{ . }}{{ end }}."
           action: "Read their errors with `millstream queue dead-letters {{ $labels.group }}`. Then send them again with `millstream queue retry`, or add `--discard`."
       - alert: MillstreamQueueRecordsDeleted
-        expr: sum by (cluster, millstream_cluster, group) (increase(millstream_queue_expired_records_total[1h])) > 0
+        expr: sum by (cluster, millstream_cluster, group, topic) (increase(millstream_queue_expired_records_total[1h])) > 0
         labels: {severity: critical}
         annotations:
-          summary: "Retention or a trim has deleted unfinished records of queue {{ $labels.group }}."
+          summary: "Retention or a trim has deleted unfinished records of queue {{ $labels.group }}{{ with $labels.topic }} in topic {{ . }}{{ end }}."
           action: "Send these jobs again, and add workers or raise the retention. `millstream health` names the topic."
       - alert: MillstreamCoordinatorLoading
         expr: sum by (cluster, millstream_cluster, instance) (millstream_coordinator_shards{state="loading"}) > 0

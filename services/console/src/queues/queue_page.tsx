@@ -16,7 +16,7 @@ import { FormDialog } from "../ui/dialog";
 import { Page, Stat, Stats } from "../ui/layout";
 import { Empty, Loaded, Notice } from "../ui/states";
 import { figuresOf } from "./figures";
-import { DeadLetters, Partitions, placeOf, Settings, Workers } from "./queue_tables";
+import { DeadLetters, Partitions, placeOf, Settings, Topics, Workers } from "./queue_tables";
 import { QueueBadge } from "./status";
 
 const PARENT = { page: "queues", title: "Queues" };
@@ -57,6 +57,7 @@ export function QueuePage({ name }: { name: string }) {
               <Problems queue={queue} />
               <Summary queue={queue} />
               <DeadLetters queue={queue} />
+              <Topics queue={queue} />
               <Partitions queue={queue} />
               <Workers queue={queue} />
               <Settings queue={queue} />

@@ -10,6 +10,7 @@ import { escaped, shellWord } from "../text/escapes";
 import { count, duration } from "../text/numbers";
 import { Card, Links } from "../ui/layout";
 import { type Column, Table } from "../ui/table";
+import { topicFiguresOf } from "./figures";
 
 export function placeOf({ topic, partition }: QueuePartition): string {
   return `${topic}:${partition}`;
@@ -83,10 +84,10 @@ export function DeadLetters({ queue }: { queue: Queue }) {
   );
 }
 
-function figure(
+function figure<Field extends string>(
   title: string,
-  field: "depth" | "inProgress" | "delayed" | "accepted" | "deadLetters",
-): Column<QueuePartition> {
+  field: Field,
+): Column<Record<Field, number | bigint>> {
   return {
     title,
     numeric: true,
@@ -94,6 +95,47 @@ function figure(
     sortKey: (row) => row[field],
     cell: (row) => count(row[field]),
   };
+}
+
+const BACKLOG: Column<
+  Record<"depth" | "inProgress" | "delayed", number | bigint> & {
+    oldestAgeMs?: number | bigint | undefined;
+  }
+>[] = [
+  figure("Depth", "depth"),
+  {
+    title: "Oldest",
+    numeric: true,
+    sortKey: (row) => row.oldestAgeMs,
+    cell: (row) => duration(row.oldestAgeMs),
+  },
+  figure("In progress", "inProgress"),
+  figure("Delayed", "delayed"),
+];
+
+/** The totals of each topic, unless the summary or the table of partitions has them already. */
+export function Topics({ queue }: { queue: Queue }) {
+  const rows = topicFiguresOf(queue);
+  if (rows.length < 2 || rows.length === queue.partitions.length) return null;
+  return (
+    <Card title="Topics">
+      <Table
+        name="topics"
+        rows={rows}
+        rowKey={(row) => row.topic}
+        sort="Topic"
+        empty="The queue has not read a topic yet."
+        columns={[
+          {
+            title: "Topic",
+            sortKey: (row) => row.topic,
+            cell: (row) => <Links page="topics" names={[row.topic]} />,
+          },
+          ...BACKLOG,
+        ]}
+      />
+    </Card>
+  );
 }
 
 export function Partitions({ queue }: { queue: Queue }) {
@@ -115,15 +157,7 @@ export function Partitions({ queue }: { queue: Queue }) {
               </>
             ),
           },
-          figure("Depth", "depth"),
-          {
-            title: "Oldest",
-            numeric: true,
-            sortKey: (row) => row.oldestAgeMs,
-            cell: (row) => duration(row.oldestAgeMs),
-          },
-          figure("In progress", "inProgress"),
-          figure("Delayed", "delayed"),
+          ...BACKLOG,
           figure("Accepted so far", "accepted"),
           figure("Dead letters so far", "deadLetters"),
         ]}

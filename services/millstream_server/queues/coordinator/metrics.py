@@ -49,12 +49,26 @@ class QueueMetrics(Collector):
                 [queue.group_id], sum(backlog.waiting for backlog in queue.dead_letter_backlogs)
             )
         yield from (members, waiting)
+        if "topic" in self._labels:
+            yield self._dead_letter_topics()
         for kind, name, text, measure in _FIGURES:
             family = kind(_PREFIX + name, text, labels=self._labels)
             for labels, partitions in self._series():
                 if (value := measure(partitions)) is not None:
                     family.add_metric(labels, value)
             yield family
+
+    def _dead_letter_topics(self) -> Metric:
+        family = GaugeMetricFamily(
+            _PREFIX + "dead_letter_topic_waiting_records",
+            "Waiting dead letters of a queue in each of its dead-letter topics. Absent with "
+            "metrics.level=cluster.",
+            labels=self._labels,
+        )
+        for queue in self._queues:
+            for backlog in queue.dead_letter_backlogs:
+                family.add_metric([queue.group_id, backlog.topic], backlog.waiting)
+        return family
 
     def _series(self) -> Iterable[tuple[list[str], _Partitions]]:
         for queue in self._queues:

@@ -2,6 +2,8 @@
 
 import shlex
 from collections.abc import Iterator, Sequence
+from itertools import groupby
+from operator import itemgetter
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -41,6 +43,7 @@ _PARTITION_COLUMNS = (
     Column("start", "startOffset", wide=True, right=True),
     Column("end", "endOffset", wide=True, right=True),
 )
+_TOPIC_COLUMNS = (Column("topic", "topic"), *_BACKLOG_COLUMNS)
 _DEAD_LETTER_COLUMNS = (
     Column("dead-letter topic", "topic"),
     Column("for", "sources"),
@@ -63,12 +66,13 @@ _SETTING_COLUMNS = (
 def list_queues(invocation: Invocation) -> None:
     """List the queues with their depth, their oldest record and their waiting dead letters.
 
-    The depth counts all unfinished records, including the delayed ones and those in progress.
+    The depth counts all unfinished records, including the delayed ones and those in progress. A
+    queue with several topics also has a row for each of them.
     """
     with invocation.admin() as admin:
         report = admin.list_queues()
     documents = document(report.queues)
-    rows = list(map(_with_age, documents))
+    rows = [row for queue in documents for row in _queue_rows(queue)]
     invocation.output.show(documents, Table(_LIST_COLUMNS, rows, empty="No queues."))
     for problem in report.problems:
         invocation.output.warn(f"warning: queues may be missing: {problem}")
@@ -90,6 +94,8 @@ def describe(
     title = f"{group}: {counted(queue.member_count, 'worker')}, depth {queue.depth:,}"
     rows = list(map(_with_age, found["partitions"]))
     tables = [Table(_PARTITION_COLUMNS, rows, title, f"{title}; it has read no topic yet.")]
+    if 1 < len(topics := _topic_rows(found["partitions"])) < len(rows):
+        tables.append(Table(_TOPIC_COLUMNS, topics))
     if dead_letters := _dead_letter_rows(queue):
         tables.append(Table(_DEAD_LETTER_COLUMNS, dead_letters))
     if members:
@@ -120,6 +126,26 @@ def note_undecided_settings(invocation: Invocation, settings: Sequence["QueueSet
             f"the first worker decides {' and '.join(names)}: by default, a Python or gRPC worker "
             "reads committed records from the earliest, and a Kafka client all from the latest"
         )
+
+
+def _queue_rows(queue: dict[str, Any]) -> list[dict[str, Any]]:
+    topics = _topic_rows(queue["partitions"])
+    if len(topics) < 2:
+        return [_with_age(queue)]
+    return [
+        {**_with_age(queue), "topics": f"(all {len(topics)})"},
+        *({**row, "groupId": queue["groupId"], "topics": row["topic"]} for row in topics),
+    ]
+
+
+def _topic_rows(partitions: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
+    rows = []
+    for topic, grouped in groupby(partitions, itemgetter("topic")):
+        own = list(grouped)
+        totals = {key: sum(one[key] for one in own) for key in ("depth", "inProgress", "delayed")}
+        ages_ms = (one["oldestAgeMs"] for one in own if one["oldestAgeMs"] is not None)
+        rows.append({"topic": topic, "oldestAgeMs": max(ages_ms, default=None), **totals})
+    return list(map(_with_age, rows))
 
 
 def _with_age(row: dict[str, Any]) -> dict[str, Any]:
