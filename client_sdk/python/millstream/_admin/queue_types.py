@@ -1,7 +1,9 @@
 """The immutable results of the admin methods for queues."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+
+from millstream._client.offsets import TopicPartition
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,16 +53,34 @@ class QueueSetting:
     is_default: bool
 
 
+class SourcePartition(TopicPartition):
+    """In a partition of a dead-letter topic, only the dead letters that came from one topic."""
+
+    source_topic: str
+
+
 @dataclass(frozen=True, slots=True)
 class DeadLetterBacklog:
     """The dead letters of a queue in one topic that were neither sent again nor deleted.
 
     ``next_offsets`` has, for each partition, the offset below which they were sent again.
+    ``source_offsets`` has the same for each source topic whose dead letters were sent again beyond
+    that offset. ``list_queues`` leaves it empty.
     """
 
     topic: str
     waiting: int
     next_offsets: tuple[int, ...]
+    source_offsets: Mapping[str, tuple[int, ...]] = field(default_factory=dict, hash=False)
+
+    def partition(self, number: int, source_topic: str | None = None) -> TopicPartition:
+        """Return a partition for ``mark_dead_letters_retried``. With ``source_topic``, the mark
+        applies only to the dead letters that came from this topic."""
+        if source_topic is None:
+            return TopicPartition(self.topic, number)
+        place = SourcePartition(self.topic, number)
+        place.source_topic = source_topic
+        return place
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,6 +15,7 @@ from millstream._admin.queue_types import (
     QueuePartitionInfo,
     QueueReport,
     QueueSetting,
+    SourcePartition,
 )
 from millstream._admin.types import OffsetSpec
 from millstream._client import methods
@@ -24,7 +25,7 @@ from millstream._errors.status import from_reason
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import queue_service_pb2 as pb
 
-T = TypeVar("T", DeadLetterBacklog, QueueMemberInfo, QueuePartitionInfo, QueueSetting)
+T = TypeVar("T", QueueMemberInfo, QueuePartitionInfo, QueueSetting)
 
 _QUEUES = Feature("queues", "0.4.0")
 
@@ -65,12 +66,15 @@ async def mark_dead_letters_retried(
     operation: Operation, group_id: str, partition: TopicPartition, next_offset: int, count: int
 ) -> None:
     """Store how far the dead letters in a partition were sent again."""
+    progress: dict[str, Any] = {"next_offset": next_offset}
+    if isinstance(partition, SourcePartition):
+        progress = {"source_topic": partition.source_topic, "source_next_offset": next_offset}
     retried = build(
         pb.RetriedDeadLetters,
         topic=partition.topic,
         partition=partition.partition,
-        next_offset=next_offset,
         count=count,
+        **progress,
     )
     await _call(operation, methods.CONFIGURE_QUEUE, group_id, retried=[retried])
 
@@ -154,10 +158,13 @@ def _queue(queue: pb.Queue) -> QueueInfo:
         dead_letter_topics={
             topic: name for topic, name in sorted(queue.dead_letter_topics.items()) if name
         },
-        dead_letter_backlogs=tuple(
-            _converted(DeadLetterBacklog, one) for one in queue.dead_letter_backlogs
-        ),
+        dead_letter_backlogs=tuple(map(_backlog, queue.dead_letter_backlogs)),
     )
+
+
+def _backlog(backlog: pb.DeadLetterBacklog) -> DeadLetterBacklog:
+    sources = {one.topic: tuple(one.next_offsets) for one in backlog.sources}
+    return DeadLetterBacklog(backlog.topic, backlog.waiting, tuple(backlog.next_offsets), sources)
 
 
 def _converted(kind: type[T], message: Any) -> T:

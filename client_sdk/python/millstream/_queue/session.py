@@ -186,6 +186,7 @@ class QueueSession:
     def _note_missing(self, topic: str) -> None:
         """Stop asking for a topic until the metadata shows that it was created."""
         self._warnings.missing_topic(topic, self.now_ms())
+        self._configured.discard(topic)  # The queue may forget the dead-letter topic meanwhile.
         is_created = self._client.use_topic(topic) is not None
         self._missing[topic] = self.now_ms() + (PAUSE_MS_MAX if is_created else _MISSING_MS)
 

@@ -159,6 +159,8 @@ class RetriedDeadLetters(_message.Message):
     PARTITION_FIELD_NUMBER: _builtins.int
     NEXT_OFFSET_FIELD_NUMBER: _builtins.int
     COUNT_FIELD_NUMBER: _builtins.int
+    SOURCE_TOPIC_FIELD_NUMBER: _builtins.int
+    SOURCE_NEXT_OFFSET_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name of the dead-letter topic."""
     partition: _builtins.int
@@ -167,6 +169,10 @@ class RetriedDeadLetters(_message.Message):
     """All dead letters of the queue below this offset were sent again."""
     count: _builtins.int
     """How many were sent since the previous report."""
+    source_topic: _builtins.str
+    """Only the dead letters that came from this topic were sent again. `source_next_offset` then replaces `next_offset`."""
+    source_next_offset: _builtins.int
+    """All dead letters from `source_topic` below this offset were sent again."""
     def __init__(
         self,
         *,
@@ -174,10 +180,12 @@ class RetriedDeadLetters(_message.Message):
         partition: _builtins.int = ...,
         next_offset: _builtins.int = ...,
         count: _builtins.int = ...,
+        source_topic: _builtins.str = ...,
+        source_next_offset: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "next_offset", b"next_offset", "partition", b"partition", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "next_offset", b"next_offset", "partition", b"partition", "source_next_offset", b"source_next_offset", "source_topic", b"source_topic", "topic", b"topic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -777,6 +785,7 @@ class DeadLetterBacklog(_message.Message):
     TOPIC_FIELD_NUMBER: _builtins.int
     WAITING_FIELD_NUMBER: _builtins.int
     NEXT_OFFSETS_FIELD_NUMBER: _builtins.int
+    SOURCES_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name of the dead-letter topic."""
     waiting: _builtins.int
@@ -787,20 +796,53 @@ class DeadLetterBacklog(_message.Message):
     def next_offsets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """For each partition, the offset below which the dead letters were sent again."""
 
+    @_builtins.property
+    def sources(self) -> _containers.RepeatedCompositeFieldContainer[Global___DeadLetterSource]:
+        """The topics whose dead letters were sent again beyond `next_offsets`, sorted by name. Only `DescribeQueue` lists them."""
+
     def __init__(
         self,
         *,
         topic: _builtins.str = ...,
         waiting: _builtins.int = ...,
         next_offsets: _abc.Iterable[_builtins.int] | None = ...,
+        sources: _abc.Iterable[Global___DeadLetterSource] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_offsets", b"next_offsets", "topic", b"topic", "waiting", b"waiting"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_offsets", b"next_offsets", "sources", b"sources", "topic", b"topic", "waiting", b"waiting"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___DeadLetterBacklog: _TypeAlias = DeadLetterBacklog  # noqa: Y015
+
+@_typing.final
+class DeadLetterSource(_message.Message):
+    """The progress of sending only the dead letters of one topic again."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: _builtins.int
+    NEXT_OFFSETS_FIELD_NUMBER: _builtins.int
+    topic: _builtins.str
+    """Name of the topic from which the dead letters came."""
+    @_builtins.property
+    def next_offsets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """For each partition of the dead-letter topic, the offset below which they were sent again."""
+
+    def __init__(
+        self,
+        *,
+        topic: _builtins.str = ...,
+        next_offsets: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_offsets", b"next_offsets", "topic", b"topic"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeadLetterSource: _TypeAlias = DeadLetterSource  # noqa: Y015
 
 @_typing.final
 class QueueMember(_message.Message):

@@ -4,7 +4,7 @@ isort:skip_file
 The keys and values of the records in `__share_group_state`. Compaction keeps the newest record of each key.
 
 A partition's state lists only its unfinished records: every other offset below `next_offset` is finished. The changed parts of
-one partition are written in one batch.
+one partition are written in batches, each of which leaves a consistent state.
 """
 
 from collections import abc as _abc
@@ -208,7 +208,9 @@ class ShareGroupValue(_message.Message):
 
     @_builtins.property
     def dead_letter_backlogs(self) -> _containers.MessageMap[_builtins.str, Global___DeadLetterBacklogValue]:
-        """The dead letters that the group has written, by the name of their topic."""
+        """The dead letters that the group has written, by the name of their topic. An entry named `TOPIC/SOURCE` has no count, and says
+        how far those from one source topic were sent again. Millstream 0.5.0 keeps such entries, and ignores them.
+        """
 
     def __init__(
         self,

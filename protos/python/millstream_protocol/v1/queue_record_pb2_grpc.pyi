@@ -4,7 +4,7 @@ isort:skip_file
 The keys and values of the records in `__share_group_state`. Compaction keeps the newest record of each key.
 
 A partition's state lists only its unfinished records: every other offset below `next_offset` is finished. The changed parts of
-one partition are written in one batch.
+one partition are written in batches, each of which leaves a consistent state.
 """
 
 from collections import abc as _abc

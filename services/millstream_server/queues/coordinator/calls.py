@@ -2,10 +2,11 @@
 client's permissions."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.image import Image, TopicState
+from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import queue_log_service_pb2 as log_pb
 from millstream_server.coordinator.shards.owned_shards import Shards
@@ -15,8 +16,8 @@ from millstream_server.queues.state.acknowledging import acknowledge
 from millstream_server.queues.state.group import (
     ShareGroup,
     changed_settings,
+    check_dead_letter_topics,
     check_id,
-    check_topic_count,
     member_value,
 )
 from millstream_server.queues.state.settings import (
@@ -61,10 +62,14 @@ class QueueCalls:
         retried = [(one, self._partition(one.topic, one.partition)[0]) for one in request.retried]
         for progress, _ in retried:
             _check_dead_letter_topic(known, progress.topic)
-        sources = {*request.dead_letter_topics, *(known.dead_letter_topics if known else ())}
-        check_topic_count("dead_letter_topics", len(sources))
+            if progress.source_topic:
+                check_topic_name(progress.source_topic)
         if known is None:
             runtime.core.check_new_group(request.group_id)
+        elif request.retried:
+            known.backlogs.check_retried(request.retried)
+        if request.dead_letter_topics:
+            self._check_space(known, request.dead_letter_topics)
         if not request.validate_only:
             group = runtime.core.ensure_group(request.group_id)
             for progress, topic in retried:
@@ -78,6 +83,22 @@ class QueueCalls:
         await runtime.stored()
         listed = list_settings(own, settings, was_joined=known is not None and known.was_joined)
         return pb.ConfigureQueueResponse(settings=listed)
+
+    def _check_space(self, group: ShareGroup | None, routes: Mapping[str, str]) -> None:
+        image = self._image()
+        if group is not None and not image.backups.is_importing:
+            group.make_space_for(routes, image.topic_ids)
+        check_dead_letter_topics({**(group.dead_letter_topics if group else {}), **routes})
+
+    def add_dead_letter_sources(self, queue: pb.Queue) -> None:
+        """Add the progress of single sources to the description of a queue."""
+        backlogs = self.runtime(queue.group_id).core.group(queue.group_id).backlogs
+        for backlog in queue.dead_letter_backlogs:
+            topic_id = self._image().topic_ids.get(backlog.topic, b"")
+            for source, ahead in backlogs.sources_of(backlog.topic, topic_id).items():
+                common = enumerate(backlog.next_offsets)
+                offsets = [max(offset, ahead.get(number, 0)) for number, offset in common]
+                backlog.sources.add(topic=source, next_offsets=offsets)
 
     async def receive(self, request: pb.ReceiveRequest, client_host: str) -> pb.ReceiveResponse:
         """Wait for records and lock them."""

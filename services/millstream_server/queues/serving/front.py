@@ -89,7 +89,7 @@ class QueueFront:
     async def receive(self, request: pb.ReceiveRequest, caller: Caller) -> pb.ReceiveResponse:
         """Wait for records and lock them. This charges no quota."""
         _check_group_id(request)
-        check_topic_count("topics", len(request.topics))
+        check_topic_count(len(request.topics))
         if not caller.forwarded:
             await self._topics.ensure_sources(request.topics, caller)
         now_s = asyncio.get_running_loop().time
@@ -182,6 +182,9 @@ class QueueFront:
         self, request: pb.ConfigureQueueRequest, caller: Caller
     ) -> pb.ConfigureQueueResponse:
         async def here(own: QueueCoordinator) -> pb.ConfigureQueueResponse:
+            # The queue would mistake a topic that this node does not know yet for a deleted one.
+            routes = request.dead_letter_topics
+            await self._topics.catch_up((source, ()) for source in routes if routes[source])
             return await own.calls.configure(request)
 
         return await self._call(
@@ -195,7 +198,9 @@ class QueueFront:
         await self._check_used(request)
 
         async def here(own: QueueCoordinator) -> pb.DescribeQueueResponse:
-            return await own.descriptions.describe(request)
+            described = await own.descriptions.describe(request)
+            own.calls.add_dead_letter_sources(described.queue)
+            return described
 
         response = await self._call(
             "DescribeQueue", request, caller, pb.DescribeQueueResponse, here, _ANY_FAILOVER

@@ -29,6 +29,7 @@ def configured_resources(request: pb.ConfigureQueueRequest) -> list[Resource]:
         *topics(source for source, _ in routes),
         *topics((name for _, name in routes if name), Operation.WRITE),
         *topics((one.topic for one in request.retried), Operation.DESCRIBE),
+        *topics(filter(None, (one.source_topic for one in request.retried)), Operation.DESCRIBE),
     ]
 
 
@@ -71,10 +72,15 @@ def configured_details(request: pb.ConfigureQueueRequest, _names: Names) -> dict
         "set": listed(f"{name}={value}" for name, value in sorted(request.settings.items())),
         "unset": listed(request.unset),
         "dead_letter_topics": listed(f"{source}={name}" for source, name in routes),
-        "retried": listed(
-            f"{one.topic}-{one.partition} before {one.next_offset}" for one in request.retried
-        ),
+        "retried": listed(map(_retried_text, request.retried)),
     }
+
+
+def _retried_text(one: pb.RetriedDeadLetters) -> str:
+    place = f"{one.topic}-{one.partition}"
+    if one.source_topic:
+        return f"{place} from {one.source_topic} before {one.source_next_offset}"
+    return f"{place} before {one.next_offset}"
 
 
 def reset_details(request: pb.ResetQueueRequest, _names: Names) -> dict[str, Any]:
@@ -107,7 +113,8 @@ def hide_topics(queue: pb.Queue, access: Access) -> None:
     hidden_count = sum(
         one.waiting for one in queue.dead_letter_backlogs if not is_visible(one.topic)
     )
-    for entries in (queue.partitions, queue.dead_letter_backlogs):
+    sources: list[Any] = [backlog.sources for backlog in queue.dead_letter_backlogs]
+    for entries in (*sources, queue.partitions, queue.dead_letter_backlogs):
         for index in reversed(range(len(entries))):
             if not is_visible(entries[index].topic):
                 del entries[index]

@@ -1,6 +1,6 @@
 """A share group: its settings, its members, and its state in each partition."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
 from msgspec import Struct
@@ -24,8 +24,13 @@ from millstream_server.queues.state.suspects import SuspectWindows
 PartitionKey = tuple[bytes, int]
 
 _ID_BYTES_MAX = 255
-# The names of a member's topics are stored in one record, and so are the dead-letter topics.
+# The names of a member's topics are stored in one record. Millstream 0.5.0 allowed as many
+# dead-letter topics, so a group forgets deleted topics when it has more.
 _TOPICS_MAX = 1_000
+# The dead-letter topics are stored in the group's record: their names, the names of their sources,
+# and about this much else for each.
+_ROUTES_BYTES_MAX = 1024 * 1024
+_ROUTE_BYTES = 64
 _CLIENT_ID_CHARACTERS_MAX = 255
 # Kafka's epochs are signed 32-bit numbers.
 _EPOCH_MAX = (1 << 31) - 1
@@ -50,11 +55,24 @@ def check_id(field: str, value: str, reason: Reason = Reason.INVALID_REQUEST) ->
         )
 
 
-def check_topic_count(field: str, count: int) -> None:
-    """Raise ServiceError unless the names of this many topics fit into one record."""
+def check_topic_count(count: int) -> None:
+    """Raise ServiceError unless one member may receive from this many topics."""
     if count > _TOPICS_MAX:
         raise ServiceError(
-            Reason.INVALID_REQUEST, f"{field}: {count} topics exceed the limit of {_TOPICS_MAX}"
+            Reason.INVALID_REQUEST,
+            f"topics: {count} topics exceed the limit of {_TOPICS_MAX} for one worker: divide them "
+            "among several workers",
+        )
+
+
+def check_dead_letter_topics(by_source: Mapping[str, str]) -> None:
+    """Raise ServiceError unless these dead-letter topics fit into the record of a group."""
+    size = sum(_ROUTE_BYTES + len(source) + len(name) for source, name in by_source.items())
+    if size > _ROUTES_BYTES_MAX:
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            f"dead_letter_topics: one queue cannot store the names of {len(by_source)} topics: "
+            "delete the topics that are no longer used, or give some of them to another queue",
         )
 
 
@@ -125,6 +143,21 @@ class ShareGroup:
         self.dead_letter_topics.update(dead_letters)
         self._on_change(self)
 
+    def make_space_for(self, sources: Iterable[str], existing: Container[str]) -> None:
+        """Forget the names of deleted topics, if the group would otherwise have many. Until then, a
+        topic that is recreated keeps its dead-letter topic."""
+        routes = self.dead_letter_topics
+        if max(len(routes.keys() | sources), len(self.backlogs.values)) <= _TOPICS_MAX:
+            return
+        in_use = {name for member in self.members.values() for name in member.value.topics}
+        self.dead_letter_topics = {
+            source: name
+            for source, name in routes.items()
+            if source in existing or source in in_use
+        }
+        self.backlogs.keep_only(existing)
+        self._on_change(self)
+
     def use_safe_defaults(self) -> None:
         """Give the group the settings of a queue that a gRPC client or a topic starts, unless it
         has its own."""
@@ -141,7 +174,7 @@ class ShareGroup:
 
     def join(self, member_id: str, value: pb.ShareMemberValue, now_ms: int) -> None:
         """Add a member, or update it. Raises ServiceError."""
-        check_topic_count("topics", len(value.topics))
+        check_topic_count(len(value.topics))
         member = self.members.get(member_id)
         if member is None:
             check_id("member_id", member_id)
@@ -263,7 +296,7 @@ class ShareGroup:
                 for topic_id, count in sorted(self.topics.items())
             ],
             dead_letter_topics=self.dead_letter_topics,
-            dead_letter_backlogs=self.backlogs.values,
+            dead_letter_backlogs=self.backlogs.stored(),
             was_joined=self.was_joined,
         )
         data = None if self._is_deleted else value.SerializeToString(deterministic=True)

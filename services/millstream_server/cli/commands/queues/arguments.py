@@ -12,3 +12,9 @@ QUEUE = Annotated[
         metavar="QUEUE", help="The group ID of the queue.", autocompletion=complete_queue
     ),
 ]
+SOURCE_TOPIC = Annotated[
+    str | None,
+    typer.Option(
+        "-t", "--topic", metavar="TOPIC", help="Take only the dead letters that came from TOPIC."
+    ),
+]

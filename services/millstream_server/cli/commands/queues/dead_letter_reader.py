@@ -2,10 +2,10 @@
 
 from collections.abc import Generator, Iterator
 from time import monotonic
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
-from millstream.record import queue_headers
 from millstream_server.cli.admin.gateway import COMMITTED
+from millstream_server.cli.commands.queues.dead_letter_selection import Portion, Selection
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
 
@@ -16,56 +16,49 @@ _POLL_MS = 250
 _PORTION_RECORDS_MAX = 500
 
 
-class Letter(NamedTuple):
-    """A record in a dead-letter topic."""
-
-    record: "ConsumerRecord"
-
-    def header(self, name: str) -> str:
-        """Return the last value of a header as text, or an empty string."""
-        return (dict(self.record.headers).get(name) or b"").decode(errors="replace")
-
-
-class Portion(NamedTuple):
-    """The queue's dead letters in one partition, from the previous portion to ``next_offset``."""
-
-    place: "TopicPartition"
-    letters: list[Letter]
-    next_offset: int
-
-
 def read_waiting(
-    invocation: Invocation, admin: "Admin", queue: "QueueInfo", count_max: int | None
+    invocation: Invocation,
+    admin: "Admin",
+    queue: "QueueInfo",
+    source: str | None,
+    count_max: int | None,
 ) -> Generator[Portion, None, None]:
     """Yield the dead letters that exist now, one partition after the other, and none that are
-    written later. Raises CommandError or MillstreamError if a partition cannot be read."""
-    # A topic that the user may not see has a count, but no partitions.
-    visible = {one.topic: one.waiting for one in queue.dead_letter_backlogs if one.next_offsets}
-    if queue.dead_letters_waiting and not any(visible.values()):
+    written later. ``source`` selects those of one topic. Raises CommandError or MillstreamError if
+    a partition cannot be read."""
+    if queue.dead_letters_waiting and not any(_visible(queue).values()):
         raise CommandError(
             f"cannot read the dead letters of {queue.group_id}: this needs READ on their topic"
         )
-    for topic, name in queue.dead_letter_topics.items():
-        if name not in visible:
-            invocation.output.warn(
-                f"warning: the dead-letter topic of {topic} does not exist, or you may not see it"
-            )
+    backlogs = {one.topic: one for one in queue.dead_letter_backlogs}
     left = count_max
     config = {"auto.offset.reset": "earliest", "isolation.level": COMMITTED}
     with invocation.without_commits().consumer(config) as consumer:
         for place, offsets in _unread_offsets(admin, queue).items():
+            selection = Selection(queue.group_id, backlogs[place.topic], place.partition, source)
             for records, next_offset in _read(consumer, place, offsets, invocation.timeout_s):
-                letters = [
-                    letter
-                    for letter in map(Letter, records)
-                    if letter.header(queue_headers.GROUP) == queue.group_id
-                ]
-                if left is not None:
-                    if len(letters) >= left:
-                        yield Portion(place, letters[:left], letters[left - 1].record.offset + 1)
-                        return
-                    left -= len(letters)
-                yield Portion(place, letters, next_offset)
+                for portion in selection.portions(records, next_offset):
+                    if left is not None:
+                        if len(portion.letters) >= left:
+                            yield portion.first(left)
+                            return
+                        left -= len(portion.letters)
+                    yield portion
+
+
+def warn_of_missing_topics(invocation: Invocation, queue: "QueueInfo", source: str | None) -> None:
+    """Name the topics of a queue whose dead-letter topics cannot be read."""
+    visible = _visible(queue)
+    for topic, name in queue.dead_letter_topics.items():
+        if name not in visible and source in (None, topic):
+            invocation.output.warn(
+                f"warning: the dead-letter topic of {topic} does not exist, or you may not see it"
+            )
+
+
+def _visible(queue: "QueueInfo") -> dict[str, int]:
+    # A topic that the user may not see has a count, but no partitions.
+    return {one.topic: one.waiting for one in queue.dead_letter_backlogs if one.next_offsets}
 
 
 def _read(

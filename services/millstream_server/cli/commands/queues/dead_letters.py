@@ -3,13 +3,18 @@
 import shlex
 from collections import Counter
 from contextlib import closing
+from difflib import get_close_matches
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from millstream.record import queue_headers
-from millstream_server.cli.commands.queues.arguments import QUEUE
-from millstream_server.cli.commands.queues.dead_letter_reader import Letter, Portion, read_waiting
+from millstream_server.cli.commands.queues.arguments import QUEUE, SOURCE_TOPIC
+from millstream_server.cli.commands.queues.dead_letter_reader import (
+    read_waiting,
+    warn_of_missing_topics,
+)
+from millstream_server.cli.commands.queues.dead_letter_selection import Letter, Portion
 from millstream_server.cli.commands.records.produce import RECORD_BYTES_MAX
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
@@ -43,6 +48,7 @@ def show(
             "-n", "--num", metavar="N", help="Show at most N dead letters, or all for 0.", min=0
         ),
     ] = 20,
+    topic: SOURCE_TOPIC = None,
 ) -> None:
     """Show the waiting dead letters of a queue with their errors.
 
@@ -51,13 +57,24 @@ def show(
     """
     with invocation.admin() as admin:
         queue = admin.describe_queue(group)
-        portions = read_waiting(invocation, admin, queue, number + 1 if number else None)
+        warn_of_missing_topics(invocation, queue, topic)
+        portions = read_waiting(invocation, admin, queue, topic, number + 1 if number else None)
         letters = [letter for portion in portions for letter in portion.letters]
+    if not letters:
+        _check_topic(queue, topic)
     documents = [_document(letter) for letter in letters[: number or None]]
     rows = list(map(_row, documents))
     invocation.output.show(documents, Table(_LETTER_COLUMNS, rows, empty="No dead letters."))
     if len(letters) > len(documents):
         invocation.output.note("there are more dead letters: -n 0 shows all")
+
+
+def _check_topic(queue: "QueueInfo", topic: str | None) -> None:
+    """Reject a mistyped topic. Call this only if it has no dead letters, which outlive a topic."""
+    if topic is not None and topic not in queue.topics:
+        nearest = get_close_matches(topic, queue.topics, n=1, cutoff=0.4)
+        advice = f"; did you mean {nearest[0]}?" if nearest else ""
+        raise CommandError(f"the queue {queue.group_id} does not read the topic {topic!r}{advice}")
 
 
 def _document(letter: Letter) -> dict[str, Any]:
@@ -124,6 +141,7 @@ def retry(
             "their topic, but no later run sends them.",
         ),
     ] = False,
+    topic: SOURCE_TOPIC = None,
 ) -> None:
     """Send the waiting dead letters of a queue to their original topics again.
 
@@ -135,19 +153,21 @@ def retry(
     config = {"acks": "all", "max.request.size": RECORD_BYTES_MAX}
     with invocation.admin() as admin, invocation.producer(config) as producer:
         queue = admin.describe_queue(group)
-        total = min(number or queue.dead_letters_waiting, queue.dead_letters_waiting)
+        warn_of_missing_topics(invocation, queue, topic)
+        total = _count(invocation, admin, queue, topic, number)
         if total and not invocation.dry_run:
             subject = f"{counted(total, 'dead letter')} of {group}"
+            subject += f" from {topic}" if topic else ""
             invocation.confirm(f"Discard {subject}?" if discard else f"Send {subject} again?")
         with (
-            closing(read_waiting(invocation, admin, queue, number)) as portions,
+            closing(read_waiting(invocation, admin, queue, topic, number)) as portions,
             invocation.output.progress("dead letters", total) as progress,
         ):
             for portion in portions:
                 place, letters, next_offset = portion
                 if not invocation.dry_run:
                     if not discard:
-                        _send(admin, producer, queue, portion)
+                        _send(admin, producer, queue, topic, portion)
                     admin.mark_dead_letters_retried(group, place, next_offset, len(letters))
                 counts.update(letter.header(queue_headers.TOPIC) for letter in letters)
                 progress.advance(len(letters))
@@ -161,7 +181,25 @@ def retry(
         invocation.output.note(summary if discard else f"{summary} again")
 
 
-def _send(admin: "Admin", producer: "Producer", queue: "QueueInfo", portion: Portion) -> None:
+def _count(
+    invocation: Invocation,
+    admin: "Admin",
+    queue: "QueueInfo",
+    topic: str | None,
+    count_max: int | None,
+) -> int:
+    """Return how many dead letters a retry takes. The queue does not count those of one topic."""
+    if topic is None:
+        return min(count_max or queue.dead_letters_waiting, queue.dead_letters_waiting)
+    portions = read_waiting(invocation, admin, queue, topic, count_max)
+    if not (count := sum(len(portion.letters) for portion in portions)):
+        _check_topic(queue, topic)
+    return count
+
+
+def _send(
+    admin: "Admin", producer: "Producer", queue: "QueueInfo", topic: str | None, portion: Portion
+) -> None:
     """Send a portion. If a letter fails, store the progress up to it, and raise CommandError."""
     place, letters, _ = portion
     # This changes nothing, but fails before any letter is sent if the user may not store progress.
@@ -171,7 +209,8 @@ def _send(admin: "Admin", producer: "Producer", queue: "QueueInfo", portion: Por
     index, reason = failure
     offset = letters[index].record.offset
     admin.mark_dead_letters_retried(queue.group_id, place, offset, index)
-    skip = f"millstream queue retry {shlex.quote(queue.group_id)} --discard -n 1"
+    selected = [queue.group_id, "--topic", topic] if topic else [queue.group_id]
+    skip = f"millstream queue retry {shlex.join(selected)} --discard -n 1"
     raise CommandError(
         f"stopped at the dead letter {place.topic}:{place.partition}@{offset}, because {reason}; "
         f"fix this and run the command again, or skip the letter with `{skip}`"

@@ -115,6 +115,42 @@ def test_retry_sends_each_dead_letter_once_and_only_to_its_own_queue(operator):
     assert [job.value for job in operator.fail(2, other)] == [b"b", b"new"]
 
 
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_a_topic_is_retried_without_skipping_the_dead_letters_of_another(operator, is_shared):
+    name, other = operator.name, f"{operator.name}.other"
+    operator.admin.create_topics([NewTopic(other, 2)])
+    routes = {name: f"{name}.failed", other: f"{name if is_shared else other}.failed"}
+    operator.admin.alter_queue(name, dead_letter_topics=routes)
+    for count, value in enumerate(["a1", "b1", "a2", "b2", "a3"], 1):
+        topic = name if value < "b" else other
+        operator.send(value, topic=topic)
+        fail_jobs(operator.client, name, topic, 1)
+        wait_until(lambda count=count: len(operator.waiting()) == count)
+
+    def state():
+        count = operator.json("queue describe NAME")["deadLettersWaiting"]
+        return count, sorted(operator.waiting())
+
+    shown = operator.json("queue dead-letters NAME --topic NAME.other")
+    assert [letter["value"] for letter in shown] == ["b1", "b2"]
+    assert "Send 3 dead letters" in operator.run("queue retry NAME -t NAME", code=1)[1]
+    assert f"did you mean {other}?" in operator.run("queue retry NAME -t NAME.othr", code=1)[1]
+    assert operator.json("queue retry NAME -t NAME -n 2 --yes") == [{"topic": name, "count": 2}]
+    assert state() == (3, ["a3", "b1", "b2"])
+    assert operator.json("queue retry NAME -t NAME --yes") == [{"topic": name, "count": 1}]
+    assert state() == (2, ["b1", "b2"])
+    assert operator.json("queue retry NAME --yes") == [{"topic": other, "count": 2}]
+    assert state() == (0, [])
+    backlogs = operator.admin.describe_queue(name).dead_letter_backlogs
+    assert not any(backlog.source_offsets for backlog in backlogs)
+
+    rows = [line.split() for line in operator.run("queue list")[0].splitlines()]
+    depths = {row[1]: row[3] for row in rows if row[0] == name and row[1] in routes}
+    assert depths == {name: "3", other: "2"}
+    rows = [line.split()[:2] for line in operator.run("queue describe NAME")[0].splitlines()]
+    assert [other, "2"] in rows
+
+
 def test_records_that_are_sent_again_are_no_backlog_for_another_idle_queue(operator):
     operator.send("a", "b")
     operator.fail(2)

@@ -1,0 +1,66 @@
+"""Selects the waiting dead letters among the records of a dead-letter topic, without I/O."""
+
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, NamedTuple
+
+from millstream.record import queue_headers
+
+if TYPE_CHECKING:
+    from millstream import ConsumerRecord, DeadLetterBacklog, TopicPartition
+
+
+class Letter(NamedTuple):
+    """A record in a dead-letter topic."""
+
+    record: "ConsumerRecord"
+
+    def header(self, name: str) -> str:
+        """Return the last value of a header as text, or an empty string."""
+        return (dict(self.record.headers).get(name) or b"").decode(errors="replace")
+
+
+class Portion(NamedTuple):
+    """Selected dead letters of one partition. Once they are sent, ``place`` can be marked as
+    retried up to ``next_offset``."""
+
+    place: "TopicPartition"
+    letters: list[Letter]
+    next_offset: int
+
+    def first(self, count: int) -> "Portion":
+        """Return the portion that ends with one of the letters."""
+        return Portion(self.place, self.letters[:count], self.letters[count - 1].record.offset + 1)
+
+
+class Selection:
+    """Divides one partition into portions. The progress of the whole queue stops at the first
+    waiting dead letter that is not selected, and later portions advance only their source."""
+
+    def __init__(
+        self, group_id: str, backlog: "DeadLetterBacklog", number: int, source: str | None
+    ) -> None:
+        self._group_id = group_id
+        self._backlog = backlog
+        self._number = number
+        self._source = source
+        self._has_skipped = False
+
+    def portions(self, records: Iterable["ConsumerRecord"], next_offset: int) -> Iterator[Portion]:
+        """Take the partition's next records, with the offset that follows them."""
+        whole = self._backlog.partition(self._number)
+        letters: list[Letter] = []
+        for letter in filter(self._is_waiting, map(Letter, records)):
+            if self._source in (None, letter.header(queue_headers.TOPIC)):
+                letters.append(letter)
+            elif not self._has_skipped:
+                yield Portion(whole, letters, letter.record.offset)
+                letters, self._has_skipped = [], True
+        if not self._has_skipped:
+            yield Portion(whole, letters, next_offset)
+        elif letters:
+            yield Portion(self._backlog.partition(self._number, self._source), letters, next_offset)
+
+    def _is_waiting(self, letter: Letter) -> bool:
+        offsets = self._backlog.source_offsets.get(letter.header(queue_headers.TOPIC))
+        was_sent = offsets is not None and letter.record.offset < offsets[self._number]
+        return letter.header(queue_headers.GROUP) == self._group_id and not was_sent
