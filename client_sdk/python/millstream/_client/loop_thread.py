@@ -16,7 +16,7 @@ import weakref
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from contextvars import ContextVar
-from queue import Empty, SimpleQueue
+from queue import Empty
 from typing import Any, Concatenate, NamedTuple, ParamSpec, Protocol, TypeVar
 
 from millstream._client.clock import Real
@@ -26,8 +26,15 @@ from millstream._errors import (
     ForkedError,
     InvalidRequestError,
     MillstreamError,
+    UnsupportedError,
 )
-from millstream.transport.event_loop import new_event_loop, threads_are_greenlets
+from millstream._threads import (
+    BackgroundThread,
+    SimpleQueue,
+    UnsupportedPatchError,
+    threads_are_greenlets,
+)
+from millstream.transport.event_loop import new_event_loop
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -159,15 +166,14 @@ class LoopThread:
     NAME = "millstream"
 
     def __init__(self) -> None:
-        # Reentrant: a signal handler may interrupt the start, and use the client.
-        self._starting = threading.RLock()
+        self._start_locks: dict[bool, threading.RLock] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._thread: threading.Thread | None = None
+        self._thread: BackgroundThread | None = None
         self._stopped: asyncio.Future[None] | None = None
         self._running = False
         self._ending = False
-        # The thread for which the loop is blocked.
-        self._served: threading.Thread | None = None
+        # The id of the thread for which the loop is blocked.
+        self._served: int | None = None
         self._waiting: set[_Job] = set()
         # The jobs whose threads have stopped waiting, each with the reason.
         self._left: dict[_Job, BaseException] = {}
@@ -190,9 +196,10 @@ class LoopThread:
         """True from the start of the thread until its loop has stopped."""
         return self._running
 
-    def is_thread(self, thread: threading.Thread) -> bool:
-        """True if the loop runs on this thread."""
-        return thread is self._thread
+    @property
+    def is_own_thread(self) -> bool:
+        """True if the caller runs on the loop."""
+        return self._thread is not None and self._thread.is_current
 
     def rest(self) -> None:
         """Block the loop until the next call, because the program is exiting.
@@ -222,7 +229,7 @@ class LoopThread:
         if self._loop is None:
             return
         self.refusal = fork_error()
-        if threads_are_greenlets():
+        if self._thread is not None and self._thread.is_greenlet:
             # The thread has survived the fork, and would consume the wake-ups of the parent's loop.
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(threading.Event().wait)
@@ -329,6 +336,14 @@ class LoopThread:
             self._resting = False
             self._wakes.put(None)
 
+    @property
+    def _starting(self) -> "threading.RLock":
+        """The lock for the start. It is reentrant, because a signal handler may use the client.
+
+        A lock from before gevent's patch would not exclude greenlets, so they get their own.
+        """
+        return self._start_locks.setdefault(threads_are_greenlets(), threading.RLock())
+
     def _start(self) -> None:
         with self._starting:
             if self._loop is None:
@@ -336,11 +351,14 @@ class LoopThread:
                 with contextlib.suppress(AttributeError):  # uvloop's own clock advances regardless.
                     loop.time = Real.monotonic  # type: ignore[method-assign]
                 self._stopped = loop.create_future()
-                self._thread = threading.Thread(
-                    target=self._serve, args=(loop, self._stopped), name=self.NAME, daemon=True
+                self._thread = BackgroundThread(
+                    functools.partial(self._serve, loop, self._stopped), self.NAME
                 )
                 try:
                     self._thread.start()
+                except UnsupportedPatchError as error:
+                    loop.close()
+                    raise UnsupportedError(str(error)) from None
                 except BaseException:
                     loop.close()
                     raise
@@ -366,7 +384,7 @@ class LoopThread:
 
     def _answer(self, question: _CallbackRequest) -> None:
         if question.loop_waits:
-            self._served = threading.current_thread()
+            self._served = threading.get_ident()
         try:
             result = _CoroutineResult(question.function(), None)
         except Exception as error:  # noqa: BLE001 - whatever the application raises
@@ -393,7 +411,7 @@ class LoopThread:
             closing.close()
             return
         self._ending = True
-        if self._loop is not None and threading.current_thread() is self._thread:
+        if self._loop is not None and self.is_own_thread:
             task = self._loop.create_task(closing)
             task.add_done_callback(lambda _: self.stop())
             return
@@ -422,7 +440,7 @@ class LoopThread:
     @property
     def _is_current(self) -> bool:
         """True if the caller runs on the loop, or in the thread for which the loop is blocked."""
-        return threading.current_thread() in (self._thread, self._served)
+        return self.is_own_thread or self._served == threading.get_ident()
 
 
 _loops: "weakref.WeakSet[LoopThread]" = weakref.WeakSet()

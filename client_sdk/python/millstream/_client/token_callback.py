@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import inspect
-import threading
 import traceback
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -15,6 +14,7 @@ from millstream._client.credential_sources import Credential, CredentialSource
 from millstream._client.retry import Backoff, Random
 from millstream._client.secrets import TOKEN_RULE, is_token
 from millstream._loggers import get_logger
+from millstream._threads import BackgroundThread
 
 _log = get_logger("millstream.reach")
 # A token is renewed after this part of its lifetime, as with Kafka's
@@ -65,7 +65,7 @@ class TokenCallback(CredentialSource):
         self._backoff = Backoff(*_BACKOFF_MS, random)
         self._rejected = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
-        self._threads: list[threading.Thread] = []
+        self._threads: list[BackgroundThread] = []
 
     def start(self, on_change: Callable[[], None]) -> None:
         """Start the task that obtains and renews tokens."""
@@ -151,12 +151,13 @@ class TokenCallback(CredentialSource):
             except BaseException as error:  # noqa: BLE001 - whatever the application raises
                 result.set_exception(_failure(error))
 
-        self._threads = [thread for thread in self._threads if thread.is_alive()]
+        self._threads = [thread for thread in self._threads if not thread.has_finished]
         if len(self._threads) >= _THREADS_MAX:
             raise _CallbackError(f"the last {_THREADS_MAX} calls of token_callback are blocked")
-        self._threads.append(threading.Thread(target=run, name="millstream-token", daemon=True))
+        thread = BackgroundThread(run, "millstream-token")
         try:
-            self._threads[-1].start()
+            thread.start()
+            self._threads.append(thread)
         except RuntimeError:  # Python starts no more threads while the program exits
             run()
         return result

@@ -1,9 +1,9 @@
 """``AsyncProducer``: sends records from an asyncio program."""
 
 import asyncio
+import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextlib import asynccontextmanager
-from threading import get_ident
 from types import TracebackType
 from typing import Any, Self, Unpack
 
@@ -92,7 +92,7 @@ class AsyncProducer(UnsupportedProducerNames):
             tune_malloc()
         watch_exit(self)
         await self._dispatcher.start()
-        self._thread = get_ident()
+        self._thread = threading.get_ident()
         self._loop_runs = asyncio.get_running_loop().is_running
 
     async def stop(self) -> None:
@@ -457,14 +457,14 @@ class AsyncProducer(UnsupportedProducerNames):
         return self._delays.add_header(headers, delay_ms) if delay_ms else headers
 
     async def _on_own_loop(self, coroutine: Coroutine[Any, Any, None]) -> None:
-        if get_ident() == self._thread:
+        if threading.get_ident() == self._thread:
             await coroutine
         else:
             loop = self._dispatcher.loop
             await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(coroutine, loop))
 
     def _schedule(self) -> None:
-        if get_ident() == self._thread:
+        if threading.get_ident() == self._thread:
             self._dispatcher.schedule()
         else:
             self._dispatcher.loop.call_soon_threadsafe(self._dispatcher.schedule)

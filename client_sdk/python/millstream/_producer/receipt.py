@@ -6,13 +6,13 @@ objects needed for waiting are created only when a caller waits.
 
 import asyncio
 import sys
+import threading
 from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
-from queue import Empty, SimpleQueue
-from threading import get_ident
+from queue import Empty
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from millstream._client.clock import Real
@@ -20,6 +20,7 @@ from millstream._client.unsupported_names import UnsupportedName
 from millstream._errors import MillstreamError, TimedOutError
 from millstream._loggers import get_logger
 from millstream._producer.batch import Batch, RecordMetadata
+from millstream._threads import SimpleQueue
 
 _log = get_logger("millstream")
 R = TypeVar("R")
@@ -301,7 +302,7 @@ class _Settled(asyncio.Future[None]):
     thread: int
 
     def settle(self, _: Batch) -> None:
-        if get_ident() == self.thread:
+        if threading.get_ident() == self.thread:
             self._finish()
         else:
             with suppress(RuntimeError):  # The event loop is closed, so no task is waiting.
@@ -319,6 +320,6 @@ class _Settled(asyncio.Future[None]):
 def settled(batch: Batch) -> "asyncio.Future[None]":
     """Return a future of the running event loop that completes when the batch is done."""
     future = _Settled()
-    future.batch, future.thread = batch, get_ident()
+    future.batch, future.thread = batch, threading.get_ident()
     batch.add_waiter(future.settle)
     return future

@@ -1,12 +1,12 @@
 """``Producer``: sends records from any thread, without an event loop."""
 
 import sys
+import threading
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
-from queue import Empty, SimpleQueue
-from threading import get_ident
+from queue import Empty
 from types import TracebackType
 from typing import Any, Self, Unpack
 
@@ -38,6 +38,7 @@ from millstream._producer.processing import ProcessState, StopSignal
 from millstream._producer.receipt import Flushed, Receipt, Receipts
 from millstream._producer.record_input import check_details, check_many
 from millstream._producer.transactions import Transactions, report_failed_abort, report_outage
+from millstream._threads import SimpleQueue
 
 
 class Producer(UnsupportedProducerNames):
@@ -497,7 +498,7 @@ class Producer(UnsupportedProducerNames):
     def _call(self, due: DueCallbacks) -> int:
         if due.running and _is_called(due):
             return 0
-        due.running = get_ident()
+        due.running = threading.get_ident()
         try:
             count = due.run()
         finally:
@@ -535,7 +536,7 @@ def _is_called(due: DueCallbacks) -> bool:
     They may run in another thread, or further up this thread's stack if a callback polls. The mark
     is stale if an interrupted call in this thread has left it behind.
     """
-    if due.running != get_ident():
+    if due.running != threading.get_ident():
         return True
     return is_running(_CALL, sys._getframe(2))
 

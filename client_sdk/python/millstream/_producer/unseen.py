@@ -1,10 +1,10 @@
 """Logs failed records whose receipts the application never checked."""
 
 import atexit
-from threading import Lock
 
 from millstream._client.clock import Real
 from millstream._loggers import get_logger
+from millstream._threads import OsThreadLock
 
 _log = get_logger("millstream")
 # The minimum interval between messages for the same topic and reason.
@@ -18,7 +18,7 @@ class UnseenFailures:
     """
 
     def __init__(self) -> None:
-        self._lock = Lock()
+        self._lock = OsThreadLock()
         # For each topic and error, the records since the last message and the time of the next one.
         self._known: dict[tuple[str, str], tuple[int, float]] = {}
 

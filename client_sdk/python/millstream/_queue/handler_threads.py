@@ -6,9 +6,9 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from contextvars import copy_context
 from functools import partial
-from queue import SimpleQueue
 
 from millstream._queue.job import Job
+from millstream._threads import SimpleQueue
 
 
 class HandlerThreads:

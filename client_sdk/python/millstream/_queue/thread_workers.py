@@ -5,7 +5,7 @@ import threading
 from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import copy_context
-from queue import Empty, SimpleQueue
+from queue import Empty
 
 from millstream._client.loop_thread import SIGNALS_S, LoopThread
 from millstream._errors import ForkedError
@@ -13,6 +13,7 @@ from millstream._queue.handlers import deserialize
 from millstream._queue.job import Job
 from millstream._queue.signals import on_stop_signals
 from millstream._queue.workers import Interrupted, WorkerPool
+from millstream._threads import SimpleQueue
 
 
 class ThreadWorkers(WorkerPool):

@@ -1,7 +1,6 @@
 """Sends log lines with a producer, and retries each until it is acknowledged or found invalid."""
 
 import codecs
-import threading
 from collections import deque
 from collections.abc import Mapping
 from contextlib import suppress
@@ -111,12 +110,13 @@ class Delivery:
         return None if self._producer is None else exceeded_quota(self._producer)
 
     def start(self) -> None:
-        """Start the producer's thread. Raises RuntimeError if Python cannot start threads."""
+        """Start the producer's thread. Raises RuntimeError, OSError or UnsupportedError."""
         self._loop.start()
 
-    def is_thread(self, thread: threading.Thread) -> bool:
-        """True for the producer's thread."""
-        return self._loop.is_thread(thread)
+    @property
+    def is_own_thread(self) -> bool:
+        """True if the caller is the producer's thread."""
+        return self._loop.is_own_thread
 
     def begin(self, lines: list[Line]) -> None:
         """Begin the next list."""

@@ -2,22 +2,17 @@
 
 import logging
 import sys
-import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from contextvars import ContextVar
 
 from millstream._client.clock import Real
 from millstream._loggers import get_logger
 
 _log = get_logger("millstream.logging")
 _REPEAT_S = 60.0
-
-
-class _ThreadState(threading.local):
-    is_writing = False
-
-
-_thread = _ThreadState()
+# Unlike a ``threading.local`` from before gevent's patch, this has a value for each greenlet.
+_is_writing = ContextVar("is_writing", default=False)
 
 
 class ProblemReporter:
@@ -68,18 +63,18 @@ def _log_warning(text: str) -> None:
 
 def write_to_stderr(text: str) -> None:
     """Write one line. A daemon's stderr may be closed or None."""
-    _thread.is_writing = True
+    before = _is_writing.set(True)
     try:
         with suppress(OSError, ValueError, AttributeError, RuntimeError):
             sys.stderr.write(f"millstream.logging: {text}\n")
             sys.stderr.flush()
     finally:
-        _thread.is_writing = False
+        _is_writing.reset(before)
 
 
 def is_writing_to_stderr() -> bool:
     """True if the caller is inside ``write_to_stderr``."""
-    return _thread.is_writing
+    return _is_writing.get()
 
 
 def _handlers() -> Iterator[logging.Handler]:

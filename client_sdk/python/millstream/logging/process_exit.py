@@ -13,12 +13,12 @@ import signal
 import sys
 import threading
 from contextlib import suppress
-from queue import Empty, SimpleQueue
+from queue import Empty
 from typing import Protocol
 
 from millstream._client.fork import watch_forks
+from millstream._threads import BackgroundThread, SimpleQueue, threads_are_greenlets
 from millstream.logging.uvicorn_shutdown import call_after_shutdown
-from millstream.transport.event_loop import threads_are_greenlets
 
 # Run after the finalizers of multiprocessing and of the application, which may log.
 _FINALIZER_PRIORITY = -1_000_000
@@ -163,8 +163,7 @@ class _Sigterm:
         with suppress(OSError, RuntimeError, ValueError):  # out of descriptors or threads
             reader, writer = os.pipe()
             os.set_blocking(writer, False)
-            name = "millstream-logging-sigterm"
-            threading.Thread(target=self._wait, args=(reader,), name=name, daemon=True).start()
+            BackgroundThread(lambda: self._wait(reader), "millstream-logging-sigterm").start()
             self._pipe = reader, writer
             _replace_wakeup_descriptor(-1, writer)
             signal.signal(signal.SIGTERM, self._handle)

@@ -8,12 +8,13 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from pathlib import Path
-from queue import Empty, SimpleQueue
+from queue import Empty
 from typing import Any, NamedTuple
 
 from millstream._client.clock import Real
 from millstream._client.retry import DENIAL_PAUSE_MS, is_denial
-from millstream._errors import MillstreamError, UnavailableError
+from millstream._errors import MillstreamError, UnavailableError, UnsupportedError
+from millstream._threads import BackgroundThread, SimpleQueue
 from millstream.logging.delivery import BLOCK_S, Delivery
 from millstream.logging.destination import Destination
 from millstream.logging.line import Line
@@ -83,10 +84,11 @@ class Shipper:
         self._wakes: SimpleQueue[None] = SimpleQueue()
         self._stops: SimpleQueue[None] = SimpleQueue()
         self._flushes: list[_Flush] = []
-        self._thread: threading.Thread | None = None
+        self._thread: BackgroundThread | None = None
         # The caller that takes the item starts the thread.
         self._unstarted = [True]
-        self._starter: threading.Thread | None = None
+        # The id of the thread that is starting it.
+        self._starter: int | None = None
         self._stop_at_s: float | None = None
         self._stop_when_idle = False
         self._is_finished = False
@@ -157,8 +159,10 @@ class Shipper:
 
     def is_own_thread(self) -> bool:
         """True if the caller is one of the shipper's threads, or is starting them."""
-        current = threading.current_thread()
-        return current in (self._thread, self._starter) or self._delivery.is_thread(current)
+        thread = self._thread
+        if thread is not None and thread.is_current:
+            return True
+        return self._starter == threading.get_ident() or self._delivery.is_own_thread
 
     def flush(self, timeout_s: float) -> bool:
         """Wait until the lines so far are delivered, or are in the spool while the cluster is
@@ -209,13 +213,13 @@ class Shipper:
             return False
 
     def _start(self) -> None:
-        thread = threading.Thread(target=self._run, name="millstream-logging", daemon=True)
-        self._thread, self._starter = thread, threading.current_thread()
+        thread = BackgroundThread(self._run, "millstream-logging")
+        self._thread, self._starter = thread, threading.get_ident()
         try:
             # Start both now. From version 3.12, Python starts no threads while it exits.
             self._delivery.start()
             thread.start()
-        except (RuntimeError, OSError) as error:
+        except (RuntimeError, OSError, UnsupportedError) as error:
             self._problems.note("thread", f"cannot start a thread to send log lines: {error}")
             self._problems.report()
             self._thread = None

@@ -20,7 +20,7 @@ from millstream.transport.client_call import ClientCall
 from millstream.transport.client_connection import ClientConnection
 from millstream.transport.connection import STREAM_WINDOW_BYTES, Limits
 from millstream.transport.header_fields import Metadata, encode_fields, metadata_fields
-from millstream.transport.resolver import resolve, split_address
+from millstream.transport.resolver import connect, resolve, split_address
 from millstream.transport.windows import HeldBytes
 
 _S = grpc.ChannelConnectivity
@@ -316,7 +316,7 @@ class Channel(grpc.aio.Channel):
         endpoint = socket.socket(family, socket.SOCK_STREAM)
         try:
             endpoint.setblocking(False)
-            await loop.sock_connect(endpoint, socket_address)
+            await connect(endpoint, socket_address)
             await loop.create_connection(
                 lambda: connection,
                 sock=endpoint,

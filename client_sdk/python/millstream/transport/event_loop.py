@@ -8,18 +8,21 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-_fastest: Callable[[], asyncio.AbstractEventLoop] = asyncio.new_event_loop
+from millstream._threads import BackgroundThread, gevent_is_loaded, original
+
+
+def _standard_loop() -> asyncio.AbstractEventLoop:
+    if gevent_is_loaded():  # Its selector would work only in the OS thread that creates the loop.
+        return asyncio.SelectorEventLoop(original("selectors", "DefaultSelector")())
+    return asyncio.new_event_loop()
+
+
+_fastest: Callable[[], asyncio.AbstractEventLoop] = _standard_loop
 
 with contextlib.suppress(ImportError):
     import uvloop
 
     _fastest = uvloop.new_event_loop
-
-
-def threads_are_greenlets() -> bool:
-    """True if gevent has replaced threads. They then share one OS thread, and survive a fork."""
-    gevent = sys.modules.get("gevent.monkey")
-    return gevent is not None and bool(gevent.is_module_patched("threading"))
 
 
 @functools.cache
@@ -43,8 +46,8 @@ def _keep_running_loop_per_greenlet() -> None:
 
 
 def new_event_loop() -> asyncio.AbstractEventLoop:
-    """Create the fastest event loop that works in this process."""
-    if threads_are_greenlets():
+    """Create the fastest event loop that works in a thread that the caller starts."""
+    if BackgroundThread.would_be_greenlet():
         _keep_running_loop_per_greenlet()
         return asyncio.new_event_loop()  # uvloop does not yield to gevent's other greenlets
     return _fastest()

@@ -9,8 +9,9 @@ import contextlib
 import os
 import socket
 import time
-from threading import RLock, Thread
 from typing import Any
+
+from millstream._threads import BackgroundThread, OsThreadLock
 
 # (family, socket address), in the order in which to try them.
 Addresses = list[tuple[int, Any]]
@@ -19,7 +20,7 @@ Addresses = list[tuple[int, Any]]
 # resolves a name. So a fork waits for running lookups. The wait is limited, because a lookup that
 # takes longer is waiting for a name server, and holds no such lock.
 _FORK_WAIT_MS = 250
-_fork_gate = RLock()
+_fork_gate = OsThreadLock()
 _running: set[object] = set()
 
 
@@ -82,10 +83,32 @@ async def resolve(host: str, port: int) -> Addresses:
             loop.call_soon_threadsafe(deliver, found, failure)
 
     try:
-        Thread(target=run_lookup, name=f"look up {host}", daemon=True).start()
+        BackgroundThread(run_lookup, f"look up {host}").start()
     except RuntimeError:  # Python starts no more threads while the program exits
         return _look_up(host, port)
     return await result
+
+
+async def connect(endpoint: socket.socket, socket_address: Any) -> None:
+    """Connect a non-blocking socket to a resolved address. Raises OSError.
+
+    uvloop's ``sock_connect`` resolves the address again, in libuv's thread pool. A child that is
+    forked afterwards can crash at its exit, when libuv joins threads that only the parent has.
+    """
+    loop = asyncio.get_running_loop()
+    if isinstance(loop, asyncio.BaseEventLoop):
+        await loop.sock_connect(endpoint, socket_address)
+        return
+    with contextlib.suppress(BlockingIOError, InterruptedError):
+        endpoint.connect(socket_address)
+    writable = asyncio.Event()
+    loop.add_writer(endpoint.fileno(), writable.set)
+    try:
+        await writable.wait()
+    finally:
+        loop.remove_writer(endpoint.fileno())
+    if code := endpoint.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+        raise OSError(code, f"Connect call failed {socket_address}")
 
 
 def split_address(address: str) -> tuple[str, int]:

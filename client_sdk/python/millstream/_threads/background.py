@@ -1,0 +1,99 @@
+"""Starts the threads in which the SDK does its own work."""
+
+import sys
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from queue import Empty
+
+from millstream._threads.patching import (
+    eventlet_has_patched,
+    gevent_has_patched,
+    gevent_is_loaded,
+    original,
+    this_os_thread,
+    threads_are_greenlets,
+)
+from millstream._threads.waiting import SimpleQueue
+
+
+class UnsupportedPatchError(RuntimeError):
+    """No thread can start, because eventlet has patched the process."""
+
+
+class BackgroundThread:
+    """A daemon thread, which keeps working if gevent patches the process while it runs.
+
+    It is a greenlet if a greenlet of the main thread starts it, and otherwise an OS thread. In
+    another OS thread, a greenlet would stall whenever that thread does not wait through gevent.
+    """
+
+    def __init__(self, target: Callable[[], object], name: str) -> None:
+        self._target: Callable[[], object] | None = target
+        self._name = name
+        # None for an OS thread that ``threading`` does not know.
+        self._thread: threading.Thread | None = None
+        self._finished: SimpleQueue[None] = SimpleQueue()
+        #: A greenlet survives a fork.
+        self.is_greenlet = False
+        self.has_finished = False
+
+    @staticmethod
+    def would_be_greenlet() -> bool:
+        """True if a thread that the caller starts now is a greenlet."""
+        return threads_are_greenlets() and bool(sys.modules["gevent"].get_hub().main_hub)
+
+    def start(self) -> None:
+        """Start the thread. Raises RuntimeError if that is impossible."""
+        if eventlet_has_patched():
+            raise UnsupportedPatchError(
+                "Millstream does not work in a process that eventlet has patched; use gevent or "
+                "threads instead of eventlet"
+            )
+        self.is_greenlet = self.would_be_greenlet()
+        if gevent_is_loaded() and not self.is_greenlet:
+            # gevent replaces the locks inside ``threading`` and ``concurrent.futures`` only if it
+            # finds no other thread. The application's thread pools would otherwise deadlock.
+            original("_thread", "start_new_thread")(self._run_in_os_thread, ())
+            return
+        target = self._run if self.is_greenlet else self._run_in_os_thread
+        self._thread = threading.Thread(target=target, name=self._name, daemon=True)
+        self._thread.start()
+
+    @property
+    def is_current(self) -> bool:
+        """True if the caller runs in this thread."""
+        if self.is_greenlet:
+            return threading.current_thread() is self._thread
+        return getattr(this_os_thread, "owner", None) is self
+
+    def join(self, timeout_s: float) -> None:
+        """Wait until the thread has finished, for at most ``timeout_s``."""
+        if self._thread is not None and not gevent_has_patched() and not eventlet_has_patched():
+            self._thread.join(timeout_s)
+            return
+        with suppress(Empty):
+            self._finished.get(timeout=timeout_s)
+            self._finished.put(None)  # for the next caller
+
+    def _run(self) -> None:
+        try:
+            assert self._target is not None
+            self._target()
+        finally:
+            self._target = None
+            self.has_finished = True
+            self._finished.put(None)
+
+    def _run_in_os_thread(self) -> None:
+        this_os_thread.owner = self
+        try:
+            self._run()
+        finally:
+            if gevent_has_patched():
+                # A patched socket creates a hub for its thread, which holds file descriptors.
+                sys.modules["gevent"].get_hub().destroy(destroy_loop=True)
+        if self._thread is not None and gevent_has_patched():
+            # The patch has changed this thread's id, so ``threading`` would print a KeyError if the
+            # thread returned.
+            SimpleQueue[None]().get()

@@ -1,0 +1,55 @@
+"""The queue that greenlets and OS threads share."""
+
+import subprocess
+import sys
+from importlib.util import find_spec
+
+import pytest
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(find_spec("gevent") is None, reason="gevent is not installed"),
+]
+
+_PROGRAM = """
+from queue import Empty
+from millstream._threads import BackgroundThread, SimpleQueue
+requests, responses = SimpleQueue(), SimpleQueue()
+
+def echo():
+    for item in iter(requests.get, None):
+        responses.put(item)
+
+thread = BackgroundThread(echo, "echo")
+thread.start()
+from gevent import monkey
+monkey.patch_all()
+import gevent
+
+# An OS thread wakes a greenlet, although gevent has nothing else to wait for.
+for number in range(500):
+    requests.put(number)
+    assert responses.get() == number
+requests.put(None)
+thread.join(30)
+assert thread.has_finished
+
+# The item of a greenlet that is killed goes to the next one.
+first, second = gevent.spawn(responses.get), gevent.spawn(responses.get)
+gevent.sleep(0)
+first.kill(block=False)
+responses.put("item")
+assert second.get(timeout=30) == "item"
+
+for timeout in (0, 0.01):
+    try:
+        responses.get(timeout=timeout)
+    except Empty:
+        print("empty")
+"""
+
+
+def test_no_item_and_no_wake_up_is_lost():
+    command = [sys.executable, "-W", "ignore", "-c", _PROGRAM]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=50)
+    assert (done.stderr, done.stdout) == ("", "empty\nempty\n")
