@@ -6,10 +6,11 @@ cancelled only stops waiting for that task, and the next call waits for it again
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from typing import Any
 
 from millstream._client.async_client import AsyncClient
+from millstream._client.timed_lock import hold_within
 from millstream._client.transaction_input import GroupOffsets
 from millstream._errors import (
     BufferFullError,
@@ -89,9 +90,10 @@ class Transactions:
         Without a timeout, the limit is default.api.timeout.ms.
         """
         self.check()
-        async with self._initializing:
+        timeout_ms = self._timeout_ms(timeout)
+        async with hold_within(self._initializing, timeout_ms, "init_transactions()") as left_ms:
             if not self._sender.identity.producer_id:
-                self._sender.identity = await self._calls.init(None, _milliseconds(timeout))
+                self._sender.identity = await self._calls.init(None, left_ms)
 
     async def begin(self) -> None:
         """Open a transaction, after the previous one has ended."""
@@ -120,9 +122,11 @@ class Transactions:
             return
         identity = self._sender.identity
         self._state.is_used = True
-        async with self._sending_offsets:
+        lock = hold_within(self._sending_offsets, self._timeout_ms(timeout), "send_offsets()")
+        async with AsyncExitStack() as held:
             try:
-                await self._calls.commit_offsets(identity, offsets, _milliseconds(timeout))
+                left_ms = await held.enter_async_context(lock)
+                await self._calls.commit_offsets(identity, offsets, left_ms)
                 # The consumer may have looked up its position before these offsets were pending,
                 # and would then deliver their records again.
                 if offsets.was_reassigned():
@@ -137,6 +141,9 @@ class Transactions:
                 if reported is error:
                     raise
                 raise reported from reported.__cause__
+
+    def _timeout_ms(self, timeout: float | None) -> int:
+        return self._config.default_api_timeout_ms if timeout is None else int(timeout * 1000)
 
     def check_open(self) -> None:
         """Raise an error unless the application may add offsets. This is thread-safe."""
@@ -402,7 +409,3 @@ def report_outage(error: BaseException) -> None:
                 indeterminate=False,
                 details=error.details,
             ) from error
-
-
-def _milliseconds(timeout: float | None) -> int | None:
-    return None if timeout is None else int(timeout * 1000)

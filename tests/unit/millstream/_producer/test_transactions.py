@@ -692,3 +692,15 @@ def test_the_methods_of_confluent_kafka_work(world: World) -> None:
 def test_a_denial_names_the_transactional_id(words: str) -> None:
     error = PermissionDeniedError(f"User:a does not have the permission WRITE on the {words} 't'")
     assert (error.resource_type, error.resource) == ("transactional_id", "t")
+
+
+async def test_a_caller_does_not_wait_for_the_timeout_of_an_earlier_initialization() -> None:
+    with Cluster() as stopping:
+        settings = {"bootstrap_servers": stopping.bootstrap_servers, "transactional_id": "shared"}
+        async with AsyncProducer(**settings) as producer:
+            stopping.kill(1)
+            patient = asyncio.create_task(producer.init_transactions(timeout=3_600))
+            await asyncio.sleep(0)
+            with pytest.raises(TimedOutError, match="an earlier call of init_transactions"):
+                await producer.init_transactions(timeout=0.01)
+            patient.cancel()
