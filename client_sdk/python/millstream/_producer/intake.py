@@ -49,6 +49,8 @@ Place = tuple[Batch, int]
 _GRANT_BYTES = 16 * 1024
 # How many keys per topic are cached with their partition; the cache is then cleared.
 _CACHED_KEYS_MAX = 16_384
+# Longer keys are not cached, which limits the keys of a topic's cache to 8 MiB.
+_CACHED_KEY_BYTES_MAX = 512
 # How long to wait for another thread's append, which normally takes microseconds. A thread that
 # takes this long was interrupted, and the interrupting function may be waiting for this thread.
 _TURN_MS = 100
@@ -516,6 +518,8 @@ class RecordIntake:
         number = partition_of(key, len(lanes.queues.partitions))
         if number is None:
             return lanes.sticky or lanes.choose_sticky()
+        if len(key) > _CACHED_KEY_BYTES_MAX:
+            return lanes.lane(number)
         if len(lanes.by_key) >= _CACHED_KEYS_MAX:
             lanes.by_key.clear()
         lane = lanes.by_key[key] = lanes.lane(number)

@@ -15,6 +15,8 @@ from millstream.logging.spool import Spool
 _TAKE_BYTES = 4 * 1024 * 1024
 # A signal handler can interrupt a log call that holds the lock, and then wait for the shipper.
 _LOCK_WAIT_S = 0.2
+# A shorter line counts as this size, because its Python objects take about as much memory.
+_LINE_BYTES_MIN = 100
 
 
 class LineQueue:
@@ -55,10 +57,10 @@ class LineQueue:
             if not self._waiting and self._append_to_spool(line):
                 self.accepted += 1
                 self._spool_waiting_lines()  # lines that a signal handler logged meanwhile
-            elif self._added_bytes - self._confirmed_bytes + len(line.value) > self._memory_bytes:
+            elif self._added_bytes - self._confirmed_bytes + _size(line) > self._memory_bytes:
                 self.dropped += 1
             else:
-                self._added_bytes += len(line.value)
+                self._added_bytes += _size(line)
                 self._waiting.append(line)
                 self.accepted += 1
             return True
@@ -76,7 +78,7 @@ class LineQueue:
                 for line in lines:  # The last one may exceed the limit, so that any line fits.
                     if self._added_bytes - self._confirmed_bytes >= self._memory_bytes:
                         break
-                    self._added_bytes += len(line.value)
+                    self._added_bytes += _size(line)
                     self._waiting.append(line)
                     count += 1
             self.accepted += count
@@ -107,7 +109,7 @@ class LineQueue:
     def confirm(self, count: int) -> None:
         """Forget the first ``count`` lines that were taken."""
         if self._taken:
-            self._confirmed_bytes += sum(len(self._taken.popleft().value) for _ in range(count))
+            self._confirmed_bytes += sum(_size(self._taken.popleft()) for _ in range(count))
         elif self._spool is not None:
             self._spool.confirm(count)
         if self._taken_are_own:
@@ -138,7 +140,7 @@ class LineQueue:
         try:
             while self._waiting and self._spool.append(self._waiting[0]):
                 self._spooled += 1
-                size = len(self._waiting.popleft().value)
+                size = _size(self._waiting.popleft())
                 self._added_bytes -= size
         finally:
             self._spooling = False
@@ -162,3 +164,9 @@ class LineQueue:
         finally:
             if locked:
                 self._lock.release()
+
+
+def _size(line: Line) -> int:
+    """Return the bytes that a line takes of ``memory_bytes``."""
+    size = len(line.value)
+    return size if size > _LINE_BYTES_MIN else _LINE_BYTES_MIN

@@ -226,3 +226,11 @@ def test_topics_that_nothing_is_sent_to_are_forgotten() -> None:
     _sent_values(world)
     assert world.accumulator.forget_unused(world.clock.now_ms) == ["t"]
     assert world.accumulator.intake.append("t", b"y") is None
+
+
+def test_the_cache_of_partitions_keeps_no_large_keys() -> None:
+    world = ProduceWorld()
+    for key in (b"small", bytes(100_000)):
+        _append(world.accumulator, b"x", key)
+    assert _sent_values(world) == [b"x", b"x"]
+    assert list(world.accumulator.intake._topics["t"].by_key) == [b"small"]

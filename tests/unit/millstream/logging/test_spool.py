@@ -249,3 +249,13 @@ def test_lines_that_are_encoded_together_have_the_entries_of_single_lines():
         complete = [end for end in ends if end <= size]
         assert decode_entries(data[:size]) == (lines[: len(complete)], complete)
     assert decode_entries(data + bytes(100)) == (lines, ends)
+
+
+def test_empty_lines_count_towards_the_limit_of_memory():
+    queue = LineQueue(1_000, None)
+    empty = Line(b"", b"host", 1)
+    for _ in range(50):
+        queue.put(empty)
+    assert (queue.in_memory, queue.dropped, queue.offer([empty])) == (10, 40, 0)
+    assert _take_all(queue) == [empty] * 10
+    assert queue.offer([empty] * 50) == 10
