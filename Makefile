@@ -227,6 +227,9 @@ campaign/kafka-spark: setup ## Copy one topic to another with Spark Structured S
 campaign/kafka-suites: setup ## Run the test suites of Kafka's clients: AIOKAFKA CONFLUENT_KAFKA ONLY PROGRAMS KGO_TESTS KGO_TEST_CHAOS KGO_TEST_RECORDS
 	@$(BIN)/python -m tools.kafka_suites
 
+campaign/celery-suite: setup ## Run Celery's own integration tests, with Redis for the results: ONLY PROGRAMS
+	@$(BIN)/python -m tools.celery_suite
+
 campaign/formats: setup ## Check the times and levels of the samples in checkouts of other projects: FAIL2BAN LNAV CROWDSEC LOGHUB
 	@$(BIN)/python -m tools.campaigns.formats
 

@@ -1,0 +1,1 @@
+"""Runs Celery's own integration tests with Millstream as the broker."""
