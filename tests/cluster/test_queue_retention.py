@@ -119,3 +119,15 @@ def test_the_setting_is_rejected_while_a_broker_might_ignore_it(tmp_path):
             protected(native, "jobs")
         with pytest.raises(UnsupportedError, match="metadata version 16"):
             native.admin.alter_configs({native.topic(): {"retention.queues": "workers"}})
+
+
+def test_a_restored_copy_keeps_its_jobs_and_belongs_to_no_queue(native):
+    topic = protected(native, "original")
+    send(native, topic, 2)
+    command(native.bootstrap, "backup")
+    command(native.bootstrap, "restore", "--topic", topic, "--as", "copy")
+    assert (native.config("copy", "retention.queues"), native.config("copy", "retention.ms")) == (
+        "",
+        "-1",
+    )
+    assert native.admin.describe_queue(topic).topics == (topic,)

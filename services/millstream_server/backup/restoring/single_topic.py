@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator
 
 from millstream_metadata.default_retention import as_topic_configs
 from millstream_metadata.image import Image
+from millstream_metadata.topics.queue_retention import DEAD_LETTER_QUEUES, QUEUES, protecting_queues
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import CreateRestoredTopic
 from millstream_server.backup.format.manifest import BackupGap
@@ -54,7 +55,7 @@ def find_topic(point: BackupPoint, name_or_id: str) -> TopicBackup:
 
 
 def plan_creation(
-    image: Image, restore: PointRestore, backup: TopicBackup
+    image: Image, restore: PointRestore, backup: TopicBackup, new_name: str
 ) -> tuple[CreateRestoredTopic, list[str]]:
     """Return the request that creates the topic, and the ways in which it differs from the
     original. Raises ServiceError."""
@@ -78,7 +79,13 @@ def plan_creation(
     changes |= retention_changes(topic, defaults, age)
     if any(item.start_offset < item.log_start_offset for item in backup.partitions):
         changes = _UNLIMITED  # Retention may be what deleted these records.
+    if protecting_queues(topic.configs) and new_name != topic.name:
+        # No queue reads the copy, whose unfinished jobs may be far older than its retention.
+        changes = _UNLIMITED | {
+            name: "" for name in (QUEUES, DEAD_LETTER_QUEUES) if name in topic.configs
+        }
     creation = creation_of(restore, topic, backup, changes, includes_trimmed=True)
+    creation.name = new_name
     applied = min((item.erasure for item in backup.partitions), default=0)
     creation.applied_erasure_ids.extend(
         erasure.erasure_id

@@ -154,8 +154,9 @@ async def _restore(
     cluster = context.cluster
     restore = PointRestore(store.url, found.root, found.point, context.clock.wall_ms())
     backup = single_topic.find_topic(found.point, request.topic)
-    creation, warnings = single_topic.plan_creation(cluster.image, restore, backup)
-    creation.name = request.new_name
+    creation, warnings = single_topic.plan_creation(
+        cluster.image, restore, backup, request.new_name
+    )
     creation.attachment.topic_id = request.new_topic_id
     warnings += [gap async for gap in single_topic.gaps_of(BackupLoader(store), found.root, backup)]
     if request.validate_only:

@@ -76,5 +76,6 @@ def _warn_of_unfinished_jobs(invocation: Invocation, admin: "Admin") -> None:
             invocation.output.warn(
                 f"warning: queue {queue.group_id} has {counted(queue.depth, 'unfinished job')}, "
                 "which can expire before a worker runs them; raise retention.ms of "
-                f"{', '.join(queue.topics)} first, or add --keep-ages"
+                f"{', '.join(queue.topics)} first, or add --keep-ages. Topics with "
+                "retention.queues keep their jobs"
             )
