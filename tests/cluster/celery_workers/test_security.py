@@ -4,12 +4,14 @@ import pytest
 from kombu import Connection
 from kombu.exceptions import OperationalError
 
+from millstream import Admin
 from tests.cluster.quorum_target import QuorumTarget
 from tests.fakes.certificate_authority import Authority
 from tests.security.secured import secured_cluster
 from tests.waiting import LIMIT_S
 
 pytestmark = pytest.mark.slow
+PASSWORD = "correct-horse-battery"
 
 
 def test_mutual_tls(deploy, tmp_path):
@@ -36,15 +38,23 @@ def test_credentials_and_permissions(deploy, tmp_path):
         [address] = secured.addresses
         topics = [(operation, "topic:celery*") for operation in ("CREATE", "READ", "WRITE")]
         secured.token("shop", ("READ", "group:celery"), *topics)
-        secured.set_password("shop", "correct-horse-battery")
-        site = deploy(
-            servers=address, broker_url=f"millstream://shop:correct-horse-battery@{address}"
-        )
+        secured.set_password("shop", PASSWORD)
+        site = deploy(servers=address, broker_url=f"millstream://shop:{PASSWORD}@{address}")
         worker = site.start_worker()
         site.send("mark", "allowed")
         site.wait_for_starts("allowed")
         stats = site.app.control.inspect([worker.name], timeout=LIMIT_S).stats()
         assert "correct-horse" not in worker.log + str(stats[worker.name])
+
+        options = {"priorities": True, "max_request_size": 4_000_000}
+        with Connection(site.settings["broker_url"], transport_options=options) as shop:
+            with shop.SimpleQueue("ranked") as ranked:
+                ranked.put("slow", priority=9)
+                assert ranked.get_nowait().payload == "slow"
+            with Admin(bootstrap_servers=address, username="shop", password=PASSWORD) as admin:
+                admin.create_topics(["celery.small"])
+            with pytest.raises(OperationalError, match=r"topic alter-config celery\.small --set"):
+                shop.Producer().publish("x" * 2_000_000, routing_key="small")
 
         with pytest.raises(OperationalError, match="UNAUTHENTICATED"):
             Connection(f"millstream://shop:wrong@{address}").ensure_connection()

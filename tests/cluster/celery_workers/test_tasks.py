@@ -12,7 +12,7 @@ from celery.exceptions import TimeLimitExceeded
 from kombu import Exchange, Queue
 from kombu.exceptions import ChannelError, OperationalError
 
-from millstream import Producer
+from millstream import Admin, Producer
 from tests.cluster.celery_workers.deployment import LATE
 from tests.suites import cases
 from tests.waiting import LIMIT_S, wait_until
@@ -226,9 +226,12 @@ def test_a_task_is_sent_after_its_topic_was_deleted(deploy):
 def test_delay_raises_if_the_task_is_rejected(deploy):
     site = deploy()
     with pytest.raises(OperationalError, match="was not stored: RECORD_TOO_LARGE"):
-        site.send("mark", "x" * 2_000_000)
+        site.send("mark", "x" * 16_000_000)
+    with Admin(bootstrap_servers=site.servers) as admin:
+        admin.create_topics([f"{site.namespace}.old"])  # It lacks retention.queues.
     with pytest.raises(OperationalError, match=r"was not stored.*retention"):
-        site.send("mark", "late", countdown=365 * 86_400)
+        site.send("mark", "late", countdown=365 * 86_400, queue="old")
+    site.send("mark", "kept", countdown=365 * 86_400)
 
 
 @pytest.mark.full

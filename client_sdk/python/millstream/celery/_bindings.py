@@ -6,17 +6,19 @@ that sends only such tasks never reads the topic.
 """
 
 import json
-import threading
+import math
+from functools import partial
 
 from millstream._client.clock import Real
 from millstream._client.offsets import TopicPartition
 from millstream._consumer.sync_consumer import Consumer
-from millstream._errors import TimedOutError
 from millstream._fetch.records import ConsumerRecord
 from millstream._producer.sync_producer import Producer
+from millstream.celery._deadlines import Deadline, SharedCalls
 from millstream.celery._names import bindings_topic
 from millstream.celery._routing import Binding
 from millstream.celery._settings import BrokerSettings
+from millstream.celery._shared_topics import open_consumer
 from millstream.celery._topics import Topics
 
 # Stands for all temporary queues of a fanout exchange, which would otherwise accumulate.
@@ -35,40 +37,40 @@ class Bindings:
         self._producer = producer
         self._topics = topics
         self._partition = TopicPartition(bindings_topic(settings.namespace), 0)
-        self._lock = threading.Lock()
+        self._calls = SharedCalls()
         self._known: dict[bytes, Binding] = {}
         self._consumer: Consumer | None = None
-        self._stale_at = 0.0
+        # ``_known`` has all changes from before this time.
+        self._read_at = -math.inf
 
-    def add(self, binding: Binding) -> None:
+    def add(self, binding: Binding, deadline: Deadline) -> None:
         """Store a binding."""
         key, value = encode_binding(binding)
-        with self._lock:
-            if self._known.get(key) != binding:
-                self._write(key, value)
-                self._known[key] = binding
+        if self._known.get(key) != binding:
+            self._calls.run((key, value), partial(self._write, key, value), deadline)
+            self._known[key] = binding
 
-    def remove(self, binding: Binding) -> None:
+    def remove(self, binding: Binding, deadline: Deadline) -> None:
         """Delete a binding."""
         key, _ = encode_binding(binding)
-        with self._lock:
-            self._write(key, None)
-            self._known.pop(key, None)
+        self._calls.run((key, None), partial(self._write, key, None), deadline)
+        self._known.pop(key, None)
 
-    def remove_queue(self, queue: str) -> None:
+    def remove_queue(self, queue: str, deadline: Deadline) -> None:
         """Delete all bindings of a queue."""
-        with self._lock:
-            self._catch_up()
-            bindings = [binding for binding in self._known.values() if binding.queue == queue]
-        for binding in bindings:
-            self.remove(binding)
+        self._catch_up(Real.monotonic(), deadline)
+        for binding in list(self._known.values()):
+            if binding.queue == queue:
+                self.remove(binding, deadline)
 
-    def route(self, exchange: str, routing_key: str) -> set[str]:
+    def route(self, exchange: str, routing_key: str, deadline: Deadline) -> set[str]:
         """Return the queues that receive a message."""
-        with self._lock:
-            if Real.monotonic() >= self._stale_at or not self._match(exchange, routing_key):
-                self._catch_up()
-            return self._match(exchange, routing_key)
+        now = Real.monotonic()
+        self._catch_up(now - _STALE_S, deadline)
+        if queues := self._match(exchange, routing_key):
+            return queues
+        self._catch_up(now, deadline)
+        return self._match(exchange, routing_key)
 
     def close(self) -> None:
         """Stop reading the topic."""
@@ -76,27 +78,31 @@ class Bindings:
             self._consumer.close()
 
     def _match(self, exchange: str, routing_key: str) -> set[str]:
-        return {one.queue for one in self._known.values() if one.matches(exchange, routing_key)}
+        known = list(self._known.values())  # Another thread may change them.
+        return {one.queue for one in known if one.matches(exchange, routing_key)}
 
     def _write(self, key: bytes, value: bytes | None) -> None:
         self._topics.ensure(self._partition.topic, _TOPIC_CONFIGS)
         self._producer.send_and_wait(self._partition.topic, value, key, partition=0)
 
-    def _catch_up(self) -> None:
+    def _catch_up(self, until: float, deadline: Deadline) -> None:
+        """Read the changes up to a time. A read that is in progress may have begun before it."""
+        while self._read_at < until:
+            self._calls.run("read", self._read, deadline)
+
+    def _read(self) -> None:
         if self._consumer is None:
             self._topics.ensure(self._partition.topic, _TOPIC_CONFIGS)
-            consumer = Consumer(self._settings.client, auto_offset_reset="earliest")
-            consumer.start()
-            consumer.assign([self._partition])
-            self._consumer = consumer
-        deadline = Real.monotonic() + self._settings.producer["delivery.timeout.ms"] / 1000
+            self._consumer = open_consumer(self._settings, self._partition.topic)
+        deadline = Deadline.after_timeout(self._settings.timeout_s)
+        began_at = Real.monotonic()
         end = self._consumer.end_offsets([self._partition])[self._partition]
         while self._consumer.position(self._partition) < end:
-            if Real.monotonic() > deadline:
-                raise TimedOutError(f"could not read the bindings in {self._partition.topic}")
+            if not deadline.left():
+                raise deadline.error()
             for record in self._consumer.getmany(timeout_ms=_POLL_MS).get(self._partition, ()):
                 self._apply(record)
-        self._stale_at = Real.monotonic() + _STALE_S
+        self._read_at = began_at
 
     def _apply(self, record: ConsumerRecord) -> None:
         if record.value is None:

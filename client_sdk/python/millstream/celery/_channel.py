@@ -4,30 +4,33 @@ import functools
 import uuid
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, NamedTuple, ParamSpec, Protocol, TypeVar
+from typing import Any, NamedTuple, ParamSpec, Protocol, TypeVar, cast
 
 from amqp.protocol import queue_declare_ok_t
 from kombu.exceptions import ChannelError, OperationalError
 from kombu.message import Message
 from kombu.transport.base import StdChannel
 
+from millstream import Job
 from millstream._errors import (
     InvalidConfigError,
     InvalidRequestError,
     MillstreamError,
-    RecordTooLargeError,
     UnknownTopicError,
 )
 from millstream._loggers import get_logger
 from millstream._producer.receipt import Receipt
 from millstream.celery import _names as names
-from millstream.celery._bindings import LISTENERS
 from millstream.celery._broker import Broker, check_durable_name
-from millstream.celery._mailboxes import Mailbox
+from millstream.celery._connections import WithoutRetries
+from millstream.celery._deadlines import Deadline
+from millstream.celery._mailboxes import Mailbox, Mailboxes
 from millstream.celery._messages import MailboxMessage, TaskMessage
+from millstream.celery._polling import Poller
 from millstream.celery._receiver import Receiver
 from millstream.celery._records import Outgoing
 from millstream.celery._routing import EXCHANGE_TYPES, Binding
+from millstream.celery._settings import in_celery_terms
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -41,14 +44,20 @@ class BrokerConnectionError(Exception):
 
 
 def _reconnecting(method: Callable[P, T]) -> Callable[P, T]:
-    """Raise the SDK's errors as BrokerConnectionError."""
+    """Raise the SDK's errors as BrokerConnectionError, after which a worker reconnects.
+
+    A pooled connection belongs to a caller who has waited long enough. It raises OperationalError,
+    which Kombu does not retry.
+    """
 
     @functools.wraps(method)
     def call(*args: P.args, **options: P.kwargs) -> T:
         try:
             return method(*args, **options)
         except MillstreamError as error:
-            raise BrokerConnectionError(str(error)) from error
+            channel = cast("Channel", args[0])
+            kind = OperationalError if channel.is_pooled else BrokerConnectionError
+            raise kind(in_celery_terms(str(error))) from error
 
     return call
 
@@ -56,6 +65,8 @@ def _reconnecting(method: Callable[P, T]) -> Callable[P, T]:
 class ChannelOwner(Protocol):
     """The parts of a transport that its channels use."""
 
+    client: Any
+    is_pooled: bool
     channels: list[Any]
     exchange_types: dict[str, str]
     temporary_queues: set[str]
@@ -63,6 +74,15 @@ class ChannelOwner(Protocol):
     @property
     def broker(self) -> Broker:
         """The clients of this process."""
+
+    @property
+    def mailboxes(self) -> Mailboxes:
+        """The mailboxes of this process."""
+
+    def connect(
+        self, timeout: float | None = None, *, retries: bool = True
+    ) -> tuple[Broker, Deadline]:
+        """Begin a call. Returns the clients, and the deadline for all steps of the call."""
 
     @property
     def is_inherited(self) -> bool:
@@ -76,9 +96,9 @@ class _Subscription(NamedTuple):
     queue: str
     callback: Callable[[Message], object]
     no_ack: bool
-    # A temporary queue has a mailbox, and a durable one has a topic.
+    # A temporary queue has a mailbox, and a durable one has topics with their priorities.
     mailbox: Mailbox | None
-    topic: str | None
+    topics: dict[str, int]
 
 
 class Channel(StdChannel):
@@ -97,12 +117,37 @@ class Channel(StdChannel):
         self._receiver: Receiver | None = None
         self._retired: list[Receiver] = []
         self._last_receipt: Receipt | None = None
+        self._pollers: dict[str, Poller] = {}
+        self.is_pooled = transport.is_pooled
+        # Kombu declares a message's queues before it passes on the timeout, and retries each
+        # declaration separately. Their bindings therefore wait here until the next ``_connect``.
+        self._postponed: list[Binding] = []
+        # True from ``prepare_message`` until the next ``_connect``.
+        self._is_publishing = False
+
+    def _connect(
+        self, timeout: float | None = None, *, retries: bool = True
+    ) -> tuple[Broker, Deadline]:
+        """Begin a call that needs the cluster, and complete the earlier declarations."""
+        self._is_publishing = False
+        bindings, self._postponed = self._postponed, []
+        try:
+            broker, deadline = self._transport.connect(timeout, retries=retries)
+            for binding in bindings:
+                is_temporary = binding.queue in self._transport.temporary_queues
+                broker.bind(binding, deadline, is_temporary=is_temporary)
+        except BaseException:
+            if bindings and (client := self._transport.client) is not None:
+                client.declared_entities.clear()  # Kombu then declares them again.
+            raise
+        return broker, deadline
 
     # ---- exchanges and queues
 
     def exchange_declare(self, exchange: str, type: str = "direct", **_: Any) -> None:
         """Remember the type of an exchange. The cluster stores only its bindings."""
         if type not in EXCHANGE_TYPES:
+            self._is_publishing = False
             raise ChannelError(f"the exchange {exchange!r} has the unsupported type {type!r}")
         self._transport.exchange_types[exchange] = type
 
@@ -116,25 +161,24 @@ class Channel(StdChannel):
         **_: Any,
     ) -> queue_declare_ok_t:
         """Declare a queue, or with ``passive`` count its tasks. Its first use creates the topic."""
-        broker = self._transport.broker
         queue = queue or f"amq.gen-{uuid.uuid4()}"
         if passive:
             return queue_declare_ok_t(queue, self._count_waiting(queue), 0)
         if exclusive or auto_delete:
             self._transport.temporary_queues.add(queue)
             if names.is_result_queue(queue):
-                topic = names.results_topic(broker.settings.namespace)
-                broker.bind_mailbox(topic, Binding("", "direct", queue, queue))
+                # Celery declares this queue before each task, and would retry that forever.
+                self._postponed.append(Binding("", "direct", queue, queue))
         else:
             check_durable_name(queue)
         return queue_declare_ok_t(queue, 0, 0)
 
     def _count_waiting(self, queue: str) -> int:
-        broker = self._transport.broker
+        broker, _ = self._connect()
         if (mailbox := broker.mailboxes.find(queue)) is not None:
-            return len(mailbox.records)
+            return broker.mailboxes.count(mailbox)
         try:
-            return broker.topics.count_waiting(names.queue_topic(broker.settings.namespace, queue))
+            return broker.topics.count_waiting(list(broker.topics_of(queue)))
         except UnknownTopicError:
             raise ChannelError(
                 f"NOT_FOUND - no queue {queue!r}", (50, 10), "Channel.queue_declare", "404"
@@ -143,28 +187,20 @@ class Channel(StdChannel):
     @_reconnecting
     def queue_bind(self, queue: str, exchange: str = "", routing_key: str = "", **_: Any) -> None:
         """Bind a queue to an exchange."""
-        if not exchange:
-            return
-        broker = self._transport.broker
-        binding = self._binding(queue, exchange, routing_key)
-        if (topic := broker.builtin_topic(exchange)) is not None:
-            broker.bind_mailbox(topic, binding)
-        elif binding.exchange_type == "fanout" and queue in self._transport.temporary_queues:
-            broker.bind_mailbox(names.control_topic(broker.settings.namespace), binding)
-            broker.bindings.add(binding._replace(routing_key="", queue=LISTENERS))
-        else:
-            broker.queue_topic(queue)
-            broker.bindings.add(binding)
+        if exchange:
+            self._postponed.append(self._binding(queue, exchange, routing_key))
+            if not self._is_publishing:
+                self._connect()
 
     @_reconnecting
     def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", **_: Any) -> None:
         """Remove a binding."""
-        broker = self._transport.broker
+        broker, deadline = self._connect()
         binding = self._binding(queue, exchange, routing_key)
         if (mailbox := broker.mailboxes.find(queue)) is not None:
             mailbox.bindings -= {binding}
         else:
-            broker.bindings.remove(binding)
+            broker.bindings.remove(binding, deadline)
 
     def _binding(self, queue: str, exchange: str, routing_key: str | None) -> Binding:
         exchange_type = self._transport.exchange_types.get(exchange, "direct")
@@ -173,28 +209,26 @@ class Channel(StdChannel):
     @_reconnecting
     def queue_purge(self, queue: str, **_: Any) -> int:
         """Discard the waiting messages of a queue, and return their number."""
-        broker = self._transport.broker
+        broker = self._connect()[0]
         if (mailbox := broker.mailboxes.find(queue)) is None:
-            return broker.topics.purge(names.queue_topic(broker.settings.namespace, queue))
-        count = len(mailbox.records)
-        mailbox.records.clear()
-        return count
+            return broker.topics.purge(broker.topics_of(queue))
+        return broker.mailboxes.purge(mailbox)
 
     @_reconnecting
     def queue_delete(self, queue: str, if_empty: bool = False, **_: Any) -> None:
-        """Delete the messages and the bindings of a queue. Its empty topic remains."""
+        """Delete the messages and the bindings of a queue. Its empty topics remain."""
         if if_empty and self._count_waiting(queue):
             return
-        broker = self._transport.broker
+        broker, deadline = self._connect()
         if broker.mailboxes.find(queue) is not None:
             broker.mailboxes.delete(queue)
         else:
-            broker.bindings.remove_queue(queue)
+            broker.bindings.remove_queue(queue, deadline)
             self.queue_purge(queue)
 
     def after_reply_message_received(self, queue: str) -> None:
         """Delete the mailbox for the replies to a remote-control command."""
-        self._transport.broker.mailboxes.delete(queue)
+        self._transport.mailboxes.delete(queue)
 
     # ---- publishing
 
@@ -208,12 +242,18 @@ class Channel(StdChannel):
         properties: dict[str, Any] | None = None,
     ) -> Outgoing:
         """Return the argument of ``basic_publish``."""
+        self._is_publishing = True
         properties = {} if properties is None else properties
         properties["priority"] = priority or 0
         return Outgoing(body, content_type, content_encoding, headers or {}, properties)
 
     def basic_publish(
-        self, message: Outgoing, exchange: str = "", routing_key: str = "", **_: Any
+        self,
+        message: Outgoing,
+        exchange: str = "",
+        routing_key: str = "",
+        timeout: float | WithoutRetries | None = None,
+        **_: Any,
     ) -> None:
         """Return once the message is stored, or raise OperationalError.
 
@@ -221,14 +261,17 @@ class Channel(StdChannel):
         duplicate, whereas a new attempt could store a task twice.
         """
         try:
-            receipt = self._transport.broker.publish(message, exchange or "", routing_key or "")
+            if isinstance(timeout, WithoutRetries):
+                broker, deadline = self._connect(timeout.timeout, retries=False)
+            else:
+                broker, deadline = self._connect(timeout)
+        except MillstreamError as error:
+            reason = in_celery_terms(str(error))
+            raise OperationalError(f"the message was not stored: {reason}") from error
+        try:
+            receipt = broker.publish(message, exchange or "", routing_key or "", deadline)
         except UnknownTopicError as error:  # Nothing was stored, and a retry creates the topic.
             raise BrokerConnectionError(str(error)) from error
-        except RecordTooLargeError as error:
-            raise OperationalError(
-                f"the message was not stored: {error}; raise max_request_size in "
-                "broker_transport_options, and max.message.bytes of topics that already exist"
-            ) from error
         except MillstreamError as error:
             outcome = "may not have been stored" if error.indeterminate else "was not stored"
             raise OperationalError(f"the message {outcome}: {error}") from error
@@ -260,15 +303,15 @@ class Channel(StdChannel):
         **_: Any,
     ) -> str:
         """Begin to deliver the messages of a queue."""
-        broker = self._transport.broker
+        broker, deadline = self._connect()
         wake = self._transport.waker()
         if (mailbox := broker.mailboxes.find(queue)) is not None:
             mailbox.wake = wake
-            subscription = _Subscription(queue, callback, no_ack, mailbox, None)
+            subscription = _Subscription(queue, callback, no_ack, mailbox, {})
         else:
-            topic = broker.queue_topic(queue)
-            subscription = _Subscription(queue, callback, no_ack, None, topic)
-            self._by_topic[topic] = subscription
+            topics = broker.create_queue(queue, deadline)
+            subscription = _Subscription(queue, callback, no_ack, None, topics)
+            self._by_topic.update(dict.fromkeys(topics, subscription))
             self._retire_receiver()
         self._subscriptions[consumer_tag] = subscription
         wake()
@@ -279,15 +322,16 @@ class Channel(StdChannel):
         subscription = self._subscriptions.pop(consumer_tag, None)
         if subscription is None:
             return
-        if subscription.topic is not None:
-            self._by_topic.pop(subscription.topic, None)
+        if subscription.mailbox is None:
+            for topic in subscription.topics:
+                self._by_topic.pop(topic, None)
             self._retire_receiver()
             self._transport.waker()()
-        elif subscription.mailbox is not None:
+        else:
             subscription.mailbox.wake = None
             # Celery cancels its consumer after each result, while other results are still to come.
             if not (names.is_result_queue(subscription.queue) or self._transport.is_inherited):
-                self._transport.broker.mailboxes.delete(subscription.queue)
+                self._transport.mailboxes.delete(subscription.queue)
 
     def _retire_receiver(self) -> None:
         """The topics of a receiver are fixed. The next delivery starts one for the new topics."""
@@ -296,17 +340,32 @@ class Channel(StdChannel):
             receiver.retire()
             self._retired = [*(one for one in self._retired if not one.is_closed), receiver]
 
+    @_reconnecting
     def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> Message | None:
-        """Return the next message of a temporary queue, or None."""
-        mailbox = self._transport.broker.mailboxes.find(queue)
-        if mailbox is None:
-            raise ChannelError(f"the queue {queue!r} cannot be polled; use a consumer")
-        return self._next_of(mailbox)
+        """Return the next message of a queue, or None."""
+        broker, deadline = self._connect()
+        if (mailbox := broker.mailboxes.find(queue)) is not None:
+            return self._next_of(mailbox, deadline)
+        if queue not in self._pollers or self._pollers[queue].is_inherited:
+            self._pollers[queue] = Poller(broker.settings, broker.create_queue(queue, deadline))
+        while (polled := self._poll(self._pollers[queue])) is not None:
+            if (message := self._open(*polled)) is not None:
+                if no_ack:
+                    message.on_ack()
+                return message
+        return None
 
-    def _next_of(self, mailbox: Mailbox) -> Message | None:
-        while mailbox.records:
+    def _poll(self, poller: Poller) -> tuple[Receiver, Job] | None:
+        """A consumer of this channel may have prefetched the queue's oldest messages."""
+        if self._receiver is not None and (job := self._receiver.take(poller.topics)) is not None:
+            return self._receiver, job
+        job = poller.poll()
+        return None if job is None else (poller.receiver, job)
+
+    def _next_of(self, mailbox: Mailbox, deadline: Deadline | None = None) -> Message | None:
+        while (record := mailbox.owner.take(mailbox, deadline)) is not None:
             try:
-                return MailboxMessage(self, mailbox, mailbox.records.popleft())
+                return MailboxMessage(self, mailbox, record)
             except ValueError as error:
                 _log.warning("skipping a message for %s: %s", mailbox.name, error)
         return None
@@ -335,23 +394,29 @@ class Channel(StdChannel):
             raise BrokerConnectionError(str(error)) from error
         if job is None:
             return False
+        if (message := self._open(receiver, job)) is not None:
+            subscription = subscriptions[job.topic]
+            if subscription.no_ack:
+                message.on_ack()
+            subscription.callback(message)
+        return True
+
+    def _open(self, receiver: Receiver, job: Job) -> TaskMessage | None:
+        """Return the message in a job, or make the job a dead letter if it has none."""
         try:
             message = TaskMessage(self, receiver, job)
         except ValueError as error:
             _log.error("rejecting offset %d of %s: %s", job.offset, job.topic, error)
             receiver.settle(functools.partial(job.reject, error=str(error)))
-            return True
+            return None
         self.unsettled[message.delivery_tag] = message
-        subscription = subscriptions[job.topic]
-        if subscription.no_ack:
-            message.on_ack()
-        subscription.callback(message)
-        return True
+        return message
 
     def _start_receiver(self) -> Receiver:
         settings = self._transport.broker.settings
         wake = self._transport.waker()
-        self._receiver = Receiver(settings, sorted(self._by_topic), self._prefetch_count, wake)
+        steps = {topic: one.topics[topic] for topic, one in sorted(self._by_topic.items())}
+        self._receiver = Receiver(settings, list(steps), self._prefetch_count, wake, steps)
         return self._receiver
 
     def basic_ack(self, delivery_tag: int | None, multiple: bool = False) -> None:
@@ -381,8 +446,17 @@ class Channel(StdChannel):
         for message in list(self.unsettled.values()):
             if message.request is None:
                 message.release("the consumer closed without acknowledging the message")
+        for poller in self._pollers.values():
+            if not poller.is_inherited:
+                poller.retire()
+                self._retired.append(poller.receiver)
         if self._transport.is_inherited:
             return
+        if any(binding.exchange for binding in self._postponed):  # No publish has followed.
+            try:
+                self._connect()
+            except MillstreamError as error:
+                _log.warning("could not store a binding: %s", error)
         self.wait_for_outcomes()
         if self._last_receipt is not None:
             with suppress(MillstreamError):  # A failure is logged when it happens.

@@ -2,10 +2,12 @@
 
 Every name begins with the namespace, which is also the id of the workers' share group. A Celery
 queue is the topic ``NAMESPACE.QUEUE``, and the topics that all queues share are ``NAMESPACE-ROLE``.
+With priorities, a queue also has the topics ``NAMESPACE-prioritySTEP.QUEUE``.
 """
 
 import hashlib
 import re
+from collections.abc import Sequence
 
 from millstream.record.queue_headers import DEAD_LETTER_SUFFIX
 
@@ -31,8 +33,8 @@ def is_result_queue(queue: str) -> bool:
     return _NAME_BASED_UUID.fullmatch(queue) is not None
 
 
-def queue_topic(namespace: str, queue: str) -> str:
-    """Return the topic of a Celery queue.
+def queue_topic(namespace: str, queue: str, step: int = 0) -> str:
+    """Return the topic of a Celery queue, for one step of priorities.
 
     A name that is not valid in a topic, or that looks like a dead-letter topic, is changed. It then
     ends with a hash of the original, so that two queues never share a topic.
@@ -40,7 +42,13 @@ def queue_topic(namespace: str, queue: str) -> str:
     name = _INVALID_CHARACTER.sub("_", queue)[:_QUEUE_CHARACTERS_MAX]
     if name != queue or f".{name}".endswith(DEAD_LETTER_SUFFIX):
         name += "-" + hashlib.sha256(queue.encode()).hexdigest()[:12]
-    return f"{namespace}.{name}"
+    # A queue's name can have any suffix, so the step comes before the dot.
+    return f"{namespace}-priority{step}.{name}" if step else f"{namespace}.{name}"
+
+
+def queue_topics(namespace: str, queue: str, steps: Sequence[int]) -> dict[str, int]:
+    """Return all topics of a Celery queue, each with its step. Without steps, there is one."""
+    return {queue_topic(namespace, queue, step): step for step in steps or (0,)}
 
 
 def control_topic(namespace: str) -> str:

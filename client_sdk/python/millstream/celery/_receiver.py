@@ -3,7 +3,7 @@
 import os
 import threading
 from collections import OrderedDict, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from millstream import Job, QueueConsumer
 from millstream._errors import MillstreamError
@@ -13,12 +13,48 @@ from millstream.celery._settings import BrokerSettings
 _log = get_logger("millstream.celery")
 # The most tasks that wait here for the main loop. It matters if the prefetch count is unlimited.
 _BATCH_MAX = 256
+# No more tasks are requested while the waiting ones have this size.
+_WAITING_BYTES_MAX = 8 * 1024 * 1024
 _RETRY_S = 1.0
 # How many accepted tasks are remembered. Only those since the start of an outage can return.
 _ACCEPTED_MAX = 10_000
 # How long a caller waits for the cluster to confirm outcomes.
 _CONFIRM_TIMEOUT_S = 10.0
 _Identity = tuple[str, int, int, int]
+
+
+class _WaitingJobs:
+    """The jobs that the main loop has not taken yet: by priority, and then by arrival."""
+
+    def __init__(self, priorities: Mapping[str, int]) -> None:
+        self._priorities = priorities
+        self._by_step: dict[int, deque[Job]] = {
+            step: deque() for step in sorted({0, *priorities.values()})
+        }
+        self._count = 0
+        self._bytes = 0
+
+    def free_count(self) -> int:
+        """Return how many more jobs may wait."""
+        is_full = self._count >= _BATCH_MAX or self._bytes >= _WAITING_BYTES_MAX
+        return 0 if is_full else _BATCH_MAX - self._count
+
+    def add(self, job: Job) -> None:
+        """Add a job that has arrived."""
+        self._by_step[self._priorities.get(job.topic, 0)].append(job)
+        self._count += 1
+        self._bytes += _size_of(job)
+
+    def pop(self, topics: Collection[str] | None = None) -> Job | None:
+        """Remove and return the next job, of all topics or of some. None: there is none."""
+        for jobs in self._by_step.values():
+            for job in jobs:
+                if topics is None or job.topic in topics:
+                    jobs.remove(job)
+                    self._count -= 1
+                    self._bytes -= _size_of(job)
+                    return job
+        return None
 
 
 class Receiver:
@@ -33,14 +69,17 @@ class Receiver:
         self,
         settings: BrokerSettings,
         topics: Sequence[str],
-        prefetch_count: int,
+        prefetch_count: int | None,
         wake: Callable[[], None],
+        priorities: Mapping[str, int] | None = None,
     ) -> None:
+        """Without a ``prefetch_count``, tasks arrive only through ``fetch``."""
         self._consumer = QueueConsumer(
             topics,
             group=settings.namespace,
+            priorities=priorities,
             max_processing_time=None,
-            config=settings.client,
+            config=settings.timed_client if prefetch_count is None else settings.client,
             **settings.queue,
         )
         self._wake = wake
@@ -48,7 +87,7 @@ class Receiver:
         # Its lock is reentrant, as Celery's signal handler for a cold shutdown requires.
         self._changed = threading.Condition()
         self._prefetch_count = prefetch_count
-        self._waiting: deque[Job] = deque()
+        self._waiting = _WaitingJobs(priorities or {})
         # The number of tasks that are not settled, including those in ``_waiting``.
         self._held = 0
         self._accepted: OrderedDict[_Identity, None] = OrderedDict()
@@ -63,15 +102,22 @@ class Receiver:
             self._prefetch_count = count
             self._changed.notify()
 
-    def take(self) -> Job | None:
-        """Return the next task, or None. Raises the error that has stopped the receiver."""
+    def fetch(self, timeout_s: float) -> Job | None:
+        """Ask the cluster for one task, and return it like ``take``."""
+        self._add(self._consumer.receive(1, timeout_s))
+        return self.take()
+
+    def take(self, topics: Collection[str] | None = None) -> Job | None:
+        """Return the next task, of all topics or of some, or None.
+
+        Raises the error that has stopped the receiver.
+        """
         with self._changed:
             if self._failure is not None:
                 raise self._failure
-            if len(self._waiting) == _BATCH_MAX:
+            if not self._waiting.free_count():
                 self._changed.notify()
-            while self._waiting:
-                job = self._waiting.popleft()
+            while (job := self._waiting.pop(topics)) is not None:
                 if job.attempt > 1 and _identity(job) in self._accepted:
                     self.settle(job.accept)  # The first acceptance came after the lock had expired.
                 elif job.lock_lost:
@@ -126,8 +172,8 @@ class Receiver:
             self._thread.join(_CONFIRM_TIMEOUT_S)
 
     def _give_back_waiting(self) -> None:
-        while self._waiting:
-            self.settle(self._waiting.popleft().give_back)
+        while (job := self._waiting.pop()) is not None:
+            self.settle(job.give_back)
 
     def _run(self) -> None:
         while count := self._wait_for_room():
@@ -151,7 +197,7 @@ class Receiver:
         """Return how many tasks to ask for, or zero if the receiver is retired."""
         with self._changed:
             while not self._is_retired:
-                count = _BATCH_MAX - len(self._waiting)
+                count = 0 if self._prefetch_count is None else self._waiting.free_count()
                 if self._prefetch_count:
                     count = min(count, self._prefetch_count - self._held)
                 if count > 0:
@@ -162,11 +208,19 @@ class Receiver:
     def _add(self, jobs: Sequence[Job]) -> None:
         with self._changed:
             self._held += len(jobs)
-            self._waiting.extend(jobs)
+            for job in jobs:
+                self._waiting.add(job)
             if self._is_retired:
                 self._give_back_waiting()
         if jobs:
             self._wake()
+
+
+def _size_of(job: Job) -> int:
+    size = len(job.value or b"")
+    for _, value in job.headers:
+        size += len(value or b"")
+    return size
 
 
 def _identity(job: Job) -> _Identity:

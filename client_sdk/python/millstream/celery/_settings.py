@@ -12,6 +12,7 @@ from millstream._client.config import ClientConfig, ProducerConfig, standard_nam
 from millstream._errors import InvalidConfigError
 from millstream._loggers import get_logger
 from millstream.celery._names import DEFAULT_NAMESPACE, is_namespace
+from millstream.celery._priorities import DEFAULT_STEPS, check_steps
 
 _log = get_logger("millstream.celery")
 DEFAULT_PORT = 9092
@@ -106,7 +107,7 @@ _DELIVERY_TIMEOUT_MS = 20_000
 _TASK_TIMEOUT_MS = 24 * 60 * 60 * 1000
 # A topic's limit leaves a margin for the encoding of a record, up to the cluster's maximum.
 _OVERHEAD_BYTES = 64 * 1024
-_TOPIC_RECORD_BYTES_MAX = 15 * 1024 * 1024
+RECORD_BYTES_MAX = 15 * 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +122,20 @@ class BrokerSettings:
     queue: Mapping[str, Any]
     # The settings of new topics.
     topic: Mapping[str, str]
+    # True if max.message.bytes of an existing topic is raised for a larger message.
+    raises_limits: bool = False
+    # Empty without the option ``priorities``.
+    priority_steps: tuple[int, ...] = ()
+
+    @property
+    def timeout_s(self) -> float:
+        """How long a call may wait for the cluster."""
+        return float(self.producer["delivery.timeout.ms"] / 1000)
+
+    @property
+    def timed_client(self) -> Mapping[str, Any]:
+        """The settings of a client whose calls fail after ``timeout_s``."""
+        return {"default.api.timeout.ms": self.producer["delivery.timeout.ms"], **self.client}
 
 
 def read_settings(
@@ -139,6 +154,7 @@ def read_settings(
         if name not in _KOMBU_OPTIONS
     }
     queue = {name: options.pop(name) for name in _QUEUE_OPTIONS if name in options}
+    priority_steps = _take_priority_steps(options)
     options = _client_options(options)
 
     given: dict[str, Any] = {"client.id": "celery"}
@@ -157,11 +173,30 @@ def read_settings(
     client_names = {standard_name(setting.name) for setting in fields(ClientConfig)}
     client = {name: value for name, value in given.items() if name in client_names}
     producer = _producer_settings(given)
-    topic = {}
-    if "max.request.size" in given:
-        size = ProducerConfig.resolve(producer).max_request_size
-        topic["max.message.bytes"] = str(min(size + _OVERHEAD_BYTES, _TOPIC_RECORD_BYTES_MAX))
-    return BrokerSettings(namespace, producer, client, queue, topic)
+    record_bytes = min(producer["max.request.size"] + _OVERHEAD_BYTES, RECORD_BYTES_MAX)
+    return BrokerSettings(
+        namespace,
+        producer,
+        client,
+        queue,
+        topic={"max.message.bytes": str(record_bytes)},
+        raises_limits="max.request.size" in given,
+        priority_steps=priority_steps,
+    )
+
+
+def _take_priority_steps(options: dict[str, Any]) -> tuple[int, ...]:
+    """Remove the options about priorities, and return the steps.
+
+    ``priority_steps`` alone enables nothing. An application may have kept it from Redis, and its
+    workers of 0.5.0 do not read the topics of the other steps.
+    """
+    is_enabled = options.pop("priorities", False)
+    if not isinstance(is_enabled, bool):
+        raise InvalidConfigError(
+            f"the transport option priorities must be True or False, not {is_enabled!r}"
+        )
+    return check_steps(options.pop("priority_steps", DEFAULT_STEPS)) if is_enabled else ()
 
 
 def settings_for_tasks(settings: BrokerSettings) -> BrokerSettings:
@@ -189,7 +224,7 @@ def _client_options(options: Mapping[str, Any]) -> dict[str, Any]:
     if unknown := sorted(others - _FOREIGN_OPTIONS):
         raise InvalidConfigError(
             f"unknown setting in broker_transport_options: {', '.join(unknown)}; Millstream's "
-            f"options are {', '.join(_QUEUE_OPTIONS)} and the settings of its producer"
+            f"options are {', '.join(_QUEUE_OPTIONS)}, priorities and the settings of its producer"
         )
     if others:
         _warn_of_ignored(", ".join(sorted(others)))
@@ -238,11 +273,15 @@ def _producer_settings(given: Mapping[str, Any]) -> dict[str, Any]:
         timeout_ms = max(_DELIVERY_TIMEOUT_MS, request_ms + int(chosen.linger_ms) + 1)
     else:
         timeout_ms = _DELIVERY_TIMEOUT_MS + int(chosen.linger_ms)
+    record_bytes = chosen.message_max_bytes - _OVERHEAD_BYTES
+    if "max.request.size" in given:
+        record_bytes = chosen.max_request_size
     settings = {
-        "delivery.timeout.ms": timeout_ms,
         "max.block.ms": timeout_ms,
         "request.timeout.ms": max(1, timeout_ms - int(chosen.linger_ms) - 1),
         **given,
+        "delivery.timeout.ms": timeout_ms,
+        "max.request.size": min(record_bytes, RECORD_BYTES_MAX),
     }
     config = ProducerConfig.resolve(settings)
     if config.acks != -1 or not config.idempotent or config.transactional_id:

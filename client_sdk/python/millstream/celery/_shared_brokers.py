@@ -2,29 +2,45 @@
 
 import atexit
 import threading
+from functools import partial
 
 from millstream._client.fork import watch_forks
 from millstream.celery._broker import Broker
+from millstream.celery._deadlines import Deadline, SharedCalls
 from millstream.celery._mailboxes import Mailboxes
 from millstream.celery._settings import BrokerSettings, settings_for_tasks
 
 
-class _LazyBroker:
+class LazyBroker:
     """Connects at its first use. A slow connection delays only the users of this broker."""
 
     def __init__(self, settings: BrokerSettings, mailboxes: Mailboxes) -> None:
-        self._settings = settings
+        self.settings = settings
         self._mailboxes = mailboxes
-        self._lock = threading.Lock()
+        self._calls = SharedCalls()
         self._broker: Broker | None = None
 
-    def get(self, connect_timeout: float | None) -> Broker:
-        """Return the broker. Raises MillstreamError if it cannot connect."""
+    def get(self, connect_timeout: float | None, deadline: Deadline | None = None) -> Broker:
+        """Return the broker. Raises MillstreamError if it cannot connect within either limit."""
+        if self._broker is not None:
+            return self._broker
+        timeout_s = connect_timeout or self.settings.timeout_s
+        limit = Deadline.after_timeout(timeout_s)
+        if deadline is not None and deadline.is_chosen:
+            limit = min(limit, deadline)
+        return self._calls.run("connect", partial(self._connect, timeout_s), limit)
+
+    def check(self, connect_timeout: float | None) -> None:
+        """Raise MillstreamError unless a broker of the cluster responds now."""
         if self._broker is None:
-            with self._lock:
-                self._broker = self._broker or Broker(
-                    self._settings, connect_timeout, self._mailboxes
-                )
+            self.get(connect_timeout)
+        else:
+            timeout_s = connect_timeout or self.settings.timeout_s
+            self._broker.probe.check(Deadline.after_timeout(timeout_s))
+
+    def _connect(self, timeout_s: float) -> Broker:
+        if self._broker is None:  # An earlier call may have just finished.
+            self._broker = Broker(self.settings, timeout_s, self._mailboxes)
         return self._broker
 
     def close(self) -> None:
@@ -40,8 +56,8 @@ class BrokerPair:
     def __init__(self, settings: BrokerSettings) -> None:
         self.settings = settings
         self.mailboxes = Mailboxes()
-        self.for_tasks = _LazyBroker(settings_for_tasks(settings), self.mailboxes)
-        self.for_others = _LazyBroker(settings, self.mailboxes)
+        self.for_tasks = LazyBroker(settings_for_tasks(settings), self.mailboxes)
+        self.for_others = LazyBroker(settings, self.mailboxes)
 
     def close(self) -> None:
         """Disconnect both brokers."""

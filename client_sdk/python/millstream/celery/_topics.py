@@ -1,7 +1,8 @@
 """Creates, measures and purges the topics of an application."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 
 from millstream._admin.sync_admin import Admin
 from millstream._admin.types import NewTopic, OffsetSpec
@@ -13,6 +14,7 @@ from millstream._errors import (
     UnknownTopicError,
     UnsupportedError,
 )
+from millstream.celery._deadlines import Deadline, SharedCalls
 from millstream.celery._settings import BrokerSettings
 
 
@@ -22,17 +24,22 @@ class Topics:
     def __init__(self, settings: BrokerSettings) -> None:
         self.settings = settings
         self._existing: set[str] = set()
+        self._calls = SharedCalls()
 
-    def ensure(self, topic: str, configs: Mapping[str, str] | None = None) -> None:
+    def ensure(
+        self, topic: str, configs: Mapping[str, str] | None = None, deadline: Deadline | None = None
+    ) -> None:
         """Create a topic unless it exists.
 
         A shared topic has ``configs`` and one partition, which keeps its messages in order. A
         queue's topic has the cluster's defaults, but retention keeps its unfinished tasks.
         """
-        if topic in self._existing:
-            return
-        timeout = {"default.api.timeout.ms": self.settings.producer["delivery.timeout.ms"]}
-        with Admin({**timeout, **self.settings.client}) as admin:
+        if topic not in self._existing:
+            deadline = deadline or Deadline.after_timeout(self.settings.timeout_s)
+            self._calls.run(topic, partial(self._find_or_create, topic, configs), deadline)
+
+    def _find_or_create(self, topic: str, configs: Mapping[str, str] | None) -> None:
+        with Admin(self.settings.timed_client) as admin:
             try:
                 # Look first, because a client may be allowed to use a topic but not to create it.
                 admin.describe_topics([topic])
@@ -57,37 +64,57 @@ class Topics:
         """Look for each topic again at its next use, because one has been deleted."""
         self._existing.clear()
 
-    def count_waiting(self, topic: str) -> int:
-        """Return the number of tasks that no worker holds. Raises UnknownTopicError."""
-        with Admin(self.settings.client) as admin:
-            return self._count_waiting(admin, topic)
+    def raise_limits(self, topics: tuple[str, ...], deadline: Deadline) -> None:
+        """Give existing topics at least the max.message.bytes of new ones."""
+        self._calls.run(topics, partial(self._raise_limits, topics), deadline)
 
-    def purge(self, topic: str) -> int:
-        """Discard the tasks of a topic that no worker holds, and return their number."""
-        with Admin(self.settings.client) as admin:
-            try:
-                return admin.purge_queue(self.settings.namespace, [topic])
-            except UnknownTopicError:
-                return 0
+    def _raise_limits(self, topics: Iterable[str]) -> None:
+        name = "max.message.bytes"
+        limit = self.settings.topic[name]
+        with Admin(self.settings.timed_client) as admin:
+            for topic in topics:
+                with suppress(UnknownTopicError):
+                    if int(admin.describe_configs([topic])[topic][name].value) < int(limit):
+                        admin.alter_configs({topic: {name: limit}})
 
-    def _count_waiting(self, admin: Admin, topic: str) -> int:
-        partitions = _partitions(admin, topic)
-        waiting: dict[TopicPartition, int] = {}
-        with suppress(UnknownGroupError):
-            for state in admin.describe_queue(self.settings.namespace).partitions:
-                if state.topic == topic:
-                    waiting[TopicPartition(topic, state.partition)] = (
-                        state.depth - state.in_progress
-                    )
-        unread = [partition for partition in partitions if partition not in waiting]
-        if unread:
-            starts = admin.list_offsets(dict.fromkeys(unread, OffsetSpec.earliest()))
-            ends = admin.list_offsets(dict.fromkeys(unread, OffsetSpec.latest()))
-            for partition in unread:
-                waiting[partition] = (ends[partition].offset or 0) - (starts[partition].offset or 0)
-        return sum(waiting.values())
+    def count_waiting(self, topics: Sequence[str]) -> int:
+        """Return the number of tasks that no worker holds. See ``count_tasks``."""
+        with Admin(self.settings.timed_client) as admin:
+            return count_tasks(admin, self.settings.namespace, topics, with_delayed=True)
+
+    def purge(self, topics: Iterable[str]) -> int:
+        """Discard the tasks that no worker holds, and return their number."""
+        count = 0
+        with Admin(self.settings.timed_client) as admin:
+            for topic in topics:
+                with suppress(UnknownTopicError):
+                    count += admin.purge_queue(self.settings.namespace, [topic])
+        return count
+
+
+def count_tasks(admin: Admin, group: str, topics: Sequence[str], *, with_delayed: bool) -> int:
+    """Count the tasks that no worker holds. Raises UnknownTopicError if no topic exists."""
+    partitions = [partition for topic in topics for partition in _partitions(admin, topic)]
+    if not partitions:
+        raise UnknownTopicError(f"topic {topics[0]!r} does not exist")
+    waiting: dict[TopicPartition, int] = {}
+    with suppress(UnknownGroupError):
+        for state in admin.describe_queue(group).partitions:
+            if state.topic in topics:
+                count = state.depth - state.in_progress - (0 if with_delayed else state.delayed)
+                waiting[TopicPartition(state.topic, state.partition)] = count
+    unread = [partition for partition in partitions if partition not in waiting]
+    if unread:
+        starts = admin.list_offsets(dict.fromkeys(unread, OffsetSpec.earliest()))
+        ends = admin.list_offsets(dict.fromkeys(unread, OffsetSpec.latest()))
+        for partition in unread:
+            waiting[partition] = (ends[partition].offset or 0) - (starts[partition].offset or 0)
+    return sum(waiting.values())
 
 
 def _partitions(admin: Admin, topic: str) -> list[TopicPartition]:
-    [info] = admin.describe_topics([topic])
+    try:
+        [info] = admin.describe_topics([topic])
+    except UnknownTopicError:
+        return []
     return [TopicPartition(topic, partition.partition) for partition in info.partitions]

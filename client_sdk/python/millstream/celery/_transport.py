@@ -16,6 +16,9 @@ from millstream._client.clock import Real
 from millstream._errors import MillstreamError
 from millstream.celery._broker import Broker
 from millstream.celery._channel import BrokerConnectionError, Channel
+from millstream.celery._connections import is_checking, is_pooled, notice_checks, use_growing_pools
+from millstream.celery._deadlines import Deadline
+from millstream.celery._mailboxes import Mailboxes
 from millstream.celery._routing import EXCHANGE_TYPES
 from millstream.celery._settings import (
     DEFAULT_PORT,
@@ -24,8 +27,10 @@ from millstream.celery._settings import (
     read_settings,
     servers_of,
 )
-from millstream.celery._shared_brokers import brokers
+from millstream.celery._shared_brokers import BrokerPair, brokers
 from millstream.celery._wakeup import Wakeup
+
+use_growing_pools()  # Kombu imports this module when it creates the first connection object.
 
 
 class Transport(base.Transport):
@@ -42,6 +47,8 @@ class Transport(base.Transport):
     implements = base.Transport.implements.extend(asynchronous=True, exchange_type=EXCHANGE_TYPES)
     connection_errors = recoverable_connection_errors = (BrokerConnectionError,)
     channel_errors = (ChannelError,)
+    # True in the processes of a worker.
+    is_in_worker = False
 
     def __init__(self, client: Connection, **options: Any) -> None:
         super().__init__(client, **options)
@@ -55,6 +62,10 @@ class Transport(base.Transport):
         self._pid = os.getpid()
         self._wakeup: Wakeup | None = None
         self._hub: Any = None
+        self.is_pooled = is_pooled(client)
+        # True from a failed check until Kombu has connected again.
+        self._is_lost = False
+        notice_checks(client)
 
     def driver_version(self) -> str:
         """Return the version of the SDK."""
@@ -63,14 +74,41 @@ class Transport(base.Transport):
     @property
     def broker(self) -> Broker:
         """The clients of this process, so that a connection keeps working after a fork."""
-        return self._connect()
+        return self.connect()[0]
 
-    def _connect(self) -> Broker:
+    @property
+    def mailboxes(self) -> Mailboxes:
+        """The mailboxes of this process. Unlike ``broker``, this never waits for the cluster."""
+        return self._brokers().mailboxes
+
+    def _brokers(self) -> BrokerPair:
         assert self._settings is not None
-        pair = brokers.pair(self._settings)
-        if self._is_used_by_own_task():
-            return pair.for_tasks.get(None)
-        return pair.for_others.get(self._connect_timeout)
+        return brokers.pair(self._settings)
+
+    def connect(
+        self, timeout: float | None = None, *, retries: bool = True
+    ) -> tuple[Broker, Deadline]:
+        """Begin a call. Returns the clients, and the deadline for all steps of the call.
+
+        Without ``retries``, a known outage fails at once, and an unknown one after the connection's
+        timeout. That does not apply in a worker, where Celery itself disables the retries when it
+        sends a callback.
+        """
+        pair = self._brokers()
+        if is_task := self._is_used_by_own_task():
+            lazy, connect_timeout = pair.for_tasks, None
+        else:
+            lazy, connect_timeout = pair.for_others, self._connect_timeout
+        retries = retries or is_task or Transport.is_in_worker
+        if not retries:
+            timeout = timeout or connect_timeout
+        deadline = (
+            Deadline.chosen(timeout) if timeout else Deadline.after_timeout(lazy.settings.timeout_s)
+        )
+        broker = lazy.get(connect_timeout, deadline)
+        if not retries:
+            broker.check_connected()
+        return broker, deadline
 
     def _is_used_by_own_task(self) -> bool:
         """Return True within a task that a worker of this cluster runs.
@@ -90,14 +128,31 @@ class Transport(base.Transport):
         return os.getpid() != self._pid
 
     def establish_connection(self) -> Self:
-        """Connect. Kombu retries unless the settings or the credentials are wrong."""
+        """Check that a broker responds. Kombu retries unless the settings or credentials are wrong.
+
+        A pooled connection leaves that to its first use, and a task waits out an outage instead.
+        """
         try:
             self._settings = read_settings(self.client, os.environ, tls=self.uses_tls)
-            self._connect()
+            if is_checking.get() or not (self.is_pooled or self._is_used_by_own_task()):
+                self._check()
         except MillstreamError as error:
             kind = BrokerConnectionError if error.retriable else OperationalError
             raise kind(in_celery_terms(str(error))) from error
+        self._is_lost = False
         return self
+
+    def verify_connection(self, connection: Self) -> bool:
+        """Return False if no broker has responded to the application's latest check."""
+        if is_checking.get() and not self._is_lost:
+            try:
+                self._check()
+            except MillstreamError:  # Kombu then connects again, which reports the reason.
+                self._is_lost = True
+        return not self._is_lost
+
+    def _check(self) -> None:
+        self._brokers().for_others.check(self._connect_timeout)
 
     def close_connection(self, connection: Self) -> None:
         """Close the channels. The clients stay connected for the process's other connections."""
@@ -179,4 +234,5 @@ def _extend_worker(sender: Any, **_: Any) -> None:
     if isinstance(sender.app.connection_for_read().transport, Transport):
         from millstream.celery._worker import extend  # Senders need none of the worker's modules.
 
+        Transport.is_in_worker = True
         extend(sender.app)

@@ -6,6 +6,7 @@ import pytest
 
 from millstream.celery._bindings import LISTENERS, decode_binding, encode_binding
 from millstream.celery._names import bindings_topic, queue_topic
+from millstream.celery._priorities import DEFAULT_STEPS, step_of
 from millstream.celery._records import Outgoing, decode, encode_envelope, seconds_until_due
 from millstream.celery._routing import Binding
 from millstream_metadata.topics.topic_name import check_topic_name
@@ -26,12 +27,27 @@ BINDINGS = [
 
 def test_every_queue_has_a_valid_topic_and_dead_letter_topic_of_its_own():
     queues = ["a", "a.failed", "failed", "a b", "a_b", "a/b", "ü", "x" * 300, "x" * 301, "."]
-    topics = [queue_topic("n" * 64, queue) + end for queue in queues for end in ("", ".failed")]
+    queues += ["a.3", "a-priority3", "priority3.a"]
+    topics = [
+        queue_topic("n" * 64, queue, step) + end
+        for queue in queues
+        for step in DEFAULT_STEPS
+        for end in ("", ".failed")
+    ]
     assert len(set(topics)) == len(topics)
     for topic in topics:
         check_topic_name(topic)
     assert queue_topic("celery", "mail.high-1") == "celery.mail.high-1"
     assert queue_topic("celery", "a b") == "celery.a_b-c8687a08aa5d"
+    assert queue_topic("celery", "mail", 3) == "celery-priority3.mail"
+
+
+@pytest.mark.parametrize(
+    ("priority", "step"),
+    [(0, 0), (2, 0), (3, 3), (8, 6), (9, 9), (255, 9), (-1, 0), ("7", 6), (None, 0), ("high", 0)],
+)
+def test_a_priority_has_the_same_step_as_with_redis(priority, step):
+    assert step_of(priority, DEFAULT_STEPS) == step
 
 
 @pytest.mark.parametrize(

@@ -55,6 +55,12 @@ def test_transport_options_go_to_the_clients_that_have_them():
         ("millstream://a/x.y", {}, "the path of the broker URL"),
         ("millstream://a", {"transport_options": {"acks": 0}}, "acks=all"),
         ("millstream://a", {"transport_options": {"lock": 1}}, "broker_transport_options: lock"),
+        ("millstream://a", {"transport_options": {"priorities": "no"}}, "True or False"),
+        (
+            "millstream://a",
+            {"transport_options": {"priorities": True, "priority_steps": [0, "3"]}},
+            "list of whole numbers",
+        ),
         ("millstreams://a", {"ssl": {"cert_reqs": 0}}, "always verified"),
         ("millstream://ann@localhost", {}, "both username and password"),
     ],
@@ -80,7 +86,29 @@ def test_the_options_of_other_brokers_are_ignored_with_one_warning(caplog):
 def test_max_request_size_also_raises_the_limit_of_new_topics():
     settings = settings_of("millstream://a", transport_options={"max_request_size": 4_000_000})
     assert int(settings.topic["max.message.bytes"]) > 4_000_000
-    assert settings_of("millstream://a").topic == {}
+    assert settings.raises_limits
+
+
+def test_messages_may_have_the_largest_size_that_a_topic_allows():
+    settings = settings_of("millstream://a")
+    assert settings.producer["max.request.size"] == 15 * 1024 * 1024
+    assert settings.topic == {"max.message.bytes": str(15 * 1024 * 1024)}
+    assert not settings.raises_limits
+    smaller = settings_of("millstream://a", transport_options={"message_max_bytes": 2_000_000})
+    assert 1_900_000 < smaller.producer["max.request.size"] < 2_000_000
+
+
+@pytest.mark.parametrize(
+    ("options", "steps"),
+    [
+        ({}, ()),
+        ({"priority_steps": [0, 5]}, ()),
+        ({"priorities": True}, (0, 3, 6, 9)),
+        ({"priorities": True, "priority_steps": [5, 2, 10]}, (0, 2, 5)),
+    ],
+)
+def test_only_the_option_priorities_enables_steps(options, steps):
+    assert settings_of("millstream://a", transport_options=options).priority_steps == steps
 
 
 def test_the_delivery_timeout_alone_limits_a_send():
