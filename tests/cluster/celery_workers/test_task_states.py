@@ -10,7 +10,7 @@ from millstream import Admin, Consumer, NewTopic, QueueConsumer, TopicPartition
 from millstream.celery import DeadLetterError, _dead_letters
 from millstream.celery._dead_letters import DeadLetterWatch
 from millstream.celery._revocation_reader import RevocationReader
-from millstream.celery._settings import BrokerSettings
+from millstream.celery._settings import read_settings
 from tests.cluster.celery_workers.deployment import LATE
 from tests.security.secured import secured_cluster
 from tests.waiting import LIMIT_S, wait_until
@@ -18,9 +18,9 @@ from tests.waiting import LIMIT_S, wait_until
 pytestmark = pytest.mark.slow
 
 
-def settings_of(site, **client):
-    client["bootstrap.servers"] = site.servers
-    return BrokerSettings(site.namespace, client, client, {}, {})
+def settings_of(site, **options):
+    connection = site.app.connection(transport_options=options)
+    return read_settings(connection, {}, tls=False)
 
 
 def read(reader):
@@ -78,7 +78,10 @@ def test_a_worker_stores_the_revocations_of_an_older_sender(deploy, pool, monkey
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("part", [("crash", ["part"]), ("reject", ["part", True]), ("unknown", [])])
+@pytest.mark.parametrize(
+    "part",
+    [("crash", ["part"]), ("reject", ["part", True]), ("reject", ["part", False]), ("unknown", [])],
+)
 def test_a_dead_letter_fails_its_chord_once(deploy, tmp_path, part):
     (tmp_path / "results").mkdir()
     site = deploy(

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from millstream import Consumer, MillstreamError, Producer, TopicPartition
 from millstream._client.clock import Real
-from millstream._errors import PermissionDeniedError, TimedOutError
+from millstream._errors import OffsetOutOfRangeError, PermissionDeniedError, TimedOutError
 from millstream._loggers import get_logger
 from millstream.celery._revocation_topic import ensure_revocation_topic, store_revocations
 from millstream.celery._revocations import RevocationTable
@@ -119,6 +119,8 @@ class RevocationReader:
         else:
             table, next_offset = self.table, self._consumer.position(partition)
         end = self._consumer.end_offsets([partition])[partition]
+        if end < next_offset:
+            raise OffsetOutOfRangeError(f"the topic {partition.topic} was recreated or truncated")
         progress_at = Real.monotonic()
         while self._consumer.position(partition) < end:
             for record in self._consumer.getmany(timeout_ms=_POLL_MS).get(partition, ()):

@@ -52,7 +52,7 @@ def report_failure(consumer: Any, letter: Job) -> None:
         backend.mark_as_failure(request.id, exception, request=request, store_result=is_stored)
         if task is not None:
             _notify(consumer, task, request, exception)
-    except Exception:  # Another try would repeat the callbacks that have run.
+    except Exception:  # noqa: BLE001 - another try would repeat the callbacks that have run
         _log.exception("cannot fail the workflow of the task %s[%s]", request.task, request.id)
 
 

@@ -13,7 +13,7 @@ from millstream.celery._records import Outgoing, encode_envelope
 from millstream.celery._task_failures import report_failure
 
 EXPIRED = "the lock expired"
-WORKFLOW = {"errbacks": [{"task": "errback"}]}
+WORKFLOW = {"errbacks": [{"task": "errback", "args": [], "kwargs": {}, "options": {}}]}
 BODY = json.dumps([[], {}, WORKFLOW]).encode()
 
 
