@@ -13,6 +13,7 @@ Other modules must not keep a name that gevent replaces: write ``threading.get_i
 from millstream._threads.background import BackgroundThread, UnsupportedPatchError
 from millstream._threads.patching import (
     OsThreadLock,
+    for_this_thread,
     gevent_is_loaded,
     original,
     threads_are_greenlets,
@@ -24,6 +25,7 @@ __all__ = [
     "OsThreadLock",
     "SimpleQueue",
     "UnsupportedPatchError",
+    "for_this_thread",
     "gevent_is_loaded",
     "original",
     "threads_are_greenlets",

@@ -69,7 +69,7 @@ class BackgroundThread:
 
     def join(self, timeout_s: float) -> None:
         """Wait until the thread has finished, for at most ``timeout_s``."""
-        if self._thread is not None and not gevent_has_patched() and not eventlet_has_patched():
+        if self._thread is not None and not _is_patched():
             self._thread.join(timeout_s)
             return
         with suppress(Empty):
@@ -82,18 +82,20 @@ class BackgroundThread:
             self._target()
         finally:
             self._target = None
+            if not self.is_greenlet and gevent_has_patched():
+                # A callback that uses gevent creates a hub for its thread, with file descriptors.
+                sys.modules["gevent"].get_hub().destroy(destroy_loop=True)
             self.has_finished = True
             self._finished.put(None)
 
     def _run_in_os_thread(self) -> None:
         this_os_thread.owner = self
-        try:
-            self._run()
-        finally:
-            if gevent_has_patched():
-                # A patched socket creates a hub for its thread, which holds file descriptors.
-                sys.modules["gevent"].get_hub().destroy(destroy_loop=True)
-        if self._thread is not None and gevent_has_patched():
+        self._run()
+        if self._thread is not None and _is_patched():
             # The patch has changed this thread's id, so ``threading`` would print a KeyError if the
             # thread returned.
             SimpleQueue[None]().get()
+
+
+def _is_patched() -> bool:
+    return gevent_has_patched() or eventlet_has_patched()

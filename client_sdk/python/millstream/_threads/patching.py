@@ -2,6 +2,7 @@
 
 import importlib
 import sys
+from types import ModuleType
 from typing import Any
 
 
@@ -49,3 +50,14 @@ this_os_thread = original("_thread", "_local")()
 def threads_are_greenlets() -> bool:
     """True if the caller shares its OS thread with other greenlets, and so must not block it."""
     return gevent_has_patched() and not hasattr(this_os_thread, "owner")
+
+
+def for_this_thread(module: ModuleType, name: str) -> Any:
+    """Return a member of a standard module, but never gevent's in an OS thread of the SDK.
+
+    gevent's would switch greenlets there. If Python stops a daemon thread at its exit while that
+    thread is in another greenlet, the process crashes.
+    """
+    if hasattr(this_os_thread, "owner") and gevent_is_loaded():
+        return original(module.__name__, name)
+    return getattr(module, name)

@@ -16,6 +16,7 @@ from typing import Any
 
 import grpc
 
+from millstream._threads import for_this_thread
 from millstream.transport.client_call import ClientCall
 from millstream.transport.client_connection import ClientConnection
 from millstream.transport.connection import STREAM_WINDOW_BYTES, Limits
@@ -313,7 +314,7 @@ class Channel(grpc.aio.Channel):
         connection = ClientConnection(
             self._limits, self._held, on_ready, self._serve_waiting, on_lost
         )
-        endpoint = socket.socket(family, socket.SOCK_STREAM)
+        endpoint: socket.socket = for_this_thread(socket, "socket")(family, socket.SOCK_STREAM)
         try:
             endpoint.setblocking(False)
             await connect(endpoint, socket_address)

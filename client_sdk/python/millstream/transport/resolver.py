@@ -11,7 +11,7 @@ import socket
 import time
 from typing import Any
 
-from millstream._threads import BackgroundThread, OsThreadLock
+from millstream._threads import BackgroundThread, OsThreadLock, for_this_thread
 
 # (family, socket address), in the order in which to try them.
 Addresses = list[tuple[int, Any]]
@@ -48,7 +48,8 @@ def _look_up(host: str, port: int, flags: int = 0) -> Addresses:
     try:
         with _fork_gate:
             _running.add(lookup)
-        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
+        getaddrinfo = for_this_thread(socket, "getaddrinfo")
+        found = getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
     finally:
         _running.discard(lookup)
     return list(

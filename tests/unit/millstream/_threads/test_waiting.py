@@ -1,4 +1,4 @@
-"""The queue that greenlets and OS threads share."""
+"""Greenlets and OS threads of the SDK in one process."""
 
 import subprocess
 import sys
@@ -53,3 +53,37 @@ def test_no_item_and_no_wake_up_is_lost():
     command = [sys.executable, "-W", "ignore", "-c", _PROGRAM]
     done = subprocess.run(command, capture_output=True, text=True, timeout=50)
     assert (done.stderr, done.stdout) == ("", "empty\nempty\n")
+
+
+_LOOKUPS = """
+import asyncio
+from gevent import monkey
+from millstream._threads import BackgroundThread, SimpleQueue
+from millstream.transport.resolver import resolve
+ready, switches = SimpleQueue(), []
+
+def look_up():
+    loop = asyncio.new_event_loop()
+    ready.put(None)
+    while not monkey.is_module_patched("selectors"):
+        loop.run_until_complete(asyncio.sleep(0.01))
+    import greenlet
+    greenlet.settrace(lambda *switch: switches.append(switch))
+    for host in ("127.0.0.1", "localhost"):
+        print(bool(loop.run_until_complete(resolve(host, 1))))
+    greenlet.settrace(None)
+
+thread = BackgroundThread(look_up, "lookups")
+thread.start()
+ready.get()
+monkey.patch_all()
+thread.join(30)
+print(switches)
+"""
+
+
+def test_an_os_thread_resolves_names_without_switching_greenlets():
+    """Otherwise the process may crash at its exit."""
+    command = [sys.executable, "-W", "ignore", "-c", _LOOKUPS]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=50)
+    assert (done.stderr, done.stdout) == ("", "True\nTrue\n[]\n")
