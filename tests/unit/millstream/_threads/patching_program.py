@@ -53,6 +53,7 @@ class Application:
         self.queue = self.sdk.QueueConsumer(self.topic, group=self.topic, **SETTINGS)
 
     def fork(self):
+        warnings.filterwarnings("ignore", "This process .* is multi-threaded")
         if child := os.fork():
             os._exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
         if self.handler is None:
