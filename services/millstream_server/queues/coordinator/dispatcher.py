@@ -8,9 +8,9 @@ from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.queues.coordinator.context import QueueContext
 from millstream_server.queues.coordinator.limited_feed import LimitedFeed
+from millstream_server.queues.coordinator.urgent_feeds import UrgentFeeds
 from millstream_server.queues.state.group import PartitionKey, ShareGroup
 from millstream_server.queues.state.partition import Lock, SharePartition
-from millstream_server.queues.state.priorities import UrgentRead
 from millstream_server.queues.state.stock import Order
 
 _WAIT_MS_DEFAULT = 5_000
@@ -71,8 +71,7 @@ class Dispatcher:
         self._loop = asyncio.get_running_loop()
         # The feed that was used last is at the end, so that the partitions take turns.
         self.feeds: dict[PartitionKey, LimitedFeed] = {}
-        # The feeds that some member prefers to others.
-        self._urgent: dict[LimitedFeed, UrgentRead] = {}
+        self._urgent = UrgentFeeds(group, context)
         self._waiting: dict[_Receiver, None] = {}
         self._is_planned = False
         self._has_ticked = False
@@ -94,8 +93,7 @@ class Dispatcher:
             feed.want(now_ms + wait_ms)
         receiver = _Receiver(request, feeds, now_ms)
         for level in receiver.levels[:-1]:
-            for feed in level:
-                self._urgent.setdefault(feed, UrgentRead(now_ms)).note_request(wait_ms, now_ms)
+            self._urgent.note_request(level, wait_ms)
         self._waiting[receiver] = None
         timer = self._loop.call_later(wait_ms / 1000, self._finish, receiver)
         self.plan()
@@ -244,23 +242,19 @@ class Dispatcher:
 
     def _refill(self, feed: LimitedFeed) -> None:
         feed.refill()
-        if (read := self._urgent.get(feed)) is not None:
-            read.note_stock(feed.stock, self._context.clock.monotonic_ms())
+        self._urgent.note_stock(feed)
 
     def _serve_most_urgent(
         self, receiver: _Receiver, stocked: Sequence[LimitedFeed], has_ticked: bool
     ) -> None:
         """Serve a member from the first of its priorities that has records for it."""
-        now_ms, wait_ms = self._context.clock.monotonic_ms(), wait_ms_of(receiver.request)
         for level in receiver.levels:
             if feeds := [feed for feed in stocked if feed in level]:
                 share = self._share_of(level)
                 if not has_ticked and self._has_few_locks(receiver, feeds, share):
                     return  # Small deliveries cause small acknowledgements, and so remain small.
                 self._serve(receiver, feeds, share)
-            if receiver.locks or level is receiver.levels[-1]:
-                return
-            if any(self._urgent[feed].is_awaited(wait_ms, now_ms) for feed in level):
+            if receiver.locks or level is receiver.levels[-1] or self._urgent.awaits_any(level):
                 return
 
     def _can_deliver(self, feed: LimitedFeed) -> bool:

@@ -9,11 +9,10 @@ from enum import Enum, auto
 
 from millstream_server.queues.state.stock import Stock
 
-# The longest wait for records that are known to exist.
-_BACKLOG_MS = 2_000
-# The wait for records that may exist. The read of an empty partition does not return, so this
-# time is lost if there are none.
-_UNKNOWN_MS = 200
+# The longest wait for a response of the leader.
+_WAIT_MS = 2_000
+# The end offset that a read has reported counts as current for this long.
+_CURRENT_MS = 200
 # A partition is read ahead for this long after the last member has waited for it.
 _READ_AHEAD_MS = 5_000
 
@@ -23,8 +22,11 @@ class _Phase(Enum):
     STOCKED = auto()
     # Records that are known to exist are being read.
     BACKLOG = auto()
-    # A read has begun after a pause, in which records may have been appended.
+    # A read has begun after a pause, in which records may have been appended. The read of an empty
+    # partition does not return, so the end offset must be looked up.
     UNKNOWN = auto()
+    # The end offset is being looked up.
+    LOCATING = auto()
     # The read waits at the end of the log.
     CAUGHT_UP = auto()
 
@@ -49,18 +51,28 @@ class UrgentRead:
         elif stock.has_new:
             phase = _Phase.STOCKED
         elif self._phase is _Phase.STOCKED:
-            is_outdated = now_ms - self._since_ms >= _UNKNOWN_MS
+            is_outdated = now_ms - self._since_ms >= _CURRENT_MS
             phase = _Phase.UNKNOWN if is_outdated else _Phase.CAUGHT_UP
         elif self._phase is _Phase.BACKLOG:
-            phase = _Phase.CAUGHT_UP if stock.was_scanned else _Phase.UNKNOWN
+            phase = _Phase.UNKNOWN
         else:
             return
         if phase is not self._phase:
             self._phase, self._since_ms = phase, now_ms
 
-    def is_awaited(self, wait_ms: int, now_ms: int) -> bool:
-        """Return True if a call that waits up to ``wait_ms`` must not take less urgent records."""
-        waited_ms = now_ms - self._since_ms
-        if self._phase is _Phase.UNKNOWN:
-            return waited_ms < _UNKNOWN_MS < wait_ms // 2
-        return self._phase is _Phase.BACKLOG and waited_ms < _BACKLOG_MS
+    def begin_locating(self) -> bool:
+        """Return True if the caller must look up the end offset, and then call ``note_located``."""
+        if self._phase is not _Phase.UNKNOWN:
+            return False
+        self._phase = _Phase.LOCATING
+        return True
+
+    def note_located(self) -> None:
+        """Note that the stock has the current end offset, or that the leader is unavailable."""
+        if self._phase is _Phase.LOCATING:
+            self._phase = _Phase.CAUGHT_UP
+
+    def is_awaited(self, now_ms: int) -> bool:
+        """Return True if less urgent records must wait."""
+        is_settled = self._phase in (_Phase.STOCKED, _Phase.CAUGHT_UP)
+        return not is_settled and now_ms - self._since_ms < _WAIT_MS

@@ -68,11 +68,6 @@ class Stock:
         return not (self._ready or self.has_new)
 
     @property
-    def was_scanned(self) -> bool:
-        """True if a scan has returned since the stock was last cleared."""
-        return self._scan.next_offset > 0
-
-    @property
     def awaits_records(self) -> bool:
         """True if the next records to deliver are known to exist, but have not been read yet."""
         is_behind = self.end_offset > self.state.position.next_offset

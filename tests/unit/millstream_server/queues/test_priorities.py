@@ -122,6 +122,8 @@ async def test_no_record_overtakes_the_first_read_of_an_urgent_partition(queues)
     queues.logs.urgent.send(1)
     queues.logs.urgent.answering.clear()
     call = queues.start_receiving("a", 1, **BOTH)
+    await settle()
+    await queues.pass_time(1_000)
     assert await is_waiting(call)
     queues.logs.urgent.answering.set()
     assert await counts(call) == [(URGENT, 1)]
@@ -141,12 +143,8 @@ async def test_no_record_overtakes_urgent_records_that_arrived_while_the_members
     assert await counts(call) == [(URGENT, 1)]
 
 
-async def test_an_empty_urgent_topic_delays_only_the_first_call(queues):
+async def test_an_empty_urgent_topic_delays_no_other(queues):
     queues.send(5)
-    call = queues.start_receiving("a", 1, **BOTH)
-    await settle()
-    await queues.pass_time(200, step_ms=100)
-    assert await counts(call) == [(TOPIC, 1)]
     assert await counts(queues.start_receiving("a", 1, **BOTH)) == [(TOPIC, 1)]
 
 
