@@ -219,13 +219,12 @@ def test_a_rejected_request_or_a_dry_run_creates_no_dead_letter_topic(queue):
 
 def test_a_request_whose_state_would_not_fit_into_a_record_is_rejected(queue):
     names = [f"topic-{number}" for number in range(1_001)]
-    queue.configure(dead_letter_topics=dict.fromkeys(names[1:], ""))
     request = pb.ReceiveRequest(group_id=queue.name, member_id="worker", topics=names)
-    for call in (
-        lambda: queue.configure(dead_letter_topics={names[0]: ""}),
-        lambda: queue.client.queues.Receive(request),
-    ):
-        assert "1001 topics exceed the limit" in error_from(call).message
+    error = error_from(lambda: queue.client.queues.Receive(request))
+    assert "1001 topics exceed the limit" in error.message
+    routes = {f"{number:0249}": "" for number in range(4_000)}
+    error = error_from(lambda: queue.configure(dead_letter_topics=routes))
+    assert "cannot store the names of 4000 topics" in error.message
     for settings in (
         {"share.auto.offset.reset": f"by_duration:PT1.{'0' * 2_000_000}S"},
         {LOCK_DURATION: "0" * 16 + "1" + "0" * 100},
