@@ -8,6 +8,7 @@ With priorities, a queue also has the topics ``NAMESPACE-prioritySTEP.QUEUE``.
 import hashlib
 import re
 from collections.abc import Sequence
+from functools import lru_cache
 
 from millstream.record.queue_headers import DEAD_LETTER_SUFFIX
 
@@ -24,6 +25,7 @@ def is_namespace(name: str) -> bool:
     return _NAMESPACE.fullmatch(name) is not None
 
 
+@lru_cache  # Every message needs it.
 def is_result_queue(queue: str) -> bool:
     """Return True for the queue of a client of the ``rpc://`` backend.
 
@@ -33,6 +35,7 @@ def is_result_queue(queue: str) -> bool:
     return _NAME_BASED_UUID.fullmatch(queue) is not None
 
 
+@lru_cache  # Every message needs it.
 def queue_topic(namespace: str, queue: str, step: int = 0) -> str:
     """Return the topic of a Celery queue, for one step of priorities.
 

@@ -100,7 +100,10 @@ class _Brokers:
             pair.mailboxes.close()
 
     def _find(self, settings: BrokerSettings) -> BrokerPair | None:
-        return next((pair for pair in self._pairs if pair.settings == settings), None)
+        for pair in self._pairs:
+            if pair.settings is settings or pair.settings == settings:
+                return pair
+        return None
 
 
 brokers = _Brokers()

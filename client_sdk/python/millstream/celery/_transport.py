@@ -133,7 +133,8 @@ class Transport(base.Transport):
         A pooled connection leaves that to its first use, and a task waits out an outage instead.
         """
         try:
-            self._settings = read_settings(self.client, os.environ, tls=self.uses_tls)
+            settings = read_settings(self.client, os.environ, tls=self.uses_tls)
+            self._settings = brokers.pair(settings).settings  # The same object is found faster.
             if is_checking.get() or not (self.is_pooled or self._is_used_by_own_task()):
                 self._check()
         except MillstreamError as error:
