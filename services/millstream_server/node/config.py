@@ -703,7 +703,7 @@ class NodeConfig(BaseModel):
         "group.share.partition.max.record.locks",
         2_000,
         "Default share.partition.max.record.locks of queues: how many records of one partition can "
-        "be locked at the same time.",
+        "be locked at the same time. If it is not set, each worker has a limit of its own instead.",
         ge=1,
         le=4_000,
     )

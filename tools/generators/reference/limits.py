@@ -38,7 +38,7 @@ from millstream_server.logs.masking import rule as mask
 from millstream_server.node.config import NodeConfig
 from millstream_server.queues.coordinator import dispatcher
 from millstream_server.queues.state import group as share_group
-from millstream_server.queues.state.settings import QueueConfig
+from millstream_server.queues.state.settings import LOCKS_CAPACITY, QueueConfig
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.forwarding import NAMED_GROUPS_BYTES_MAX
 from millstream_server.runtime.transport import (
@@ -200,8 +200,8 @@ A cluster has {node.offsets_topic_num_partitions} shards (`offsets.topic.num.par
 | Queues | {QueueConfig().groups_max:,} per shard |
 | Workers | {node.group_share_max_size:,} per queue (`group.share.max.size`) |
 | The id of a queue or a worker | {_size(share_group._ID_BYTES_MAX)} |
-| Topics | {share_group._TOPICS_MAX:,} per worker, and as many dead-letter topics per queue |
-| Locked records | {node.group_share_partition_max_record_locks:,} per partition (`group.share.partition.max.record.locks`) |
+| Topics | {share_group._TOPICS_MAX:,} per worker. A queue stores {_size(share_group._ROUTES_BYTES_MAX)} of names of existing topics and their dead-letter topics. |
+| Locked records | {LOCKS_CAPACITY:,} per partition, unless `share.partition.max.record.locks` is set. One worker can hold about 3,500, and 200 workers 200 each. |
 | A lock that is not renewed | {readable(node.group_share_record_lock_duration_ms, "ms")} (`group.share.record.lock.duration.ms`) |
 | Deliveries of a record | {node.group_share_delivery_count_limit} (`group.share.delivery.count.limit`) |
 | A `Receive` call | It waits up to {readable(dispatcher._WAIT_MS_MAX, "ms")}, and takes no further record after {_size(dispatcher._BYTES_MAX)}. |
