@@ -131,3 +131,10 @@ def test_a_restored_copy_keeps_its_jobs_and_belongs_to_no_queue(native):
         "-1",
     )
     assert native.admin.describe_queue(topic).topics == (topic,)
+
+
+def test_the_default_dead_letter_topic_is_protected_for_all_queues_of_its_source(native):
+    native.admin.create_topics([NewTopic("shared", 1, configs={"retention.queues": "one,two"})])
+    for name, queues in (("shared.failed", "one,two"), ("own.failed", "one")):
+        native.admin.alter_queue("one", dead_letter_topics={"shared": name})
+        assert native.config(name, "retention.dead.letter.queues") == queues

@@ -17,7 +17,8 @@ QUEUE_RETENTION_KEYS = (
         DEAD_LETTER_QUEUES,
         "",
         "The queues whose dead letters in this topic retention keeps until they are retried or "
-        f"discarded. A dead-letter topic that is created for a topic with {QUEUES} has it.",
+        "discarded. A queue that reads this topic must also have finished them. A dead-letter "
+        f"topic that is created for a topic with {QUEUES} has it.",
         several=True,
     ),
     ConfigKey(

@@ -1,5 +1,6 @@
 """Checks the topics that keep their unfinished jobs, and those that should, without I/O."""
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from itertools import groupby
@@ -33,6 +34,15 @@ from millstream_server.runtime.text.time_formats import format_duration
 _RETAINED_SHARE = 0.1
 # Every Celery application has this topic beside the topics ``NAMESPACE.QUEUE`` of its tasks.
 _CELERY_SUFFIX = "-bindings"
+_CELERY_TOPIC = re.compile(r"(?P<namespace>[^.]+?)(-priority\d+)?\.")
+
+
+class _Protection(NamedTuple):
+    """A setting of a topic, and a queue that it should name."""
+
+    topic: str
+    group_id: str
+    setting: str
 
 
 class _OldestJob(NamedTuple):
@@ -92,7 +102,7 @@ def _oldest_jobs(
     for queue in listing.queues:
         for name, partitions in groupby(queue.partitions, attrgetter("topic")):
             topic = topics.get(name)
-            if topic is None or queue.group_id not in topic.group_ids:
+            if topic is None or queue.group_id not in topic.settings.protecting_queues:
                 continue
             limit_ms, _ = topic.settings.retention_limits
             for partition, log in with_logs(partitions, topic.usage):
@@ -125,24 +135,40 @@ def missing_queue_findings(
 
 
 def unprotected_findings(
-    image: Image, defaults: Mapping[str, str], may_name: MayName
+    image: Image, listing: pb.ListQueuesResponse, defaults: Mapping[str, str], may_name: MayName
 ) -> list[Finding]:
-    """Name the topics of Celery's tasks that lack the settings, even if no worker reads them."""
+    """Name the topics that should have one of the settings, but lack it."""
     if image.metadata_version < QUEUE_RETENTION_VERSION:
         return []
     texts = []
-    for name, topic_id in sorted(image.topic_ids.items()):
-        namespace, is_nested, _ = name.partition(".")
-        if not is_nested or namespace + _CELERY_SUFFIX not in image.topic_ids:
+    wanted = {*_celery_topics(image), *_dead_letter_topics(image, listing)}
+    for name, group_id, setting in sorted(wanted):
+        if (topic := image.topic(name)) is None:
             continue
-        configs = image.topics[topic_id].configs
-        settings = topic_config.settings(configs, defaults)
-        if namespace in settings.protecting_queues or settings.retention_limits == (None, None):
+        named = group_ids(topic.configs, setting)
+        limits = topic_config.settings(topic.configs, defaults).retention_limits
+        if group_id in named or limits == (None, None):
             continue
-        is_dead_letters = name.endswith(DEAD_LETTER_SUFFIX)
-        setting = DEAD_LETTER_QUEUES if is_dead_letters else QUEUES
-        names = QueueNames.of(namespace, name, may_name)
-        records = "waiting dead letters" if is_dead_letters else "unfinished tasks"
-        command = names.protect(setting, group_ids(configs, setting))
+        names = QueueNames.of(group_id, name, may_name)
+        records = "unfinished tasks" if setting == QUEUES else "waiting dead letters"
+        command = names.protect(setting, named)
         texts.append(f"retention can delete {records} from {names.topic}: run {command}")
     return capped(FindingCode.QUEUE_TOPIC_UNPROTECTED, Severity.OK, texts)
+
+
+def _celery_topics(image: Image) -> Iterator[_Protection]:
+    """Yield the topics of Celery's tasks and dead letters, even if no worker reads them."""
+    for name in image.topic_ids:
+        match = _CELERY_TOPIC.match(name)
+        if match and match["namespace"] + _CELERY_SUFFIX in image.topic_ids:
+            setting = DEAD_LETTER_QUEUES if name.endswith(DEAD_LETTER_SUFFIX) else QUEUES
+            yield _Protection(name, match["namespace"], setting)
+
+
+def _dead_letter_topics(image: Image, listing: pb.ListQueuesResponse) -> Iterator[_Protection]:
+    """Yield the dead-letter topics of protected jobs, which may be older than that protection."""
+    for queue in listing.queues:
+        for source, name in queue.dead_letter_topics.items():
+            topic = image.topic(source)
+            if topic is not None and queue.group_id in group_ids(topic.configs, QUEUES):
+                yield _Protection(name, queue.group_id, DEAD_LETTER_QUEUES)

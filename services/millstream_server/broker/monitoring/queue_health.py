@@ -24,6 +24,7 @@ _DELETION_MS = 24 * 3_600_000
 _LARGE_TOPIC_SHARE = 0.5
 _FINDINGS_PER_CODE_MAX = 5
 _MINUTE_MS = 60_000
+_HIDDEN_PROBLEM = "cannot read records or write dead letters, or a limit holds its workers back"
 
 #: Takes a group id and a topic.
 MayName = Callable[[str, str], bool]
@@ -80,7 +81,7 @@ def queue_findings(
         for topic, grouped in groupby(queue.partitions, attrgetter("topic")):
             if topic in topics:
                 names = QueueNames.of(queue.group_id, topic, may_name)
-                is_protected = queue.group_id in topics[topic].group_ids
+                is_protected = queue.group_id in topics[topic].settings.protecting_queues
                 checks = _check(list(grouped), topics[topic], names, is_protected=is_protected)
                 for code, text in checks:
                     texts.setdefault(code, []).append(f"{names.subject} {text}")
@@ -143,7 +144,7 @@ def _check(
     is_protected: bool,
 ) -> Iterator[tuple[FindingCode, str]]:
     if problem := next((one.problem for one in partitions if one.problem), ""):
-        failure = problem if names.is_named else "cannot read records or write dead letters"
+        failure = problem if names.is_named else _HIDDEN_PROBLEM
         yield FindingCode.QUEUE_BLOCKED, f"{failure}; {names.describe} shows the partition"
     if lost := [one for one in partitions if one.expired and one.expired_age_ms < _DELETION_MS]:
         records = counted(sum(one.expired for one in lost), "unfinished record")

@@ -272,7 +272,7 @@ class MonitoringServicer:
             *queue_health.queue_findings(listing, facts, may_name),
             *protected_topic_health.retained_findings(listing, facts, space_bytes, may_name),
             *protected_topic_health.missing_queue_findings(listed_image, listing, may_name),
-            *protected_topic_health.unprotected_findings(image, defaults, may_name),
+            *protected_topic_health.unprotected_findings(image, listing, defaults, may_name),
         ]
 
     async def _transaction_ages(self, image: Image) -> dict[tuple[bytes, int], int]:

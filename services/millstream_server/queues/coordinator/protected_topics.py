@@ -5,16 +5,20 @@ then keeps reporting the finished offsets to the leaders. A lost report only del
 """
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.topics.queue_retention import DEAD_LETTER_QUEUES, QUEUES, group_ids
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import queue_log_service_pb2 as pb
+from millstream_server.cluster.groups.router import GROUP_MOVES
 from millstream_server.queues.coordinator.logs import QueueLogs
 from millstream_server.queues.coordinator.runtime import QueueRuntime
 from millstream_server.queues.state.group import PartitionKey, ShareGroup
+
+# While a shard cannot store its changes, the samples of the node must continue.
+_STORE_WAIT_S = 4.0
 
 
 def named_queues(image: Image, setting: str) -> Iterator[tuple[str, TopicState]]:
@@ -33,15 +37,17 @@ def has_topics_to_adopt(image: Image) -> bool:
 
 def adopt_topics(runtime: QueueRuntime, image: Image) -> None:
     """Let the queues of a shard read the topics that name them. Raises ServiceError unless the
-    shard is being served."""
+    shard is being served, and while it is unknown whether a consumer group has a new queue's id."""
     runtime.groups()
     for group_id, topic in named_queues(image, QUEUES):
         if image.shard_of_group(group_id) != runtime.lease.shard:
             continue
         try:
             group = runtime.core.ensure_group(group_id)
-        except ServiceError:  # The health check reports a queue that is missing.
-            continue
+        except ServiceError as error:
+            if error.reason in GROUP_MOVES:
+                raise
+            continue  # The health check reports a queue that is missing.
         if not group.was_joined:
             group.use_safe_defaults()
         # Every partition then counts as added later, and is read from its start.
@@ -55,17 +61,17 @@ async def report_finished(runtime: QueueRuntime, image: Image, logs: QueueLogs) 
     shard is being served."""
     groups = runtime.groups()
     reports: dict[tuple[str, PartitionKey], pb.ReportFinishedRequest] = {}
-    for setting, report_of in ((QUEUES, _jobs_report), (DEAD_LETTER_QUEUES, _dead_letters_report)):
-        for group_id, topic in named_queues(image, setting):
-            for partition in topic.partitions if group_id in groups else ():
-                report = report_of(groups[group_id], topic, partition.number)
-                # A queue that reads its own dead letters needs the lower of its two offsets.
-                key = group_id, (topic.topic_id, partition.number)
-                if key not in reports or report.finished_offset < reports[key].finished_offset:
-                    reports[key] = report
+    for group_id, key, report in _reports(groups, image):
+        known = reports.get((group_id, key))
+        if known is None or report.finished_offset < known.finished_offset:
+            reports[group_id, key] = report
     if not reports:
         return
-    await runtime.stored()  # Otherwise the next coordinator could still need the records.
+    try:
+        async with asyncio.timeout(_STORE_WAIT_S):
+            await runtime.stored()  # Otherwise the next coordinator could still need the records.
+    except TimeoutError:
+        return
 
     async def send(group_id: str, key: PartitionKey, report: pb.ReportFinishedRequest) -> None:
         report.group_id = group_id
@@ -76,8 +82,24 @@ async def report_finished(runtime: QueueRuntime, image: Image, logs: QueueLogs) 
     await asyncio.gather(*(send(*subject, report) for subject, report in reports.items()))
 
 
-def _jobs_report(group: ShareGroup, topic: TopicState, number: int) -> pb.ReportFinishedRequest:
-    state = group.partitions.get((topic.topic_id, number))
+def _reports(
+    groups: Mapping[str, ShareGroup], image: Image
+) -> Iterator[tuple[str, PartitionKey, pb.ReportFinishedRequest]]:
+    """A queue that reads its own dead letters, as Celery's does, has two reports for them."""
+    for setting in (QUEUES, DEAD_LETTER_QUEUES):
+        for group_id, topic in named_queues(image, setting):
+            if (group := groups.get(group_id)) is None:
+                continue
+            for partition in topic.partitions:
+                key = topic.topic_id, partition.number
+                if setting == QUEUES or topic.topic_id in group.topics:
+                    yield group_id, key, _jobs_report(group, key)
+                if setting == DEAD_LETTER_QUEUES:
+                    yield group_id, key, _dead_letters_report(group, topic, partition.number)
+
+
+def _jobs_report(group: ShareGroup, key: PartitionKey) -> pb.ReportFinishedRequest:
+    state = group.partitions.get(key)
     if state is None:
         return pb.ReportFinishedRequest()
     position = state.position

@@ -88,6 +88,7 @@ class QueueRuntime(ShardRuntime[QueueShard]):
         self.dispatcher(group).close(ServiceError(Reason.UNKNOWN_GROUP, "the queue was deleted"))
         del self._dispatchers[group.group_id]
         self.core.delete_group(group.group_id)
+        self._plan_write()
 
     def follow(self, image: Image, previous: Image) -> None:
         """Forget deleted topics, and drop the records in memory whenever an erasure progresses."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
+from millstream.record.queue_headers import DEAD_LETTER_SUFFIX
 from millstream.v1 import metadata_service_pb2 as metadata_pb
 from millstream_metadata.image import INTERNAL_TOPICS, Image, TopicState
 from millstream_metadata.topics import topic_config
@@ -58,6 +59,13 @@ def creation_of(
             "retention.ms": str(retention_ms),
         },
     )
-    if any(group_id in group_ids(source.configs, QUEUES) for source in sources):
-        request.configs[DEAD_LETTER_QUEUES] = group_id
+    # Unless they choose another, all queues of a topic share its default dead-letter topic.
+    protected = {
+        queue
+        for source in sources
+        for queue in group_ids(source.configs, QUEUES)
+        if queue == group_id or name == source.name + DEAD_LETTER_SUFFIX
+    }
+    if protected:
+        request.configs[DEAD_LETTER_QUEUES] = ",".join(sorted(protected))
     return request

@@ -168,7 +168,7 @@ class ShareGroup:
     def is_only_adopted(self) -> bool:
         """True if the group exists only because a topic has named it."""
         is_used = self.was_joined or self.dead_letter_topics or self.own_settings != _SAFE_SETTINGS
-        return not is_used and bool(self.topics) and not any(self.topics.values())
+        return not is_used and self.epoch > 0 and not any(self.topics.values())
 
     # Members
 

@@ -8,6 +8,7 @@ from prometheus_client import CollectorRegistry
 
 from millstream.v1 import queue_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.queues.coordinator import protected_topics
 from millstream_server.queues.coordinator.descriptions import QueueDescriptions
 from millstream_server.queues.coordinator.metrics import QueueMetrics
 from millstream_server.queues.coordinator.protected_topics import report_finished
@@ -207,6 +208,58 @@ async def test_a_dead_letter_is_finished_when_it_is_retried(queues):
     assert await queues.reported() == {(FAILED, 0): 0}
     await queues.mark(2, 2)
     assert await queues.reported() == {(FAILED, 0): 2}
+
+
+async def test_a_queue_that_reads_its_own_dead_letters_keeps_those_it_has_not_read(queues):
+    queues.protect(FAILED, "retention.dead.letter.queues")
+    await queues.fail_jobs(3)
+    await queues.mark(3, 3)
+    await queues.receive("b", 1, topics=[FAILED])
+    assert await queues.reported() == {(FAILED, 0): 0}
+    queues.group.start_at((queues.image().topic_ids[FAILED], 0), 2)
+    assert await queues.reported() == {(FAILED, 0): 2}
+
+
+async def test_a_shard_that_cannot_store_does_not_hold_up_the_next_sample(queues, monkeypatch):
+    monkeypatch.setattr(protected_topics, "_STORE_WAIT_S", 0.01)
+    queues.protect()
+    queues.send(1)
+    await queues.describe()
+    await settle()
+    queues.log.answering.clear()
+    receiving = queues.start_receiving("a")
+    await settle()
+    assert await asyncio.wait_for(queues.reported(), 5) == {}
+    queues.log.answering.set()
+    await receiving
+
+
+async def test_an_adopted_queue_does_not_take_its_id_when_its_topic_is_deleted(queues):
+    queues.protect()
+    await queues.describe()
+    queues.group.forget_topic(queues.image().topic_ids[TOPIC])
+    assert queues.group.is_only_adopted
+
+
+async def test_the_deletion_of_an_adopted_queue_is_stored_without_a_request(queues):
+    queues.protect()
+    await queues.describe()
+    await settle()
+    queues.runtime.delete(queues.group)
+    await settle()
+    assert not queues.runtime.core.has_changes
+
+
+async def test_a_named_queue_is_not_missing_while_the_consumer_groups_load(queues, monkeypatch):
+    def check_new_group(_group_id):
+        raise ServiceError(Reason.COORDINATOR_LOADING, "shard 0 is being loaded")
+
+    monkeypatch.setattr(queues.runtime.core, "check_new_group", check_new_group)
+    queues.protect()
+    with pytest.raises(ServiceError) as raised:
+        await queues.describe()
+    assert raised.value.reason is Reason.COORDINATOR_LOADING
+    assert (await queues.descriptions.list_own()).problems
 
 
 async def test_a_frozen_leader_leaves_only_its_own_partition_unknown(queues):

@@ -24,7 +24,7 @@ def visible(_group, _topic):
     return True
 
 
-def backlog(*names, age_ms=DAY_MS):
+def backlog(*names, age_ms=DAY_MS, configs=PROTECTED):
     """In each topic, the job at offset 150 retains 500 kB on broker 2."""
     log = {"log_start_offset": 100, "high_watermark": 200}
     usage = monitoring_pb.TopicUsage(
@@ -32,7 +32,7 @@ def backlog(*names, age_ms=DAY_MS):
     )
     job = {"depth": 1, "start_offset": 150, "oldest_age_ms": age_ms, "last_delay_ms": age_ms}
     queue = pb.Queue(group_id="senders", partitions=[{"topic": name, **job} for name in names])
-    facts = TopicFacts(topic_config.settings(PROTECTED, {}), usage, group_ids=["senders"])
+    facts = TopicFacts(topic_config.settings(configs, {}), usage)
     return pb.ListQueuesResponse(queues=[queue]), dict.fromkeys(names, facts)
 
 
@@ -56,8 +56,9 @@ def test_the_jobs_of_all_topics_count_towards_a_brokers_space():
     assert len(retained_findings(*backlog("a", "b"), {2: 6_000_000}, visible)) == 2
 
 
-def test_a_job_beyond_the_retention_is_noted_but_not_in_danger():
-    old = backlog("jobs", age_ms=14 * DAY_MS)
+@pytest.mark.parametrize("setting", ["retention.queues", "retention.dead.letter.queues"])
+def test_a_job_beyond_the_retention_is_noted_but_not_in_danger(setting):
+    old = backlog("jobs", age_ms=14 * DAY_MS, configs={setting: "senders"})
     assert queue_findings(*old, visible) == []
     (finding,) = retained_findings(*old, {2: 10**12}, visible)
     assert finding.severity == Severity.OK
@@ -75,24 +76,39 @@ def test_a_topic_that_waits_for_a_missing_queue_is_reported():
 CELERY_TOPICS = {
     "shop-bindings": {},
     "shop-events": {},
+    "shop-priority3.emails": {},
     "shop.emails": {"retention.queues": "audit"},
-    "shop.emails.failed": {},
+    "shop.emails.failed": {"retention.queues": "shop"},
     "shop.forever": {"retention.ms": "-1"},
     "shop.safe": {"retention.queues": "shop"},
     "logs.shop": {},
 }
 
 
+def commands(image, *queues):
+    found = unprotected_findings(image, pb.ListQueuesResponse(queues=queues), {}, visible)
+    return [one.text.partition("alter-config ")[2] for one in found]
+
+
+def test_the_unprotected_dead_letter_topic_of_protected_jobs_gets_its_command():
+    shared = {"retention.dead.letter.queues": "audit"}
+    image = image_with({"jobs": PROTECTED, "more": PROTECTED, "plain": {}, "old": shared, "x": {}})
+    routes = {"jobs": "old", "more": "", "plain": "x", "deleted": "x"}
+    assert commands(image, pb.Queue(group_id="senders", dead_letter_topics=routes)) == [
+        "old --set retention.dead.letter.queues=audit,senders`"
+    ]
+
+
 def test_each_topic_of_celery_without_protection_gets_its_command():
-    texts = [one.text for one in unprotected_findings(image_with(CELERY_TOPICS), {}, visible)]
-    assert [text.partition("alter-config ")[2] for text in texts] == [
+    assert commands(image_with(CELERY_TOPICS)) == [
+        "shop-priority3.emails --set retention.queues=shop`",
         "shop.emails --set retention.queues=audit,shop`",
         "shop.emails.failed --set retention.dead.letter.queues=shop`",
     ]
 
 
 def test_no_command_is_named_while_the_cluster_would_reject_it():
-    assert unprotected_findings(image_with(CELERY_TOPICS, 15), {}, visible) == []
+    assert commands(image_with(CELERY_TOPICS, 15)) == []
 
 
 @pytest.mark.parametrize("name", ["shop", "audit", "senders", "jobs", "gone"])
@@ -103,7 +119,7 @@ def test_hidden_queues_and_topics_are_not_named(name):
     image = image_with({**CELERY_TOPICS, "jobs": {"retention.queues": "gone"}})
     listing, topics = backlog("jobs")
     found = [
-        *unprotected_findings(image, {}, hidden),
+        *unprotected_findings(image, listing, {}, hidden),
         *missing_queue_findings(image, listing, hidden),
         *retained_findings(listing, topics, {2: 1}, hidden),
     ]
