@@ -182,8 +182,8 @@ class QueuePlan:
 
     lock_duration_ms: int
     delivery_count_limit: int
-    # For each partition.
-    locks_max: int
+    # For each partition. None leaves it unset, so that each worker has a limit of its own.
+    locks_max: int | None
     # The number of workers that use the SDK's consumer, and of those that make their own calls.
     sdk_workers: int
     raw_workers: int

@@ -57,9 +57,10 @@ class Queue:
             settings = {
                 LOCK_DURATION: queue.lock_duration_ms,
                 "share.delivery.count.limit": queue.delivery_count_limit,
-                "share.partition.max.record.locks": queue.locks_max,
                 "share.session.timeout.ms": 3_000,
             }
+            if queue.locks_max is not None:
+                settings["share.partition.max.record.locks"] = queue.locks_max
             self.change_settings(settings)
 
     def change_settings(self, settings: dict[str, int]) -> None:
