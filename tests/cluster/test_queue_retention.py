@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from millstream import NewTopic, OffsetSpec, Producer, UnsupportedError
+from millstream import InvalidConfigError, NewTopic, OffsetSpec, Producer, UnsupportedError
 from tests.cluster.queue_member import ACCEPT, REJECT, RELEASE, QueueMember
 from tests.cluster.restored import command
 from tests.cluster.test_queue_storage import store_as
@@ -108,6 +108,12 @@ def test_a_topic_cannot_take_the_id_of_a_future_consumer_group(native):
     wait_until(
         lambda: "QUEUE_MISSING" in [one.code for one in native.admin.describe_health().findings]
     )
+
+
+def test_a_topic_cannot_create_many_queues(native):
+    names = ",".join(f"queue-{number}" for number in range(17))
+    with pytest.raises(InvalidConfigError, match="more than 16 queues"):
+        native.topic(configs={"retention.queues": names})
 
 
 def test_the_setting_is_rejected_while_a_broker_might_ignore_it(tmp_path):

@@ -164,7 +164,7 @@ def alter_configs(image: Image, body: Any, topic_id: bytes, defaults: ClusterDef
         raise ServiceError(Reason.UNKNOWN_TOPIC, f"topic {body.topic!r} does not exist")
     _refuse_internal(topic, "configured")
     configs = topic_config.altered(topic.configs, body.set, body.unset, defaults.topic_configs)
-    queue_retention.check_supported(configs, image.metadata_version)
+    queue_retention.check_settings(configs, image.metadata_version)
     if image.archive.has_segments(topic.topic_id, len(topic.partitions)):
         tiering.check_keeps_archive(topic.configs, configs)
     if _has_archive(image, defaults):
@@ -437,7 +437,7 @@ def _addition(
 ) -> command_pb.AddTopic:
     _check_partition_count(image, partition_count, 0, defaults)
     checked = topic_config.created(configs)
-    queue_retention.check_supported(checked, image.metadata_version)
+    queue_retention.check_settings(checked, image.metadata_version)
     min_isr, flush_mode = _partition_settings(checked, factor, defaults)
     return command_pb.AddTopic(
         name=name,

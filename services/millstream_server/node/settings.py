@@ -303,6 +303,7 @@ def queue_config(config: NodeConfig) -> QueueConfig:
             delivery_count_limit=config.group_share_delivery_count_limit,
             heartbeat_interval_ms=config.group_share_heartbeat_interval_ms,
             locks_max=config.group_share_partition_max_record_locks,
+            has_fixed_locks="group_share_partition_max_record_locks" in config.model_fields_set,
             lock_duration_ms=config.group_share_record_lock_duration_ms,
             session_timeout_ms=config.group_share_session_timeout_ms,
         ),

@@ -529,16 +529,23 @@ class AsyncAdmin:
         await _queues.delete_queue(self._operation(), group_id, topics)
 
     async def mark_dead_letters_retried(
-        self, group_id: str, partition: TopicPartition, next_offset: int, count: int
+        self,
+        group_id: str,
+        partition: TopicPartition,
+        next_offset: int,
+        count: int,
+        *,
+        source_topic: str | None = None,
     ) -> None:
         """Store that a queue's dead letters below ``next_offset`` no longer wait.
 
         ``partition`` belongs to a dead-letter topic, and ``count`` is the number of dead letters
         since the previous mark. A mark never moves back. ``millstream queue retry`` calls this
-        after it has sent them again.
+        after it has sent them again. With ``source_topic``, the mark applies only to the dead
+        letters that came from this topic.
         """
         await _queues.mark_dead_letters_retried(
-            self._operation(), group_id, partition, next_offset, count
+            self._operation(), group_id, partition, next_offset, count, source_topic
         )
 
     async def list_transactions(

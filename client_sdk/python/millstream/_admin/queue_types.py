@@ -3,8 +3,6 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from millstream._client.offsets import TopicPartition
-
 
 @dataclass(frozen=True, slots=True)
 class QueuePartitionInfo:
@@ -53,12 +51,6 @@ class QueueSetting:
     is_default: bool
 
 
-class SourcePartition(TopicPartition):
-    """In a partition of a dead-letter topic, only the dead letters that came from one topic."""
-
-    source_topic: str
-
-
 @dataclass(frozen=True, slots=True)
 class DeadLetterBacklog:
     """The dead letters of a queue in one topic that were neither sent again nor deleted.
@@ -72,15 +64,6 @@ class DeadLetterBacklog:
     waiting: int
     next_offsets: tuple[int, ...]
     source_offsets: Mapping[str, tuple[int, ...]] = field(default_factory=dict, hash=False)
-
-    def partition(self, number: int, source_topic: str | None = None) -> TopicPartition:
-        """Return a partition for ``mark_dead_letters_retried``. With ``source_topic``, the mark
-        applies only to the dead letters that came from this topic."""
-        if source_topic is None:
-            return TopicPartition(self.topic, number)
-        place = SourcePartition(self.topic, number)
-        place.source_topic = source_topic
-        return place
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,6 @@ from millstream._admin.queue_types import (
     QueuePartitionInfo,
     QueueReport,
     QueueSetting,
-    SourcePartition,
 )
 from millstream._admin.types import OffsetSpec
 from millstream._client import methods
@@ -63,12 +62,17 @@ async def alter_queue(
 
 
 async def mark_dead_letters_retried(
-    operation: Operation, group_id: str, partition: TopicPartition, next_offset: int, count: int
+    operation: Operation,
+    group_id: str,
+    partition: TopicPartition,
+    next_offset: int,
+    count: int,
+    source_topic: str | None,
 ) -> None:
     """Store how far the dead letters in a partition were sent again."""
     progress: dict[str, Any] = {"next_offset": next_offset}
-    if isinstance(partition, SourcePartition):
-        progress = {"source_topic": partition.source_topic, "source_next_offset": next_offset}
+    if source_topic is not None:
+        progress = {"source_topic": source_topic, "source_next_offset": next_offset}
     retried = build(
         pb.RetriedDeadLetters,
         topic=partition.topic,

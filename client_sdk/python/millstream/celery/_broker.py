@@ -159,7 +159,7 @@ class Broker:
 
         if exchange and (topic := self.builtin_topic(exchange)):
             if topic == names.control_topic(namespace):
-                store_if_revocation(message, self._producer, self.topics)
+                store_if_revocation(message, self._producer, self.topics, deadline)
             send = to_mailboxes(topic)
             receipt = self._begin(send, deadline)
             if topic == names.events_topic(namespace) or exchange.startswith("reply."):

@@ -15,6 +15,7 @@ from kombu.serialization import loads
 from millstream._errors import PermissionDeniedError
 from millstream._loggers import get_logger
 from millstream._producer.sync_producer import Producer
+from millstream.celery._deadlines import Deadline
 from millstream.celery._records import Outgoing
 from millstream.celery._revocations import keys_of_command
 from millstream.celery._topics import Topics
@@ -29,22 +30,26 @@ _TOPIC_CONFIGS = {
 }
 
 
-def ensure_revocation_topic(topics: Topics) -> str:
+def ensure_revocation_topic(topics: Topics, deadline: Deadline | None = None) -> str:
     """Return the name of the topic, which is created if necessary."""
     topic = f"{topics.settings.namespace}-revoked"
-    topics.ensure(topic, _TOPIC_CONFIGS)
+    topics.ensure(topic, _TOPIC_CONFIGS, deadline)
     return topic
 
 
-def store_revocations(keys: Iterable[bytes], producer: Producer, topics: Topics) -> None:
+def store_revocations(
+    keys: Iterable[bytes], producer: Producer, topics: Topics, deadline: Deadline | None = None
+) -> None:
     """Return once the revocations are stored. Raises MillstreamError."""
-    topic = ensure_revocation_topic(topics)
+    topic = ensure_revocation_topic(topics, deadline)
     for receipt in [producer.send(topic, b"", key, partition=0) for key in keys]:
-        receipt.result()
+        receipt.result(None if deadline is None else deadline.left())
 
 
-def store_if_revocation(message: Outgoing, producer: Producer, topics: Topics) -> None:
-    """Store what a remote-control command of this process revokes, because no worker may be
+def store_if_revocation(
+    message: Outgoing, producer: Producer, topics: Topics, deadline: Deadline
+) -> None:
+    """Store the revocations of a remote-control command of this process, because no worker may be
     running. Raises MillstreamError."""
     if "ticket" in message.headers:  # It is a reply.
         return
@@ -58,6 +63,6 @@ def store_if_revocation(message: Outgoing, producer: Producer, topics: Topics) -
         return
     if keys := keys_of_command(command.get("method", ""), command.get("arguments") or {}):
         try:
-            store_revocations(keys, producer, topics)
+            store_revocations(keys, producer, topics, deadline)
         except PermissionDeniedError as error:
             _log.warning("the revocation lasts only if a worker is running to store it: %s", error)

@@ -19,7 +19,6 @@ from celery import Celery, bootsteps, signals
 from celery.exceptions import Reject
 from celery.worker import state
 from celery.worker.consumer import Gossip, Mingle
-from kombu import pools
 
 from millstream.celery import _dead_letter_errors as errors
 from millstream.celery._channel import Channel
@@ -37,24 +36,10 @@ _UNKNOWN_REQUEST = SimpleNamespace(id=None)
 def extend(app: Celery) -> None:
     """Add the steps to the application's worker."""
     check_private_consumer_names()
-    app.steps["consumer"].update([SpareConnections, TaskLocks, RevokedTasks, DeadLetterReports])
+    app.steps["consumer"].update([TaskLocks, RevokedTasks, DeadLetterReports])
     # Celery enables these only for the transports that it knows to support broadcasts.
     Mingle.compatible_transports.add("millstream")
     Gossip.compatible_transports.add("millstream")
-
-
-class SpareConnections(bootsteps.Step):
-    """Adds a pooled connection for each running task. These connections have no sockets.
-
-    A task keeps its connection while it waits to send, and the main loop needs connections too.
-    """
-
-    def __init__(self, consumer: Any, **options: Any) -> None:
-        super().__init__(consumer, **options)
-        settings = consumer.app.conf
-        if settings.broker_pool_limit:
-            settings.broker_pool_limit += consumer.pool.limit
-            pools.set_limit(settings.broker_pool_limit)
 
 
 class TaskLocks(bootsteps.StartStopStep):

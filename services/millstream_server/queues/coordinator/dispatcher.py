@@ -7,7 +7,7 @@ from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.queues.coordinator.context import QueueContext
-from millstream_server.queues.coordinator.limited_feed import LimitedFeed
+from millstream_server.queues.coordinator.feed import PartitionFeed
 from millstream_server.queues.coordinator.urgent_feeds import UrgentFeeds
 from millstream_server.queues.state.group import PartitionKey, ShareGroup
 from millstream_server.queues.state.partition import Lock, SharePartition
@@ -34,11 +34,11 @@ def bytes_max_of(request: pb.ReceiveRequest) -> int:
 
 
 def _by_priority(
-    request: pb.ReceiveRequest, feeds: Iterable[LimitedFeed]
-) -> list[set[LimitedFeed]]:
+    request: pb.ReceiveRequest, feeds: Iterable[PartitionFeed]
+) -> list[set[PartitionFeed]]:
     """Group feeds by the priorities of their topics, the most urgent first."""
     priorities = dict(request.topic_priorities)
-    levels: dict[int, set[LimitedFeed]] = {}
+    levels: dict[int, set[PartitionFeed]] = {}
     for feed in feeds:
         levels.setdefault(priorities.get(feed.topic, 0), set()).add(feed)
     return [levels[priority] for priority in sorted(levels)]
@@ -48,7 +48,7 @@ class _Receiver:
     """A call that waits for records."""
 
     def __init__(
-        self, request: pb.ReceiveRequest, feeds: Iterable[LimitedFeed], now_ms: int
+        self, request: pb.ReceiveRequest, feeds: Iterable[PartitionFeed], now_ms: int
     ) -> None:
         self.request = request
         self.levels = _by_priority(request, feeds)
@@ -70,7 +70,7 @@ class Dispatcher:
         self._on_change = on_change
         self._loop = asyncio.get_running_loop()
         # The feed that was used last is at the end, so that the partitions take turns.
-        self.feeds: dict[PartitionKey, LimitedFeed] = {}
+        self.feeds: dict[PartitionKey, PartitionFeed] = {}
         self._urgent = UrgentFeeds(group, context)
         self._waiting: dict[_Receiver, None] = {}
         self._is_planned = False
@@ -120,12 +120,12 @@ class Dispatcher:
             if request.member_id == member_id and (chosen is None or request.lock_id in chosen):
                 self._finish(receiver)
 
-    def feed(self, topic: TopicState, number: int) -> LimitedFeed:
+    def feed(self, topic: TopicState, number: int) -> PartitionFeed:
         """Return the feed of a partition, and subscribe to its topic if necessary."""
         key = topic.topic_id, number
         if key not in self.feeds:
             self.group.subscribe(topic.topic_id, len(topic.partitions))
-            self.feeds[key] = LimitedFeed(self.group, key, topic.name, self._context, self.plan)
+            self.feeds[key] = PartitionFeed(self.group, key, topic.name, self._context, self.plan)
         return self.feeds[key]
 
     def _finish(self, receiver: _Receiver) -> None:
@@ -238,14 +238,14 @@ class Dispatcher:
                 if any(feed in level for level in receiver.levels)
             )
             if limit := next(filter(None, limits), ""):
-                feed.note_held_back(limit)
+                feed.limit.note_held_back(limit, self._context.clock.monotonic_ms())
 
-    def _refill(self, feed: LimitedFeed) -> None:
+    def _refill(self, feed: PartitionFeed) -> None:
         feed.refill()
         self._urgent.note_stock(feed)
 
     def _serve_most_urgent(
-        self, receiver: _Receiver, stocked: Sequence[LimitedFeed], has_ticked: bool
+        self, receiver: _Receiver, stocked: Sequence[PartitionFeed], has_ticked: bool
     ) -> None:
         """Serve a member from the first of its priorities that has records for it."""
         for level in receiver.levels:
@@ -257,27 +257,29 @@ class Dispatcher:
             if receiver.locks or level is receiver.levels[-1] or self._urgent.awaits_any(level):
                 return
 
-    def _can_deliver(self, feed: LimitedFeed) -> bool:
+    def _can_deliver(self, feed: PartitionFeed) -> bool:
         stock = feed.stock
         return bool(
             stock and not stock.is_empty and stock.state.lock_usage().free(self.group.settings)
         )
 
-    def _share_of(self, feeds: Collection[LimitedFeed]) -> int:
+    def _share_of(self, feeds: Collection[PartitionFeed]) -> int:
         """Return a member's share of the backlog and of the locks, so that neither a large batch
         nor a large request leaves the other members idle."""
         backlogs = [count for feed in feeds if feed.stock and (count := feed.stock.backlog)]
         available = min(sum(backlogs), len(backlogs) * self.group.settings.locks_capacity)
         return max(1, -(-available // max(1, len(self.group.members))))
 
-    def _has_few_locks(self, receiver: _Receiver, feeds: Sequence[LimitedFeed], share: int) -> bool:
+    def _has_few_locks(
+        self, receiver: _Receiver, feeds: Sequence[PartitionFeed], share: int
+    ) -> bool:
         """Return True if a member should wait for more free locks, or for a tick."""
         request, settings = receiver.request, self.group.settings
         usages = (feed.stock.state.lock_usage(request.member_id) for feed in feeds if feed.stock)
         free = sum(usage.free(settings) for usage in usages)
         return 0 < free < min(request.max_records or 1, share, settings.locks_max // 2)
 
-    def _serve(self, receiver: _Receiver, feeds: Sequence[LimitedFeed], share: int) -> None:
+    def _serve(self, receiver: _Receiver, feeds: Sequence[PartitionFeed], share: int) -> None:
         """Lock up to ``share`` records for a member."""
         request, group = receiver.request, self.group
         now_ms = self._context.clock.monotonic_ms()

@@ -11,7 +11,8 @@ from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import queue_log_service_pb2 as pb
 from millstream_server.queues.coordinator.context import QueueContext
 from millstream_server.queues.state.group import PartitionKey, ShareGroup
-from millstream_server.queues.state.stock import Stock
+from millstream_server.queues.state.lasting_limit import LastingLimit
+from millstream_server.queues.state.stock import READ_AHEAD_MS, Stock
 from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
@@ -22,8 +23,6 @@ _DEAD_LETTERS_MAX = 500
 _GROUP_READ_BYTES = 16 * 1024 * 1024
 _READ_BYTES_MIN = 16 * 1024
 _READ_BYTES_MAX = 1024 * 1024
-# Records are read ahead, and are kept, for this long after a member has asked for them.
-_IDLE_MS = 5_000
 _RETRY_MS = 20
 _RETRY_MS_MAX = 1_000
 # A shorter failure is usually an election, and is not reported.
@@ -120,6 +119,7 @@ class PartitionFeed:
         state = group.partitions.get(key)
         #: None until the group has a position in the partition.
         self.stock = None if state is None else Stock(state)
+        self.limit = LastingLimit()
         self._is_stopped = False
         self._wanted_until_ms = self._filled_ms = 0
         # The offset of the last job that `skip_to_job` has found.
@@ -131,12 +131,13 @@ class PartitionFeed:
 
     @property
     def problem(self) -> str:
-        """A lasting failure that holds back records, or an empty string."""
-        return next((job.problem for job in self._jobs if job.problem), "")
+        """A lasting failure or limit that holds back records, or an empty string."""
+        failure = next((job.problem for job in self._jobs if job.problem), "")
+        return failure or self.limit.problem(self._now_ms())
 
     def want(self, until_ms: int) -> None:
         """Note that a member waits for records until this time."""
-        self._wanted_until_ms = max(self._wanted_until_ms, until_ms + _IDLE_MS)
+        self._wanted_until_ms = max(self._wanted_until_ms, until_ms + READ_AHEAD_MS)
 
     def refill(self) -> None:
         """Start the work that the state now calls for."""
@@ -150,7 +151,7 @@ class PartitionFeed:
 
     def drop_old_records(self) -> None:
         """Drop records that have waited long, because they may have been deleted meanwhile."""
-        if self.stock is not None and self._now_ms() - self._filled_ms > _IDLE_MS:
+        if self.stock is not None and self._now_ms() - self._filled_ms > READ_AHEAD_MS:
             self.stock.clear()
 
     def stop(self) -> None:

@@ -7,14 +7,12 @@ so a partition whose leader does not respond blocks no other.
 
 from enum import Enum, auto
 
-from millstream_server.queues.state.stock import Stock
+from millstream_server.queues.state.stock import READ_AHEAD_MS, Stock
 
 # The longest wait for a response of the leader.
 _WAIT_MS = 2_000
 # The end offset that a read has reported counts as current for this long.
 _CURRENT_MS = 200
-# A partition is read ahead for this long after the last member has waited for it.
-_READ_AHEAD_MS = 5_000
 
 
 class _Phase(Enum):
@@ -40,7 +38,7 @@ class UrgentRead:
 
     def note_request(self, wait_ms: int, now_ms: int) -> None:
         """Note that a member begins to wait for records."""
-        if now_ms >= self._wanted_until_ms + _READ_AHEAD_MS:
+        if now_ms >= self._wanted_until_ms + READ_AHEAD_MS:
             self._phase, self._since_ms = _Phase.UNKNOWN, now_ms
         self._wanted_until_ms = max(self._wanted_until_ms, now_ms + wait_ms)
 

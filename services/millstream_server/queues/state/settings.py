@@ -16,7 +16,6 @@ ISOLATION_LEVEL = "share.isolation.level"
 LOCKS_MAX = "share.partition.max.record.locks"
 #: The most locks of a partition without a fixed limit. All its ready records fit into one record.
 LOCKS_CAPACITY = 64_000
-_KAFKA_LOCKS_MAX = 2_000
 #: The settings whose defaults depend on whether a queue's first member uses gRPC or Kafka.
 SET_BY_FIRST_MEMBER = (AUTO_OFFSET_RESET, ISOLATION_LEVEL)
 _BY_DURATION = re.compile(
@@ -35,7 +34,7 @@ class QueueSettings(Struct, frozen=True):
     heartbeat_interval_ms: int = 5_000
     isolation: str = "read_uncommitted"
     # A partition delivers no new records while this many are dead or ready.
-    locks_max: int = _KAFKA_LOCKS_MAX
+    locks_max: int = 2_000
     # True if ``locks_max`` was chosen, and then also limits the locks of each partition.
     has_fixed_locks: bool = False
     lock_duration_ms: int = 30_000
@@ -148,7 +147,7 @@ def settings_of(own: Mapping[str, str], defaults: QueueSettings) -> QueueSetting
             raise ServiceError(
                 Reason.INVALID_CONFIG, f"{name} is {text!r}, but must be {allowed}"
             ) from None
-    has_fixed_locks = LOCKS_MAX in own or defaults.locks_max != _KAFKA_LOCKS_MAX
+    has_fixed_locks = LOCKS_MAX in own or defaults.has_fixed_locks
     return replace(defaults, has_fixed_locks=has_fixed_locks, **values)
 
 

@@ -10,6 +10,9 @@ from millstream_server.queues.state.partition import Lock, SharePartition
 from millstream_server.queues.state.settings import QueueSettings
 from millstream_server.queues.state.suspects import SuspectQuota
 
+#: Records are read ahead, and are kept, for this long after a member has asked for them.
+READ_AHEAD_MS = 5_000
+
 
 class Order(NamedTuple):
     """The limits for one delivery to a member."""

@@ -67,7 +67,8 @@ def test_the_limit_of_a_member_falls_with_their_number(members, each):
 
 
 @pytest.mark.parametrize(
-    ("own", "defaults"), [({LOCKS_MAX: "2000"}, DEFAULTS), ({}, QueueSettings(locks_max=1_999))]
+    ("own", "defaults"),
+    [({LOCKS_MAX: "2000"}, DEFAULTS), ({}, QueueSettings(has_fixed_locks=True))],
 )
 def test_a_chosen_limit_applies_to_all_members_together(own, defaults):
     assert LockUsage(2_000, 0, 0).free(settings_of(own, defaults)) == 0

@@ -35,7 +35,7 @@ def read_waiting(
     config = {"auto.offset.reset": "earliest", "isolation.level": COMMITTED}
     with invocation.without_commits().consumer(config) as consumer:
         for place, offsets in _unread_offsets(admin, queue).items():
-            selection = Selection(queue.group_id, backlogs[place.topic], place.partition, source)
+            selection = Selection(queue.group_id, backlogs[place.topic], place, source)
             for records, next_offset in _read(consumer, place, offsets, invocation.timeout_s):
                 for portion in selection.portions(records, next_offset):
                     if left is not None:

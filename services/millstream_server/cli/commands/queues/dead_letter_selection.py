@@ -26,10 +26,13 @@ class Portion(NamedTuple):
     place: "TopicPartition"
     letters: list[Letter]
     next_offset: int
+    #: Set if the mark must apply only to the dead letters of this topic.
+    source: str | None = None
 
     def first(self, count: int) -> "Portion":
         """Return the portion that ends with one of the letters."""
-        return Portion(self.place, self.letters[:count], self.letters[count - 1].record.offset + 1)
+        letters = self.letters[:count]
+        return self._replace(letters=letters, next_offset=letters[-1].record.offset + 1)
 
 
 class Selection:
@@ -37,30 +40,33 @@ class Selection:
     waiting dead letter that is not selected, and later portions advance only their source."""
 
     def __init__(
-        self, group_id: str, backlog: "DeadLetterBacklog", number: int, source: str | None
+        self,
+        group_id: str,
+        backlog: "DeadLetterBacklog",
+        place: "TopicPartition",
+        source: str | None,
     ) -> None:
         self._group_id = group_id
         self._backlog = backlog
-        self._number = number
+        self._place = place
         self._source = source
         self._has_skipped = False
 
     def portions(self, records: Iterable["ConsumerRecord"], next_offset: int) -> Iterator[Portion]:
         """Take the partition's next records, with the offset that follows them."""
-        whole = self._backlog.partition(self._number)
         letters: list[Letter] = []
         for letter in filter(self._is_waiting, map(Letter, records)):
             if self._source in (None, letter.header(queue_headers.TOPIC)):
                 letters.append(letter)
             elif not self._has_skipped:
-                yield Portion(whole, letters, letter.record.offset)
+                yield Portion(self._place, letters, letter.record.offset)
                 letters, self._has_skipped = [], True
         if not self._has_skipped:
-            yield Portion(whole, letters, next_offset)
+            yield Portion(self._place, letters, next_offset)
         elif letters:
-            yield Portion(self._backlog.partition(self._number, self._source), letters, next_offset)
+            yield Portion(self._place, letters, next_offset, self._source)
 
     def _is_waiting(self, letter: Letter) -> bool:
         offsets = self._backlog.source_offsets.get(letter.header(queue_headers.TOPIC))
-        was_sent = offsets is not None and letter.record.offset < offsets[self._number]
+        was_sent = offsets is not None and letter.record.offset < offsets[self._place.partition]
         return letter.header(queue_headers.GROUP) == self._group_id and not was_sent

@@ -164,11 +164,13 @@ def retry(
             invocation.output.progress("dead letters", total) as progress,
         ):
             for portion in portions:
-                place, letters, next_offset = portion
+                place, letters, next_offset, source = portion
                 if not invocation.dry_run:
                     if not discard:
                         _send(admin, producer, queue, topic, portion)
-                    admin.mark_dead_letters_retried(group, place, next_offset, len(letters))
+                    admin.mark_dead_letters_retried(
+                        group, place, next_offset, len(letters), source_topic=source
+                    )
                 counts.update(letter.header(queue_headers.TOPIC) for letter in letters)
                 progress.advance(len(letters))
     rows = [{"topic": topic, "count": count} for topic, count in sorted(counts.items())]
@@ -201,14 +203,14 @@ def _send(
     admin: "Admin", producer: "Producer", queue: "QueueInfo", topic: str | None, portion: Portion
 ) -> None:
     """Send a portion. If a letter fails, store the progress up to it, and raise CommandError."""
-    place, letters, _ = portion
+    place, letters, _, source = portion
     # This changes nothing, but fails before any letter is sent if the user may not store progress.
-    admin.mark_dead_letters_retried(queue.group_id, place, 0, 0)
+    admin.mark_dead_letters_retried(queue.group_id, place, 0, 0, source_topic=source)
     if (failure := _first_failure(producer, queue, letters)) is None:
         return
     index, reason = failure
     offset = letters[index].record.offset
-    admin.mark_dead_letters_retried(queue.group_id, place, offset, index)
+    admin.mark_dead_letters_retried(queue.group_id, place, offset, index, source_topic=source)
     selected = [queue.group_id, "--topic", topic] if topic else [queue.group_id]
     skip = f"millstream queue retry {shlex.join(selected)} --discard -n 1"
     raise CommandError(
