@@ -190,9 +190,13 @@ type RetriedDeadLetters struct {
 	// All dead letters of the queue below this offset were sent again.
 	NextOffset uint64 `protobuf:"varint,3,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
 	// How many were sent since the previous report.
-	Count         uint64 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Count uint64 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
+	// Only the dead letters that came from this topic were sent again. `source_next_offset` then replaces `next_offset`.
+	SourceTopic string `protobuf:"bytes,5,opt,name=source_topic,json=sourceTopic,proto3" json:"source_topic,omitempty"`
+	// All dead letters from `source_topic` below this offset were sent again.
+	SourceNextOffset uint64 `protobuf:"varint,6,opt,name=source_next_offset,json=sourceNextOffset,proto3" json:"source_next_offset,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *RetriedDeadLetters) Reset() {
@@ -249,6 +253,20 @@ func (x *RetriedDeadLetters) GetNextOffset() uint64 {
 func (x *RetriedDeadLetters) GetCount() uint64 {
 	if x != nil {
 		return x.Count
+	}
+	return 0
+}
+
+func (x *RetriedDeadLetters) GetSourceTopic() string {
+	if x != nil {
+		return x.SourceTopic
+	}
+	return ""
+}
+
+func (x *RetriedDeadLetters) GetSourceNextOffset() uint64 {
+	if x != nil {
+		return x.SourceNextOffset
 	}
 	return 0
 }
@@ -442,8 +460,11 @@ type ReceiveRequest struct {
 	LockId uint64 `protobuf:"varint,9,opt,name=lock_id,json=lockId,proto3" json:"lock_id,omitempty"`
 	// Exceed `max_records` by up to 32 records if that completes a producer's batch. Kafka's clients expect this in their default mode.
 	CompletesBatch bool `protobuf:"varint,10,opt,name=completes_batch,json=completesBatch,proto3" json:"completes_batch,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The priority of each topic. Lower numbers are delivered first, and a topic that is not listed has 0. A response has records
+	// of only one priority. Millstream 0.5.0 ignores this field.
+	TopicPriorities map[string]int32 `protobuf:"bytes,1000,rep,name=topic_priorities,json=topicPriorities,proto3" json:"topic_priorities,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"zigzag32,2,opt,name=value"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ReceiveRequest) Reset() {
@@ -544,6 +565,13 @@ func (x *ReceiveRequest) GetCompletesBatch() bool {
 		return x.CompletesBatch
 	}
 	return false
+}
+
+func (x *ReceiveRequest) GetTopicPriorities() map[string]int32 {
+	if x != nil {
+		return x.TopicPriorities
+	}
+	return nil
 }
 
 // The records that were locked.
@@ -1316,7 +1344,9 @@ type DeadLetterBacklog struct {
 	// still be counted.
 	Waiting uint64 `protobuf:"varint,2,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	// For each partition, the offset below which the dead letters were sent again.
-	NextOffsets   []uint64 `protobuf:"varint,3,rep,packed,name=next_offsets,json=nextOffsets,proto3" json:"next_offsets,omitempty"`
+	NextOffsets []uint64 `protobuf:"varint,3,rep,packed,name=next_offsets,json=nextOffsets,proto3" json:"next_offsets,omitempty"`
+	// The topics whose dead letters were sent again beyond `next_offsets`, sorted by name. Only `DescribeQueue` lists them.
+	Sources       []*DeadLetterSource `protobuf:"bytes,4,rep,name=sources,proto3" json:"sources,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1372,6 +1402,68 @@ func (x *DeadLetterBacklog) GetNextOffsets() []uint64 {
 	return nil
 }
 
+func (x *DeadLetterBacklog) GetSources() []*DeadLetterSource {
+	if x != nil {
+		return x.Sources
+	}
+	return nil
+}
+
+// The progress of sending only the dead letters of one topic again.
+type DeadLetterSource struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the topic from which the dead letters came.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// For each partition of the dead-letter topic, the offset below which they were sent again.
+	NextOffsets   []uint64 `protobuf:"varint,2,rep,packed,name=next_offsets,json=nextOffsets,proto3" json:"next_offsets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeadLetterSource) Reset() {
+	*x = DeadLetterSource{}
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeadLetterSource) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeadLetterSource) ProtoMessage() {}
+
+func (x *DeadLetterSource) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeadLetterSource.ProtoReflect.Descriptor instead.
+func (*DeadLetterSource) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_queue_service_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *DeadLetterSource) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *DeadLetterSource) GetNextOffsets() []uint64 {
+	if x != nil {
+		return x.NextOffsets
+	}
+	return nil
+}
+
 // A worker of a queue.
 type QueueMember struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1391,7 +1483,7 @@ type QueueMember struct {
 
 func (x *QueueMember) Reset() {
 	*x = QueueMember{}
-	mi := &file_millstream_v1_queue_service_proto_msgTypes[18]
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1403,7 +1495,7 @@ func (x *QueueMember) String() string {
 func (*QueueMember) ProtoMessage() {}
 
 func (x *QueueMember) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_queue_service_proto_msgTypes[18]
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1416,7 +1508,7 @@ func (x *QueueMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueMember.ProtoReflect.Descriptor instead.
 func (*QueueMember) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_queue_service_proto_rawDescGZIP(), []int{18}
+	return file_millstream_v1_queue_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *QueueMember) GetMemberId() string {
@@ -1498,7 +1590,7 @@ type QueuePartition struct {
 
 func (x *QueuePartition) Reset() {
 	*x = QueuePartition{}
-	mi := &file_millstream_v1_queue_service_proto_msgTypes[19]
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1510,7 +1602,7 @@ func (x *QueuePartition) String() string {
 func (*QueuePartition) ProtoMessage() {}
 
 func (x *QueuePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_queue_service_proto_msgTypes[19]
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1523,7 +1615,7 @@ func (x *QueuePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePartition.ProtoReflect.Descriptor instead.
 func (*QueuePartition) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_queue_service_proto_rawDescGZIP(), []int{19}
+	return file_millstream_v1_queue_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *QueuePartition) GetTopic() string {
@@ -1663,7 +1755,7 @@ type ResetQueueRequest struct {
 
 func (x *ResetQueueRequest) Reset() {
 	*x = ResetQueueRequest{}
-	mi := &file_millstream_v1_queue_service_proto_msgTypes[20]
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1675,7 +1767,7 @@ func (x *ResetQueueRequest) String() string {
 func (*ResetQueueRequest) ProtoMessage() {}
 
 func (x *ResetQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_queue_service_proto_msgTypes[20]
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1688,7 +1780,7 @@ func (x *ResetQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetQueueRequest.ProtoReflect.Descriptor instead.
 func (*ResetQueueRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_queue_service_proto_rawDescGZIP(), []int{20}
+	return file_millstream_v1_queue_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ResetQueueRequest) GetGroupId() string {
@@ -1734,7 +1826,7 @@ type QueuePosition struct {
 
 func (x *QueuePosition) Reset() {
 	*x = QueuePosition{}
-	mi := &file_millstream_v1_queue_service_proto_msgTypes[21]
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1746,7 +1838,7 @@ func (x *QueuePosition) String() string {
 func (*QueuePosition) ProtoMessage() {}
 
 func (x *QueuePosition) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_queue_service_proto_msgTypes[21]
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1759,7 +1851,7 @@ func (x *QueuePosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePosition.ProtoReflect.Descriptor instead.
 func (*QueuePosition) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_queue_service_proto_rawDescGZIP(), []int{21}
+	return file_millstream_v1_queue_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *QueuePosition) GetTopic() string {
@@ -1794,7 +1886,7 @@ type ResetQueueResponse struct {
 
 func (x *ResetQueueResponse) Reset() {
 	*x = ResetQueueResponse{}
-	mi := &file_millstream_v1_queue_service_proto_msgTypes[22]
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1806,7 +1898,7 @@ func (x *ResetQueueResponse) String() string {
 func (*ResetQueueResponse) ProtoMessage() {}
 
 func (x *ResetQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_queue_service_proto_msgTypes[22]
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1819,7 +1911,7 @@ func (x *ResetQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetQueueResponse.ProtoReflect.Descriptor instead.
 func (*ResetQueueResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_queue_service_proto_rawDescGZIP(), []int{22}
+	return file_millstream_v1_queue_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ResetQueueResponse) GetResults() []*QueueResetResult {
@@ -1851,7 +1943,7 @@ type QueueResetResult struct {
 
 func (x *QueueResetResult) Reset() {
 	*x = QueueResetResult{}
-	mi := &file_millstream_v1_queue_service_proto_msgTypes[23]
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1863,7 +1955,7 @@ func (x *QueueResetResult) String() string {
 func (*QueueResetResult) ProtoMessage() {}
 
 func (x *QueueResetResult) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_queue_service_proto_msgTypes[23]
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1876,7 +1968,7 @@ func (x *QueueResetResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueResetResult.ProtoReflect.Descriptor instead.
 func (*QueueResetResult) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_queue_service_proto_rawDescGZIP(), []int{23}
+	return file_millstream_v1_queue_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *QueueResetResult) GetTopic() string {
@@ -1934,7 +2026,7 @@ type DeleteQueueRequest struct {
 
 func (x *DeleteQueueRequest) Reset() {
 	*x = DeleteQueueRequest{}
-	mi := &file_millstream_v1_queue_service_proto_msgTypes[24]
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1946,7 +2038,7 @@ func (x *DeleteQueueRequest) String() string {
 func (*DeleteQueueRequest) ProtoMessage() {}
 
 func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_queue_service_proto_msgTypes[24]
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1959,7 +2051,7 @@ func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQueueRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_queue_service_proto_rawDescGZIP(), []int{24}
+	return file_millstream_v1_queue_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeleteQueueRequest) GetGroupId() string {
@@ -1985,7 +2077,7 @@ type DeleteQueueResponse struct {
 
 func (x *DeleteQueueResponse) Reset() {
 	*x = DeleteQueueResponse{}
-	mi := &file_millstream_v1_queue_service_proto_msgTypes[25]
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1997,7 +2089,7 @@ func (x *DeleteQueueResponse) String() string {
 func (*DeleteQueueResponse) ProtoMessage() {}
 
 func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_queue_service_proto_msgTypes[25]
+	mi := &file_millstream_v1_queue_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2010,7 +2102,7 @@ func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQueueResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_queue_service_proto_rawDescGZIP(), []int{25}
+	return file_millstream_v1_queue_service_proto_rawDescGZIP(), []int{26}
 }
 
 var File_millstream_v1_queue_service_proto protoreflect.FileDescriptor
@@ -2030,13 +2122,15 @@ const file_millstream_v1_queue_service_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aC\n" +
 	"\x15DeadLetterTopicsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x7f\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd0\x01\n" +
 	"\x12RetriedDeadLetters\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x1f\n" +
 	"\vnext_offset\x18\x03 \x01(\x04R\n" +
 	"nextOffset\x12\x14\n" +
-	"\x05count\x18\x04 \x01(\x04R\x05count\"Q\n" +
+	"\x05count\x18\x04 \x01(\x04R\x05count\x12!\n" +
+	"\fsource_topic\x18\x05 \x01(\tR\vsourceTopic\x12,\n" +
+	"\x12source_next_offset\x18\x06 \x01(\x04R\x10sourceNextOffset\"Q\n" +
 	"\x16ConfigureQueueResponse\x127\n" +
 	"\bsettings\x18\x01 \x03(\v2\x1b.millstream.v1.QueueSettingR\bsettings\"W\n" +
 	"\fQueueSetting\x12\x12\n" +
@@ -2046,7 +2140,7 @@ const file_millstream_v1_queue_service_proto_rawDesc = "" +
 	"is_default\x18\x03 \x01(\bR\tisDefault\"F\n" +
 	"\x10QueuePartitionId\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
-	"\tpartition\x18\x02 \x01(\rR\tpartition\"\xd7\x02\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\"\xfb\x03\n" +
 	"\x0eReceiveRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12\x1b\n" +
 	"\tmember_id\x18\x02 \x01(\tR\bmemberId\x12\x1b\n" +
@@ -2061,7 +2155,11 @@ const file_millstream_v1_queue_service_proto_rawDesc = "" +
 	"\await_ms\x18\b \x01(\rR\x06waitMs\x12\x17\n" +
 	"\alock_id\x18\t \x01(\x04R\x06lockId\x12'\n" +
 	"\x0fcompletes_batch\x18\n" +
-	" \x01(\bR\x0ecompletesBatch\"\xdf\x01\n" +
+	" \x01(\bR\x0ecompletesBatch\x12^\n" +
+	"\x10topic_priorities\x18\xe8\a \x03(\v22.millstream.v1.ReceiveRequest.TopicPrioritiesEntryR\x0ftopicPriorities\x1aB\n" +
+	"\x14TopicPrioritiesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x11R\x05value:\x028\x01\"\xdf\x01\n" +
 	"\x0fReceiveResponse\x127\n" +
 	"\n" +
 	"deliveries\x18\x01 \x03(\v2\x17.millstream.v1.DeliveryR\n" +
@@ -2120,11 +2218,15 @@ const file_millstream_v1_queue_service_proto_rawDesc = "" +
 	"\x14dead_letter_backlogs\x18\b \x03(\v2 .millstream.v1.DeadLetterBacklogR\x12deadLetterBacklogs\x1aC\n" +
 	"\x15DeadLetterTopicsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"f\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa1\x01\n" +
 	"\x11DeadLetterBacklog\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\awaiting\x18\x02 \x01(\x04R\awaiting\x12!\n" +
-	"\fnext_offsets\x18\x03 \x03(\x04R\vnextOffsets\"\xa1\x01\n" +
+	"\fnext_offsets\x18\x03 \x03(\x04R\vnextOffsets\x129\n" +
+	"\asources\x18\x04 \x03(\v2\x1f.millstream.v1.DeadLetterSourceR\asources\"K\n" +
+	"\x10DeadLetterSource\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
+	"\fnext_offsets\x18\x02 \x03(\x04R\vnextOffsets\"\xa1\x01\n" +
 	"\vQueueMember\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12\x1f\n" +
@@ -2215,7 +2317,7 @@ func file_millstream_v1_queue_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_queue_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millstream_v1_queue_service_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_millstream_v1_queue_service_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_millstream_v1_queue_service_proto_goTypes = []any{
 	(AcknowledgeType)(0),           // 0: millstream.v1.AcknowledgeType
 	(*ConfigureQueueRequest)(nil),  // 1: millstream.v1.ConfigureQueueRequest
@@ -2236,62 +2338,66 @@ var file_millstream_v1_queue_service_proto_goTypes = []any{
 	(*DescribeQueueResponse)(nil),  // 16: millstream.v1.DescribeQueueResponse
 	(*Queue)(nil),                  // 17: millstream.v1.Queue
 	(*DeadLetterBacklog)(nil),      // 18: millstream.v1.DeadLetterBacklog
-	(*QueueMember)(nil),            // 19: millstream.v1.QueueMember
-	(*QueuePartition)(nil),         // 20: millstream.v1.QueuePartition
-	(*ResetQueueRequest)(nil),      // 21: millstream.v1.ResetQueueRequest
-	(*QueuePosition)(nil),          // 22: millstream.v1.QueuePosition
-	(*ResetQueueResponse)(nil),     // 23: millstream.v1.ResetQueueResponse
-	(*QueueResetResult)(nil),       // 24: millstream.v1.QueueResetResult
-	(*DeleteQueueRequest)(nil),     // 25: millstream.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),    // 26: millstream.v1.DeleteQueueResponse
-	nil,                            // 27: millstream.v1.ConfigureQueueRequest.SettingsEntry
-	nil,                            // 28: millstream.v1.ConfigureQueueRequest.DeadLetterTopicsEntry
-	nil,                            // 29: millstream.v1.Queue.DeadLetterTopicsEntry
-	(*SubscribedRecord)(nil),       // 30: millstream.v1.SubscribedRecord
-	(*Position)(nil),               // 31: millstream.v1.Position
-	(ErrorReason)(0),               // 32: millstream.v1.ErrorReason
+	(*DeadLetterSource)(nil),       // 19: millstream.v1.DeadLetterSource
+	(*QueueMember)(nil),            // 20: millstream.v1.QueueMember
+	(*QueuePartition)(nil),         // 21: millstream.v1.QueuePartition
+	(*ResetQueueRequest)(nil),      // 22: millstream.v1.ResetQueueRequest
+	(*QueuePosition)(nil),          // 23: millstream.v1.QueuePosition
+	(*ResetQueueResponse)(nil),     // 24: millstream.v1.ResetQueueResponse
+	(*QueueResetResult)(nil),       // 25: millstream.v1.QueueResetResult
+	(*DeleteQueueRequest)(nil),     // 26: millstream.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),    // 27: millstream.v1.DeleteQueueResponse
+	nil,                            // 28: millstream.v1.ConfigureQueueRequest.SettingsEntry
+	nil,                            // 29: millstream.v1.ConfigureQueueRequest.DeadLetterTopicsEntry
+	nil,                            // 30: millstream.v1.ReceiveRequest.TopicPrioritiesEntry
+	nil,                            // 31: millstream.v1.Queue.DeadLetterTopicsEntry
+	(*SubscribedRecord)(nil),       // 32: millstream.v1.SubscribedRecord
+	(*Position)(nil),               // 33: millstream.v1.Position
+	(ErrorReason)(0),               // 34: millstream.v1.ErrorReason
 }
 var file_millstream_v1_queue_service_proto_depIdxs = []int32{
-	27, // 0: millstream.v1.ConfigureQueueRequest.settings:type_name -> millstream.v1.ConfigureQueueRequest.SettingsEntry
-	28, // 1: millstream.v1.ConfigureQueueRequest.dead_letter_topics:type_name -> millstream.v1.ConfigureQueueRequest.DeadLetterTopicsEntry
+	28, // 0: millstream.v1.ConfigureQueueRequest.settings:type_name -> millstream.v1.ConfigureQueueRequest.SettingsEntry
+	29, // 1: millstream.v1.ConfigureQueueRequest.dead_letter_topics:type_name -> millstream.v1.ConfigureQueueRequest.DeadLetterTopicsEntry
 	2,  // 2: millstream.v1.ConfigureQueueRequest.retried:type_name -> millstream.v1.RetriedDeadLetters
 	4,  // 3: millstream.v1.ConfigureQueueResponse.settings:type_name -> millstream.v1.QueueSetting
 	5,  // 4: millstream.v1.ReceiveRequest.partitions:type_name -> millstream.v1.QueuePartitionId
-	8,  // 5: millstream.v1.ReceiveResponse.deliveries:type_name -> millstream.v1.Delivery
-	30, // 6: millstream.v1.Delivery.records:type_name -> millstream.v1.SubscribedRecord
-	0,  // 7: millstream.v1.Acknowledgement.type:type_name -> millstream.v1.AcknowledgeType
-	9,  // 8: millstream.v1.AcknowledgeRequest.acknowledgements:type_name -> millstream.v1.Acknowledgement
-	12, // 9: millstream.v1.AcknowledgeResponse.results:type_name -> millstream.v1.AcknowledgementResult
-	17, // 10: millstream.v1.ListQueuesResponse.queues:type_name -> millstream.v1.Queue
-	17, // 11: millstream.v1.DescribeQueueResponse.queue:type_name -> millstream.v1.Queue
-	19, // 12: millstream.v1.Queue.members:type_name -> millstream.v1.QueueMember
-	4,  // 13: millstream.v1.Queue.settings:type_name -> millstream.v1.QueueSetting
-	20, // 14: millstream.v1.Queue.partitions:type_name -> millstream.v1.QueuePartition
-	29, // 15: millstream.v1.Queue.dead_letter_topics:type_name -> millstream.v1.Queue.DeadLetterTopicsEntry
-	18, // 16: millstream.v1.Queue.dead_letter_backlogs:type_name -> millstream.v1.DeadLetterBacklog
-	22, // 17: millstream.v1.ResetQueueRequest.positions:type_name -> millstream.v1.QueuePosition
-	31, // 18: millstream.v1.QueuePosition.to:type_name -> millstream.v1.Position
-	24, // 19: millstream.v1.ResetQueueResponse.results:type_name -> millstream.v1.QueueResetResult
-	32, // 20: millstream.v1.QueueResetResult.error:type_name -> millstream.v1.ErrorReason
-	1,  // 21: millstream.v1.QueueService.ConfigureQueue:input_type -> millstream.v1.ConfigureQueueRequest
-	6,  // 22: millstream.v1.QueueService.Receive:input_type -> millstream.v1.ReceiveRequest
-	10, // 23: millstream.v1.QueueService.Acknowledge:input_type -> millstream.v1.AcknowledgeRequest
-	13, // 24: millstream.v1.QueueService.ListQueues:input_type -> millstream.v1.ListQueuesRequest
-	15, // 25: millstream.v1.QueueService.DescribeQueue:input_type -> millstream.v1.DescribeQueueRequest
-	21, // 26: millstream.v1.QueueService.ResetQueue:input_type -> millstream.v1.ResetQueueRequest
-	25, // 27: millstream.v1.QueueService.DeleteQueue:input_type -> millstream.v1.DeleteQueueRequest
-	3,  // 28: millstream.v1.QueueService.ConfigureQueue:output_type -> millstream.v1.ConfigureQueueResponse
-	7,  // 29: millstream.v1.QueueService.Receive:output_type -> millstream.v1.ReceiveResponse
-	11, // 30: millstream.v1.QueueService.Acknowledge:output_type -> millstream.v1.AcknowledgeResponse
-	14, // 31: millstream.v1.QueueService.ListQueues:output_type -> millstream.v1.ListQueuesResponse
-	16, // 32: millstream.v1.QueueService.DescribeQueue:output_type -> millstream.v1.DescribeQueueResponse
-	23, // 33: millstream.v1.QueueService.ResetQueue:output_type -> millstream.v1.ResetQueueResponse
-	26, // 34: millstream.v1.QueueService.DeleteQueue:output_type -> millstream.v1.DeleteQueueResponse
-	28, // [28:35] is the sub-list for method output_type
-	21, // [21:28] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	30, // 5: millstream.v1.ReceiveRequest.topic_priorities:type_name -> millstream.v1.ReceiveRequest.TopicPrioritiesEntry
+	8,  // 6: millstream.v1.ReceiveResponse.deliveries:type_name -> millstream.v1.Delivery
+	32, // 7: millstream.v1.Delivery.records:type_name -> millstream.v1.SubscribedRecord
+	0,  // 8: millstream.v1.Acknowledgement.type:type_name -> millstream.v1.AcknowledgeType
+	9,  // 9: millstream.v1.AcknowledgeRequest.acknowledgements:type_name -> millstream.v1.Acknowledgement
+	12, // 10: millstream.v1.AcknowledgeResponse.results:type_name -> millstream.v1.AcknowledgementResult
+	17, // 11: millstream.v1.ListQueuesResponse.queues:type_name -> millstream.v1.Queue
+	17, // 12: millstream.v1.DescribeQueueResponse.queue:type_name -> millstream.v1.Queue
+	20, // 13: millstream.v1.Queue.members:type_name -> millstream.v1.QueueMember
+	4,  // 14: millstream.v1.Queue.settings:type_name -> millstream.v1.QueueSetting
+	21, // 15: millstream.v1.Queue.partitions:type_name -> millstream.v1.QueuePartition
+	31, // 16: millstream.v1.Queue.dead_letter_topics:type_name -> millstream.v1.Queue.DeadLetterTopicsEntry
+	18, // 17: millstream.v1.Queue.dead_letter_backlogs:type_name -> millstream.v1.DeadLetterBacklog
+	19, // 18: millstream.v1.DeadLetterBacklog.sources:type_name -> millstream.v1.DeadLetterSource
+	23, // 19: millstream.v1.ResetQueueRequest.positions:type_name -> millstream.v1.QueuePosition
+	33, // 20: millstream.v1.QueuePosition.to:type_name -> millstream.v1.Position
+	25, // 21: millstream.v1.ResetQueueResponse.results:type_name -> millstream.v1.QueueResetResult
+	34, // 22: millstream.v1.QueueResetResult.error:type_name -> millstream.v1.ErrorReason
+	1,  // 23: millstream.v1.QueueService.ConfigureQueue:input_type -> millstream.v1.ConfigureQueueRequest
+	6,  // 24: millstream.v1.QueueService.Receive:input_type -> millstream.v1.ReceiveRequest
+	10, // 25: millstream.v1.QueueService.Acknowledge:input_type -> millstream.v1.AcknowledgeRequest
+	13, // 26: millstream.v1.QueueService.ListQueues:input_type -> millstream.v1.ListQueuesRequest
+	15, // 27: millstream.v1.QueueService.DescribeQueue:input_type -> millstream.v1.DescribeQueueRequest
+	22, // 28: millstream.v1.QueueService.ResetQueue:input_type -> millstream.v1.ResetQueueRequest
+	26, // 29: millstream.v1.QueueService.DeleteQueue:input_type -> millstream.v1.DeleteQueueRequest
+	3,  // 30: millstream.v1.QueueService.ConfigureQueue:output_type -> millstream.v1.ConfigureQueueResponse
+	7,  // 31: millstream.v1.QueueService.Receive:output_type -> millstream.v1.ReceiveResponse
+	11, // 32: millstream.v1.QueueService.Acknowledge:output_type -> millstream.v1.AcknowledgeResponse
+	14, // 33: millstream.v1.QueueService.ListQueues:output_type -> millstream.v1.ListQueuesResponse
+	16, // 34: millstream.v1.QueueService.DescribeQueue:output_type -> millstream.v1.DescribeQueueResponse
+	24, // 35: millstream.v1.QueueService.ResetQueue:output_type -> millstream.v1.ResetQueueResponse
+	27, // 36: millstream.v1.QueueService.DeleteQueue:output_type -> millstream.v1.DeleteQueueResponse
+	30, // [30:37] is the sub-list for method output_type
+	23, // [23:30] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_queue_service_proto_init() }
@@ -2301,15 +2407,15 @@ func file_millstream_v1_queue_service_proto_init() {
 	}
 	file_millstream_v1_broker_service_proto_init()
 	file_millstream_v1_errors_proto_init()
-	file_millstream_v1_queue_service_proto_msgTypes[19].OneofWrappers = []any{}
-	file_millstream_v1_queue_service_proto_msgTypes[21].OneofWrappers = []any{}
+	file_millstream_v1_queue_service_proto_msgTypes[20].OneofWrappers = []any{}
+	file_millstream_v1_queue_service_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_queue_service_proto_rawDesc), len(file_millstream_v1_queue_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   29,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
