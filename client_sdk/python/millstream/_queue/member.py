@@ -63,6 +63,8 @@ class QueueMember:
         self._abandoned: list[int] = []
         #: The jobs that the application has not taken yet.
         self.ready: deque[Job] = deque()
+        #: The highest mean size of the jobs in a recent response.
+        self.job_bytes = 1
         #: How often jobs were given back because they could not start soon.
         self.stalls = 0
         # The jobs without an outcome, including those that have lost their locks.
@@ -145,6 +147,9 @@ class QueueMember:
         if not response.deliveries:
             return
         self.collect()
+        count = sum(len(delivery.records) for delivery in response.deliveries)
+        # A large size fades slowly, because those jobs may still be waiting.
+        self.job_bytes = max(1, response.ByteSize() // max(1, count), self.job_bytes * 7 // 8)
         locked_ms, outbox = sent_ms + response.waited_ms, self._outbox
         for delivery in response.deliveries:
             topic, partition, attempt = delivery.topic, delivery.partition, delivery.delivery_count

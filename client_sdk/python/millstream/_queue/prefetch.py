@@ -8,6 +8,7 @@ and not the rate of jobs, which is itself limited by the prefetch.
 
 _HORIZON_MS = 50
 _JOBS_MAX = 2_000
+_BYTES_MAX = 32 * 1024 * 1024
 # The prefetch is at most this multiple of the jobs seen, because a few quick jobs prove little.
 _TRUST = 4
 # Older jobs lose half of their weight whenever the sample exceeds one of these sizes.
@@ -35,10 +36,12 @@ class Prefetch:
         """Forget the speed, because prefetched jobs could not start in time."""
         self._jobs = self._busy_ms = 0.0
 
-    def wanted(self, held: int) -> int:
-        """Return how many jobs to ask for, if the worker has ``held`` running or waiting."""
+    def wanted(self, held: int, job_bytes: int = 1) -> int:
+        """Return how many jobs to ask for, if the worker has ``held`` running or waiting, and
+        recent jobs had up to this size."""
         per_slot = int(_HORIZON_MS * self._jobs / (self._busy_ms + 1))
-        ahead = min(per_slot * self._concurrency, int(_TRUST * self._jobs), _JOBS_MAX)
+        jobs_max = min(_JOBS_MAX, _BYTES_MAX // job_bytes)
+        ahead = min(per_slot * self._concurrency, int(_TRUST * self._jobs), jobs_max)
         free = self._concurrency + ahead - held
         # Asking for half keeps one request in flight while the jobs of the previous one run.
         portion = ahead // 2

@@ -10,6 +10,7 @@ from millstream._client.async_client import AsyncClient
 from millstream._client.cluster import ClusterChange
 from millstream._client.fork import fork_error, watch_forks
 from millstream._client.retry import DENIAL_PAUSE_MS, PAUSE_MS_MAX
+from millstream._client.timed_lock import hold_within
 from millstream._consumer.waiters import Waiters
 from millstream._errors import (
     ClientClosedError,
@@ -119,12 +120,12 @@ class QueueSession:
 
     async def start(self) -> None:
         """Connect, and configure the queue. Does nothing if that has already succeeded."""
-        async with self._starting:
+        limit_ms = self._client.config.default_api_timeout_ms
+        async with hold_within(self._starting, limit_ms, "start()") as timeout_ms:
             if self.is_closed:
                 raise ClientClosedError("the consumer is closed")
             if self._acknowledging is not None:
                 return
-            timeout_ms = self._client.config.default_api_timeout_ms
             await self._client.connect(timeout_ms)
             await self._configure(timeout_ms)
             self._client.check_usable()
@@ -312,7 +313,7 @@ class QueueSession:
                 prefetch.reset()
             # A handler may report the outcome itself, and continue to run.
             held = max(member.open_count, workers.busy)
-            if self._receiving is None and (wanted := prefetch.wanted(held)):
+            if self._receiving is None and (wanted := prefetch.wanted(held, member.job_bytes)):
                 self._start_receiving(wanted, _POLL_MS)
             await self._changed(NEVER)
 

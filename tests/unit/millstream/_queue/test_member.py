@@ -273,6 +273,13 @@ def test_the_prefetch_follows_the_speed_of_the_handlers(jobs, busy_ms, held, wan
     assert prefetch.wanted(held) == wanted
 
 
+def test_large_jobs_are_prefetched_only_up_to_a_size():
+    prefetch = Prefetch(concurrency=1)
+    prefetch.add(3_000, 3)
+    assert prefetch.wanted(held=40, job_bytes=100) > 0
+    assert prefetch.wanted(held=40, job_bytes=1024 * 1024) == 0
+
+
 def test_the_prefetch_ends_when_fast_jobs_become_slow():
     prefetch = Prefetch(concurrency=1)
     prefetch.add(3_000, 3)
