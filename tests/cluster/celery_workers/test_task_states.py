@@ -132,6 +132,16 @@ def make_dead_letters(site, count, **client):
     return topic
 
 
+def test_a_worker_of_another_queue_reports_the_dead_letters_of_a_queue_without_workers(deploy):
+    site = deploy()
+    make_dead_letters(site, 1)
+    site.wait_for_count("dead_letters", 1)
+    reported = []
+    with Admin(bootstrap_servers=site.servers) as admin:
+        DeadLetterWatch(settings_of(site), frozenset, reported.append).check(admin)
+    assert len(reported) == 1
+
+
 def test_each_waiting_dead_letter_is_reported_once_even_after_an_outage_of_the_backend(deploy):
     site = deploy()
     topic = make_dead_letters(site, 5)

@@ -31,8 +31,9 @@ _RETRY_S = 10.0
 _IDLE_S = 1.0
 _STOP_TIMEOUT_S = 10.0
 _LETTERS_AT_ONCE = 20
-# How long a worker may miss that an operator has chosen another dead-letter topic.
-_ROUTES_STALE_S = 300.0
+# How long a worker may miss that an operator has chosen another dead-letter topic, or that a topic
+# without workers has a dead letter.
+_ROUTES_STALE_S = 60.0
 # Older letters are from before an upgrade, and their callbacks would only surprise.
 _AGE_MS_MAX = 7 * 86_400_000
 
@@ -132,7 +133,7 @@ class DeadLetterWatch:
             queue = admin.describe_queue(self._settings.namespace)
         except UnknownGroupError:  # The worker has not joined it yet.
             return
-        finished = finished_offsets(queue, task_topics)
+        finished = finished_offsets(queue, task_topics | _without_workers(queue))
         ends = _end_offsets(admin, finished)
         if topics := {place.topic for place, end in ends.items() if end > finished[place]}:
             self._report_all(admin, sorted(topics))
@@ -178,6 +179,14 @@ class DeadLetterWatch:
             letter.accept()
             if is_waiting:
                 member.flush()
+
+
+def _without_workers(queue: QueueInfo) -> set[str]:
+    """Return the topics with waiting dead letters that no worker reads. A task may have killed the
+    last worker of its topic, and an autoscaler starts none for an empty topic."""
+    waiting = {backlog.topic for backlog in queue.dead_letter_backlogs if backlog.waiting}
+    read = {topic for member in queue.members for topic in member.topics}
+    return {topic for topic, name in queue.dead_letter_topics.items() if name in waiting} - read
 
 
 def finished_offsets(queue: QueueInfo, task_topics: frozenset[str]) -> _Offsets:

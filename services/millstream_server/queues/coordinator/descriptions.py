@@ -119,9 +119,12 @@ class QueueDescriptions:
                     described.problem = feed.problem
                     if oldest is not None:
                         feed.note_log_start(oldest.start_offset)
-                _fill(
-                    described, group.partitions.get(key), oldest, self._clock.timeline().as_known()
-                )
+                now = self._clock.timeline().as_known()
+                _fill(described, group.partitions.get(key), oldest, now)
+                # Without the end offset, the depth lacks these records too.
+                if feed is not None and oldest is not None:
+                    offset = described.next_offset
+                    described.delayed += feed.ahead.count_not_due(offset, now.continuous_ms)
         for name, (before, logs) in facts.dead_letter_logs.items():
             group.backlogs.note_logs(name, before, logs)
         for topic in self._dead_letters(group):

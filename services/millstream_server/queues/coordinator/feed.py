@@ -12,6 +12,7 @@ from millstream_protocol.v1 import queue_log_service_pb2 as pb
 from millstream_server.queues.coordinator.context import QueueContext
 from millstream_server.queues.state.group import PartitionKey, ShareGroup
 from millstream_server.queues.state.lasting_limit import LastingLimit
+from millstream_server.queues.state.look_ahead import LookAhead
 from millstream_server.queues.state.stock import READ_AHEAD_MS, Stock
 from millstream_server.runtime.system.backoff import Backoff
 
@@ -120,6 +121,7 @@ class PartitionFeed:
         #: None until the group has a position in the partition.
         self.stock = None if state is None else Stock(state)
         self.limit = LastingLimit()
+        self.ahead = LookAhead(0)
         self._is_stopped = False
         self._wanted_until_ms = self._filled_ms = 0
         # The offset of the last job that `skip_to_job` has found.
@@ -188,7 +190,7 @@ class PartitionFeed:
     async def _read_next(self, stock: Stock, bytes_max: int, wait_ms: int) -> None:
         state = stock.state
         offset = state.position.next_offset
-        scan = await self._scan_next(stock, bytes_max, wait_ms)
+        scan = await self._scan_from(offset, state.last_epoch, bytes_max, wait_ms)
         if self.stock is not stock:
             return
         stock.end_offset = scan.end_offset
@@ -205,6 +207,7 @@ class PartitionFeed:
             self._look_ups.stop()
             self._dead_letters.stop()
             self._job_offset = None
+            self.ahead = LookAhead(0)
             stock.clear()
             state.rewind(scan.truncated_offset)
             return
@@ -213,14 +216,15 @@ class PartitionFeed:
         if scan.delayed_offsets and not stock.has_new:
             await self.context.stored()  # Otherwise a single write could grow without limit.
 
-    async def _scan_next(self, stock: Stock, bytes_max: int, wait_ms: int) -> pb.ScanQueueResponse:
-        position = stock.state.position
+    async def _scan_from(
+        self, offset: int, last_epoch: int | None, bytes_max: int, wait_ms: int
+    ) -> pb.ScanQueueResponse:
         request = pb.ScanQueueRequest(
             topic_id=self.key[0],
             partition=self.key[1],
             group_id=self._group.group_id,
-            offset=position.next_offset,
-            last_epoch=position.last_epoch if position.HasField("last_epoch") else None,
+            offset=offset,
+            last_epoch=last_epoch,
             isolation_level=self._group.settings.isolation_level,
             max_records=_READ_RECORDS_MAX,
             max_bytes=bytes_max,
@@ -243,6 +247,24 @@ class PartitionFeed:
                 stock.clear()
             if position.next_offset == offset:
                 return
+
+    async def look_ahead(self, end_offset: int) -> None:
+        """While no member reads, find the delayed jobs behind the job at which ``skip_to_job`` has
+        stopped. Raises ServiceError."""
+        while self.stock is not None and not self._is_wanted():
+            offset = self.stock.state.position.next_offset
+            if self.ahead.start_offset != offset:
+                self.ahead = LookAhead(offset)
+            ahead, first = self.ahead, self.ahead.next_offset
+            if offset != self._job_offset or first == end_offset or ahead.is_far_enough:
+                return
+            scan = await self._scan_from(first, ahead.last_epoch, _READ_BYTES_MAX, wait_ms=0)
+            if scan.HasField("truncated_offset"):
+                self.ahead = LookAhead(offset)
+            # Another description may have read the same records meanwhile.
+            if scan.next_offset == first or ahead.next_offset != first:
+                return
+            ahead.add(scan)
 
     async def ensure_position(self) -> None:
         """Give the group its first position in the partition. Raises ServiceError."""

@@ -102,11 +102,10 @@ def _jobs_report(group: ShareGroup, key: PartitionKey) -> pb.ReportFinishedReque
     state = group.partitions.get(key)
     if state is None:
         return pb.ReportFinishedRequest()
-    position = state.position
     return pb.ReportFinishedRequest(
         finished_offset=state.start_offset(),
-        offset=position.next_offset,
-        last_epoch=position.last_epoch if position.HasField("last_epoch") else None,
+        offset=state.position.next_offset,
+        last_epoch=state.last_epoch,
     )
 
 

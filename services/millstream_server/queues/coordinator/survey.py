@@ -87,6 +87,8 @@ class LogSurvey:
                 now = self._clock.timeline().as_known()
                 waited_ms = now.age_ms(found.append_timestamp_ms)
                 facts.last_delays_ms[key] = max(0, waited_ms + due_ms - now.continuous_ms)
+        if feed is not None:
+            await feed.look_ahead(facts.oldest[key].end_offset)
 
     async def _locate(
         self, group: ShareGroup, key: PartitionKey, position: broker_pb.Position

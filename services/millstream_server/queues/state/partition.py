@@ -106,6 +106,11 @@ class SharePartition:
         """The number of unfinished records below ``next_offset``."""
         return len(self._lock_of) + len(self.ready) + self.delayed.count + self.dead_count
 
+    @property
+    def last_epoch(self) -> int | None:
+        """The leader epoch of the offset before ``next_offset``, if it is known."""
+        return self.position.last_epoch if self.position.HasField("last_epoch") else None
+
     def start_offset(self) -> int:
         """Return the offset below which all records are finished."""
         offsets = [self.position.next_offset, *self._lock_of, *self.ready]

@@ -169,6 +169,26 @@ async def test_a_due_job_counts_as_waiting_although_no_worker_asks_for_it(queues
     assert (described.depth, described.delayed) == (2 * count, count)
 
 
+async def test_the_delayed_jobs_behind_a_waiting_job_are_counted_once(queues):
+    async def figures():
+        described = (await queues.describe()).partitions[0]
+        return described.depth, described.delayed
+
+    queues.protect()
+    queues.send(1)
+    queues.send(3_000, delay_ms=60_000)
+    queues.send(2, delay_ms=1_000)
+    assert await figures() == (3_003, 3_002)
+    queues.send(1, delay_ms=60_000)
+    await queues.pass_time(2_000)
+    assert await figures() == (3_004, 3_001)
+    queues.logs.partitions[0].end_at(11)
+    await figures()
+    assert await figures() == (11, 10)
+    assert await queues.receive("a") == {0: 1}
+    assert await figures() == (11, 10)
+
+
 async def test_an_idle_queue_notices_a_truncation(queues):
     queues.protect()
     queues.send(5, delay_ms=60_000)

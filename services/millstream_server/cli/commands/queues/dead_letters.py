@@ -71,6 +71,11 @@ def show(
 
 def _check_topic(queue: "QueueInfo", topic: str | None) -> None:
     """Reject a mistyped topic. Call this only if it has no dead letters, which outlive a topic."""
+    if sources := [source for source, name in queue.dead_letter_topics.items() if name == topic]:
+        raise CommandError(
+            f"{topic} is a dead-letter topic, but --topic takes the topic that the letters came "
+            f"from, such as {sources[0]}"
+        )
     if topic is not None and topic not in queue.topics:
         nearest = get_close_matches(topic, queue.topics, n=1, cutoff=0.4)
         advice = f"; did you mean {nearest[0]}?" if nearest else ""

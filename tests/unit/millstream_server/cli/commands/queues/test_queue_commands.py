@@ -135,6 +135,8 @@ def test_a_topic_is_retried_without_skipping_the_dead_letters_of_another(operato
     assert [letter["value"] for letter in shown] == ["b1", "b2"]
     assert "Send 3 dead letters" in operator.run("queue retry NAME -t NAME", code=1)[1]
     assert f"did you mean {other}?" in operator.run("queue retry NAME -t NAME.othr", code=1)[1]
+    letters = operator.admin.describe_queue(name).dead_letter_topics[name]
+    assert f"such as {name}" in operator.run(f"queue dead-letters NAME -t {letters}", code=1)[1]
     assert operator.json("queue retry NAME -t NAME -n 2 --yes") == [{"topic": name, "count": 2}]
     assert state() == (3, ["a3", "b1", "b2"])
     assert operator.json("queue retry NAME -t NAME --yes") == [{"topic": name, "count": 1}]
