@@ -27,20 +27,21 @@ ALLOWED_FUNCTIONS = {
     "broker/replicas/reader.py": {"end_offset"},
     # The replica notifies listeners, and a follower checks whether it has caught up.
     # It also computes the last stable offset and the age of the transaction that holds it back,
-    # and acknowledges a duplicate marker.
+    # acknowledges a duplicate marker, and lets retention delete only committed records.
     "broker/replicas/replica.py": {
         "deliver",
         "truncated_offset",
         "last_stable_offset",
         "transaction_age_ms",
         "append_marker",
+        "retention_end",
     },
     # These functions fill in the response field that reports the high watermark.
     "broker/pushing/push_queue.py": {"progress_unknown", "take_progress"},
     "broker/fetch/fetch_stream.py": {"_send_error"},
     "kafka/partitions/fetch_handler.py": {"_set_offsets"},
     "broker/monitoring/own_usage.py": {"_describe"},
-    "broker/monitoring/queue_health.py": {"_dangers", "_bytes_per_offset"},
+    "broker/monitoring/queue_health.py": {"_dangers", "_bytes_per_offset", "_offsets_from"},
     "broker/monitoring/topic_usage.py": {"_usage", "_describe_partition"},
     # The disk limit deletes only committed records.
     "broker/disk_space/limit.py": {"_plan"},
