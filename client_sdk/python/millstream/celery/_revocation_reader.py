@@ -12,6 +12,7 @@ from millstream._loggers import get_logger
 from millstream.celery._revocation_topic import ensure_revocation_topic, store_revocations
 from millstream.celery._revocations import RevocationTable
 from millstream.celery._settings import BrokerSettings
+from millstream.celery._shared_topics import open_consumer
 from millstream.celery._topics import Topics
 
 _log = get_logger("millstream.celery")
@@ -111,9 +112,7 @@ class RevocationReader:
     def _catch_up(self) -> None:
         partition = TopicPartition(ensure_revocation_topic(self._topics), 0)
         if self._consumer is None:
-            self._consumer = Consumer(self._settings.client, auto_offset_reset="earliest")
-            self._consumer.start()
-            self._consumer.assign([partition])
+            self._consumer = open_consumer(self._settings, partition.topic)
             # Otherwise each revocation would be in the table twice, and displace another.
             table, next_offset = RevocationTable(), 0
         else:

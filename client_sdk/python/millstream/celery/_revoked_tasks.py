@@ -18,7 +18,7 @@ _log = get_logger("millstream.celery")
 # A due task looks again after half of the time that it has waited, within these limits.
 _PAUSE_S_MIN = 0.002
 _PAUSE_S_MAX = 0.5
-# While the reader is stalled, a task frees its place for other tasks, and returns later.
+# While the reader is stalled, a due task is released with a delay, so that other tasks can run.
 _PATIENCE_S = 1.0
 _POSTPONED_S = 300.0
 
