@@ -41,9 +41,11 @@ type ListFieldsRequest struct {
 	// Count only the values that contain this text, in any letter case. Types and coverage still describe all values.
 	ValueContains string `protobuf:"bytes,7,opt,name=value_contains,json=valueContains,proto3" json:"value_contains,omitempty"`
 	// Also send provisional lists during the scan, which begins with the newest offsets.
-	Provisional   bool `protobuf:"varint,8,opt,name=provisional,proto3" json:"provisional,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Provisional bool `protobuf:"varint,8,opt,name=provisional,proto3" json:"provisional,omitempty"`
+	// As in `SearchRequest`.
+	FailedSpansOnly bool `protobuf:"varint,9,opt,name=failed_spans_only,json=failedSpansOnly,proto3" json:"failed_spans_only,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ListFieldsRequest) Reset() {
@@ -128,6 +130,13 @@ func (x *ListFieldsRequest) GetValueContains() string {
 func (x *ListFieldsRequest) GetProvisional() bool {
 	if x != nil {
 		return x.Provisional
+	}
+	return false
+}
+
+func (x *ListFieldsRequest) GetFailedSpansOnly() bool {
+	if x != nil {
+		return x.FailedSpansOnly
 	}
 	return false
 }
@@ -395,7 +404,7 @@ var File_millstream_v1_search_fields_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_search_fields_proto_rawDesc = "" +
 	"\n" +
-	"!millstream/v1/search_fields.proto\x12\rmillstream.v1\"\xed\x01\n" +
+	"!millstream/v1/search_fields.proto\x12\rmillstream.v1\"\x99\x02\n" +
 	"\x11ListFieldsRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x14\n" +
 	"\x05query\x18\x02 \x01(\tR\x05query\x12\x14\n" +
@@ -404,7 +413,8 @@ const file_millstream_v1_search_fields_proto_rawDesc = "" +
 	"\x03top\x18\x05 \x01(\rH\x00R\x03top\x88\x01\x01\x12\x16\n" +
 	"\x06fields\x18\x06 \x03(\tR\x06fields\x12%\n" +
 	"\x0evalue_contains\x18\a \x01(\tR\rvalueContains\x12 \n" +
-	"\vprovisional\x18\b \x01(\bR\vprovisionalB\x06\n" +
+	"\vprovisional\x18\b \x01(\bR\vprovisional\x12*\n" +
+	"\x11failed_spans_only\x18\t \x01(\bR\x0ffailedSpansOnlyB\x06\n" +
 	"\x04_top\"\xb3\x01\n" +
 	"\tFieldList\x123\n" +
 	"\x06fields\x18\x01 \x03(\v2\x1b.millstream.v1.FieldSummaryR\x06fields\x12\x1f\n" +

@@ -95,8 +95,10 @@ type ListPatternsRequest struct {
 	Limit uint32 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
 	// With `new_since`, return the other patterns too, after those that changed.
 	IncludeUnchanged bool `protobuf:"varint,7,opt,name=include_unchanged,json=includeUnchanged,proto3" json:"include_unchanged,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// As in `SearchRequest`.
+	FailedSpansOnly bool `protobuf:"varint,8,opt,name=failed_spans_only,json=failedSpansOnly,proto3" json:"failed_spans_only,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ListPatternsRequest) Reset() {
@@ -174,6 +176,13 @@ func (x *ListPatternsRequest) GetLimit() uint32 {
 func (x *ListPatternsRequest) GetIncludeUnchanged() bool {
 	if x != nil {
 		return x.IncludeUnchanged
+	}
+	return false
+}
+
+func (x *ListPatternsRequest) GetFailedSpansOnly() bool {
+	if x != nil {
+		return x.FailedSpansOnly
 	}
 	return false
 }
@@ -510,7 +519,7 @@ var File_millstream_v1_search_patterns_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_search_patterns_proto_rawDesc = "" +
 	"\n" +
-	"#millstream/v1/search_patterns.proto\x12\rmillstream.v1\"\xcf\x01\n" +
+	"#millstream/v1/search_patterns.proto\x12\rmillstream.v1\"\xfb\x01\n" +
 	"\x13ListPatternsRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x14\n" +
 	"\x05query\x18\x02 \x01(\tR\x05query\x12\x14\n" +
@@ -518,7 +527,8 @@ const file_millstream_v1_search_patterns_proto_rawDesc = "" +
 	"\x05until\x18\x04 \x01(\tR\x05until\x12\x1b\n" +
 	"\tnew_since\x18\x05 \x01(\tR\bnewSince\x12\x14\n" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12+\n" +
-	"\x11include_unchanged\x18\a \x01(\bR\x10includeUnchanged\"\x9b\x03\n" +
+	"\x11include_unchanged\x18\a \x01(\bR\x10includeUnchanged\x12*\n" +
+	"\x11failed_spans_only\x18\b \x01(\bR\x0ffailedSpansOnly\"\x9b\x03\n" +
 	"\n" +
 	"LogPattern\x12\x1a\n" +
 	"\btemplate\x18\x01 \x01(\tR\btemplate\x12\x14\n" +

@@ -61,9 +61,11 @@ type SearchRequest struct {
 	// Check `SearchProgress.supports_derived_fields`.
 	Fields []string `protobuf:"bytes,14,rep,name=fields,proto3" json:"fields,omitempty"`
 	// With `count`, set `SearchResponse.provisional_counts` while a long scan runs. Brokers up to version 0.5.0 ignore it.
-	Provisional   bool `protobuf:"varint,15,opt,name=provisional,proto3" json:"provisional,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Provisional bool `protobuf:"varint,15,opt,name=provisional,proto3" json:"provisional,omitempty"`
+	// In the topics that receive OTLP traces, leave out the spans that did not fail. See `SearchProgress.hides_spans`.
+	FailedSpansOnly bool `protobuf:"varint,16,opt,name=failed_spans_only,json=failedSpansOnly,proto3" json:"failed_spans_only,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SearchRequest) Reset() {
@@ -197,6 +199,13 @@ func (x *SearchRequest) GetFields() []string {
 func (x *SearchRequest) GetProvisional() bool {
 	if x != nil {
 		return x.Provisional
+	}
+	return false
+}
+
+func (x *SearchRequest) GetFailedSpansOnly() bool {
+	if x != nil {
+		return x.FailedSpansOnly
 	}
 	return false
 }
@@ -571,6 +580,70 @@ func (x *ListPatternsResponse) GetSummary() *PatternSummary {
 	return nil
 }
 
+// The next part of a trace. A response without a summary only reports progress.
+type GetTraceResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The next rows, sent after the scan.
+	Rows []*TraceRow `protobuf:"bytes,1,rep,name=rows,proto3" json:"rows,omitempty"`
+	// The state of the search. Always set.
+	Progress *SearchProgress `protobuf:"bytes,2,opt,name=progress,proto3" json:"progress,omitempty"`
+	// Set in every response after the scan, of which there is at least one.
+	Summary       *TraceSummary `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetTraceResponse) Reset() {
+	*x = GetTraceResponse{}
+	mi := &file_millstream_v1_search_service_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetTraceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetTraceResponse) ProtoMessage() {}
+
+func (x *GetTraceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_search_service_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetTraceResponse.ProtoReflect.Descriptor instead.
+func (*GetTraceResponse) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *GetTraceResponse) GetRows() []*TraceRow {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+func (x *GetTraceResponse) GetProgress() *SearchProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *GetTraceResponse) GetSummary() *TraceSummary {
+	if x != nil {
+		return x.Summary
+	}
+	return nil
+}
+
 // A record that matches the query.
 type SearchHit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -595,7 +668,7 @@ type SearchHit struct {
 
 func (x *SearchHit) Reset() {
 	*x = SearchHit{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[6]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -607,7 +680,7 @@ func (x *SearchHit) String() string {
 func (*SearchHit) ProtoMessage() {}
 
 func (x *SearchHit) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[6]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -620,7 +693,7 @@ func (x *SearchHit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchHit.ProtoReflect.Descriptor instead.
 func (*SearchHit) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{6}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SearchHit) GetTopic() string {
@@ -715,7 +788,7 @@ type LogLine struct {
 
 func (x *LogLine) Reset() {
 	*x = LogLine{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -727,7 +800,7 @@ func (x *LogLine) String() string {
 func (*LogLine) ProtoMessage() {}
 
 func (x *LogLine) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -740,7 +813,7 @@ func (x *LogLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogLine.ProtoReflect.Descriptor instead.
 func (*LogLine) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{7}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *LogLine) GetStructured() bool {
@@ -909,7 +982,7 @@ type SearchCount struct {
 
 func (x *SearchCount) Reset() {
 	*x = SearchCount{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +994,7 @@ func (x *SearchCount) String() string {
 func (*SearchCount) ProtoMessage() {}
 
 func (x *SearchCount) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +1007,7 @@ func (x *SearchCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchCount.ProtoReflect.Descriptor instead.
 func (*SearchCount) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{8}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SearchCount) GetValues() []string {
@@ -998,7 +1071,7 @@ type SearchStatistic struct {
 
 func (x *SearchStatistic) Reset() {
 	*x = SearchStatistic{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[9]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1010,7 +1083,7 @@ func (x *SearchStatistic) String() string {
 func (*SearchStatistic) ProtoMessage() {}
 
 func (x *SearchStatistic) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[9]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1023,7 +1096,7 @@ func (x *SearchStatistic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchStatistic.ProtoReflect.Descriptor instead.
 func (*SearchStatistic) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{9}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SearchStatistic) GetValue() float64 {
@@ -1073,7 +1146,7 @@ type SearchCut struct {
 
 func (x *SearchCut) Reset() {
 	*x = SearchCut{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[10]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1085,7 +1158,7 @@ func (x *SearchCut) String() string {
 func (*SearchCut) ProtoMessage() {}
 
 func (x *SearchCut) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[10]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1098,7 +1171,7 @@ func (x *SearchCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchCut.ProtoReflect.Descriptor instead.
 func (*SearchCut) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{10}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SearchCut) GetReturnedSeries() uint64 {
@@ -1183,14 +1256,16 @@ type SearchProgress struct {
 	// True in every response, except from brokers up to version 0.5.0, which take `@duration_ms` for a field that no line has.
 	SupportsDuration bool `protobuf:"varint,19,opt,name=supports_duration,json=supportsDuration,proto3" json:"supports_duration,omitempty"`
 	// With `SearchRequest.count`, the number of hits that have been counted so far. Zero from brokers up to version 0.5.0.
-	CountedHits   uint64 `protobuf:"varint,20,opt,name=counted_hits,json=countedHits,proto3" json:"counted_hits,omitempty"`
+	CountedHits uint64 `protobuf:"varint,20,opt,name=counted_hits,json=countedHits,proto3" json:"counted_hits,omitempty"`
+	// The request has `failed_spans_only`, and the search covers a topic that receives OTLP traces.
+	HidesSpans    bool `protobuf:"varint,21,opt,name=hides_spans,json=hidesSpans,proto3" json:"hides_spans,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SearchProgress) Reset() {
 	*x = SearchProgress{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[11]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1202,7 +1277,7 @@ func (x *SearchProgress) String() string {
 func (*SearchProgress) ProtoMessage() {}
 
 func (x *SearchProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[11]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1215,7 +1290,7 @@ func (x *SearchProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchProgress.ProtoReflect.Descriptor instead.
 func (*SearchProgress) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{11}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SearchProgress) GetPartitionsTotal() uint32 {
@@ -1358,6 +1433,13 @@ func (x *SearchProgress) GetCountedHits() uint64 {
 	return 0
 }
 
+func (x *SearchProgress) GetHidesSpans() bool {
+	if x != nil {
+		return x.HidesSpans
+	}
+	return false
+}
+
 // A policy because of which a search may lack lines.
 type RemovingPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1371,7 +1453,7 @@ type RemovingPolicy struct {
 
 func (x *RemovingPolicy) Reset() {
 	*x = RemovingPolicy{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[12]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1383,7 +1465,7 @@ func (x *RemovingPolicy) String() string {
 func (*RemovingPolicy) ProtoMessage() {}
 
 func (x *RemovingPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[12]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1396,7 +1478,7 @@ func (x *RemovingPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovingPolicy.ProtoReflect.Descriptor instead.
 func (*RemovingPolicy) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{12}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RemovingPolicy) GetName() string {
@@ -1432,7 +1514,7 @@ type SearchFailure struct {
 
 func (x *SearchFailure) Reset() {
 	*x = SearchFailure{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[13]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1526,7 @@ func (x *SearchFailure) String() string {
 func (*SearchFailure) ProtoMessage() {}
 
 func (x *SearchFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[13]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1539,7 @@ func (x *SearchFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchFailure.ProtoReflect.Descriptor instead.
 func (*SearchFailure) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{13}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SearchFailure) GetTopic() string {
@@ -1499,7 +1581,7 @@ var File_millstream_v1_search_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\n" +
-	"\"millstream/v1/search_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\x1a!millstream/v1/search_fields.proto\x1a#millstream/v1/search_patterns.proto\"\xd8\x03\n" +
+	"\"millstream/v1/search_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\x1a!millstream/v1/search_fields.proto\x1a#millstream/v1/search_patterns.proto\x1a!millstream/v1/search_traces.proto\"\x84\x04\n" +
 	"\rSearchRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x14\n" +
 	"\x05query\x18\x02 \x01(\tR\x05query\x12\x14\n" +
@@ -1516,7 +1598,8 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\tinterpret\x18\f \x01(\bR\tinterpret\x126\n" +
 	"\aoffsets\x18\r \x01(\v2\x1c.millstream.v1.SearchOffsetsR\aoffsets\x12\x16\n" +
 	"\x06fields\x18\x0e \x03(\tR\x06fields\x12 \n" +
-	"\vprovisional\x18\x0f \x01(\bR\vprovisionalB\b\n" +
+	"\vprovisional\x18\x0f \x01(\bR\vprovisional\x12*\n" +
+	"\x11failed_spans_only\x18\x10 \x01(\bR\x0ffailedSpansOnlyB\b\n" +
 	"\x06_limit\"o\n" +
 	"\rSearchOffsets\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12!\n" +
@@ -1546,7 +1629,11 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\x14ListPatternsResponse\x125\n" +
 	"\bpatterns\x18\x01 \x03(\v2\x19.millstream.v1.LogPatternR\bpatterns\x129\n" +
 	"\bprogress\x18\x02 \x01(\v2\x1d.millstream.v1.SearchProgressR\bprogress\x127\n" +
-	"\asummary\x18\x03 \x01(\v2\x1d.millstream.v1.PatternSummaryR\asummary\"\xaf\x02\n" +
+	"\asummary\x18\x03 \x01(\v2\x1d.millstream.v1.PatternSummaryR\asummary\"\xb1\x01\n" +
+	"\x10GetTraceResponse\x12+\n" +
+	"\x04rows\x18\x01 \x03(\v2\x17.millstream.v1.TraceRowR\x04rows\x129\n" +
+	"\bprogress\x18\x02 \x01(\v2\x1d.millstream.v1.SearchProgressR\bprogress\x125\n" +
+	"\asummary\x18\x03 \x01(\v2\x1b.millstream.v1.TraceSummaryR\asummary\"\xaf\x02\n" +
 	"\tSearchHit\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x127\n" +
 	"\x06record\x18\x02 \x01(\v2\x1f.millstream.v1.SubscribedRecordR\x06record\x12\x18\n" +
@@ -1632,7 +1719,7 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"omittedMax\x88\x01\x01\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessageB\x0f\n" +
 	"\r_total_seriesB\x0e\n" +
-	"\f_omitted_max\"\xf3\x06\n" +
+	"\f_omitted_max\"\x94\a\n" +
 	"\x0eSearchProgress\x12)\n" +
 	"\x10partitions_total\x18\x01 \x01(\rR\x0fpartitionsTotal\x12'\n" +
 	"\x0fpartitions_done\x18\x02 \x01(\rR\x0epartitionsDone\x12%\n" +
@@ -1655,7 +1742,9 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\x17supports_derived_fields\x18\x11 \x01(\bR\x15supportsDerivedFields\x12J\n" +
 	"\x11removing_policies\x18\x12 \x03(\v2\x1d.millstream.v1.RemovingPolicyR\x10removingPolicies\x12+\n" +
 	"\x11supports_duration\x18\x13 \x01(\bR\x10supportsDuration\x12!\n" +
-	"\fcounted_hits\x18\x14 \x01(\x04R\vcountedHitsB\r\n" +
+	"\fcounted_hits\x18\x14 \x01(\x04R\vcountedHits\x12\x1f\n" +
+	"\vhides_spans\x18\x15 \x01(\bR\n" +
+	"hidesSpansB\r\n" +
 	"\v_reached_msB\v\n" +
 	"\t_since_msB\v\n" +
 	"\t_until_ms\"F\n" +
@@ -1667,12 +1756,13 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x120\n" +
 	"\x05error\x18\x03 \x01(\x0e2\x1a.millstream.v1.ErrorReasonR\x05error\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x1c\n" +
-	"\tpermanent\x18\x05 \x01(\bR\tpermanent2\x97\x02\n" +
+	"\tpermanent\x18\x05 \x01(\bR\tpermanent2\xeb\x02\n" +
 	"\rSearchService\x12L\n" +
 	"\x06Search\x12\x1c.millstream.v1.SearchRequest\x1a\x1d.millstream.v1.SearchResponse\"\x03\x90\x02\x010\x01\x12X\n" +
 	"\n" +
 	"ListFields\x12 .millstream.v1.ListFieldsRequest\x1a!.millstream.v1.ListFieldsResponse\"\x03\x90\x02\x010\x01\x12^\n" +
-	"\fListPatterns\x12\".millstream.v1.ListPatternsRequest\x1a#.millstream.v1.ListPatternsResponse\"\x03\x90\x02\x010\x01BG\n" +
+	"\fListPatterns\x12\".millstream.v1.ListPatternsRequest\x1a#.millstream.v1.ListPatternsResponse\"\x03\x90\x02\x010\x01\x12R\n" +
+	"\bGetTrace\x12\x1e.millstream.v1.GetTraceRequest\x1a\x1f.millstream.v1.GetTraceResponse\"\x03\x90\x02\x010\x01BG\n" +
 	"\x11dev.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3"
 
 var (
@@ -1687,7 +1777,7 @@ func file_millstream_v1_search_service_proto_rawDescGZIP() []byte {
 	return file_millstream_v1_search_service_proto_rawDescData
 }
 
-var file_millstream_v1_search_service_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_millstream_v1_search_service_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_millstream_v1_search_service_proto_goTypes = []any{
 	(*SearchRequest)(nil),        // 0: millstream.v1.SearchRequest
 	(*SearchOffsets)(nil),        // 1: millstream.v1.SearchOffsets
@@ -1695,54 +1785,63 @@ var file_millstream_v1_search_service_proto_goTypes = []any{
 	(*SearchResponse)(nil),       // 3: millstream.v1.SearchResponse
 	(*ListFieldsResponse)(nil),   // 4: millstream.v1.ListFieldsResponse
 	(*ListPatternsResponse)(nil), // 5: millstream.v1.ListPatternsResponse
-	(*SearchHit)(nil),            // 6: millstream.v1.SearchHit
-	(*LogLine)(nil),              // 7: millstream.v1.LogLine
-	(*SearchCount)(nil),          // 8: millstream.v1.SearchCount
-	(*SearchStatistic)(nil),      // 9: millstream.v1.SearchStatistic
-	(*SearchCut)(nil),            // 10: millstream.v1.SearchCut
-	(*SearchProgress)(nil),       // 11: millstream.v1.SearchProgress
-	(*RemovingPolicy)(nil),       // 12: millstream.v1.RemovingPolicy
-	(*SearchFailure)(nil),        // 13: millstream.v1.SearchFailure
-	nil,                          // 14: millstream.v1.SearchHit.FieldsEntry
-	(*FieldList)(nil),            // 15: millstream.v1.FieldList
-	(*LogPattern)(nil),           // 16: millstream.v1.LogPattern
-	(*PatternSummary)(nil),       // 17: millstream.v1.PatternSummary
-	(*SubscribedRecord)(nil),     // 18: millstream.v1.SubscribedRecord
-	(ErrorReason)(0),             // 19: millstream.v1.ErrorReason
-	(*ListFieldsRequest)(nil),    // 20: millstream.v1.ListFieldsRequest
-	(*ListPatternsRequest)(nil),  // 21: millstream.v1.ListPatternsRequest
+	(*GetTraceResponse)(nil),     // 6: millstream.v1.GetTraceResponse
+	(*SearchHit)(nil),            // 7: millstream.v1.SearchHit
+	(*LogLine)(nil),              // 8: millstream.v1.LogLine
+	(*SearchCount)(nil),          // 9: millstream.v1.SearchCount
+	(*SearchStatistic)(nil),      // 10: millstream.v1.SearchStatistic
+	(*SearchCut)(nil),            // 11: millstream.v1.SearchCut
+	(*SearchProgress)(nil),       // 12: millstream.v1.SearchProgress
+	(*RemovingPolicy)(nil),       // 13: millstream.v1.RemovingPolicy
+	(*SearchFailure)(nil),        // 14: millstream.v1.SearchFailure
+	nil,                          // 15: millstream.v1.SearchHit.FieldsEntry
+	(*FieldList)(nil),            // 16: millstream.v1.FieldList
+	(*LogPattern)(nil),           // 17: millstream.v1.LogPattern
+	(*PatternSummary)(nil),       // 18: millstream.v1.PatternSummary
+	(*TraceRow)(nil),             // 19: millstream.v1.TraceRow
+	(*TraceSummary)(nil),         // 20: millstream.v1.TraceSummary
+	(*SubscribedRecord)(nil),     // 21: millstream.v1.SubscribedRecord
+	(ErrorReason)(0),             // 22: millstream.v1.ErrorReason
+	(*ListFieldsRequest)(nil),    // 23: millstream.v1.ListFieldsRequest
+	(*ListPatternsRequest)(nil),  // 24: millstream.v1.ListPatternsRequest
+	(*GetTraceRequest)(nil),      // 25: millstream.v1.GetTraceRequest
 }
 var file_millstream_v1_search_service_proto_depIdxs = []int32{
 	2,  // 0: millstream.v1.SearchRequest.count:type_name -> millstream.v1.SearchCounting
 	1,  // 1: millstream.v1.SearchRequest.offsets:type_name -> millstream.v1.SearchOffsets
-	6,  // 2: millstream.v1.SearchResponse.hits:type_name -> millstream.v1.SearchHit
-	8,  // 3: millstream.v1.SearchResponse.counts:type_name -> millstream.v1.SearchCount
-	11, // 4: millstream.v1.SearchResponse.progress:type_name -> millstream.v1.SearchProgress
-	8,  // 5: millstream.v1.SearchResponse.provisional_counts:type_name -> millstream.v1.SearchCount
-	15, // 6: millstream.v1.ListFieldsResponse.list:type_name -> millstream.v1.FieldList
-	11, // 7: millstream.v1.ListFieldsResponse.progress:type_name -> millstream.v1.SearchProgress
-	16, // 8: millstream.v1.ListPatternsResponse.patterns:type_name -> millstream.v1.LogPattern
-	11, // 9: millstream.v1.ListPatternsResponse.progress:type_name -> millstream.v1.SearchProgress
-	17, // 10: millstream.v1.ListPatternsResponse.summary:type_name -> millstream.v1.PatternSummary
-	18, // 11: millstream.v1.SearchHit.record:type_name -> millstream.v1.SubscribedRecord
-	7,  // 12: millstream.v1.SearchHit.line:type_name -> millstream.v1.LogLine
-	14, // 13: millstream.v1.SearchHit.fields:type_name -> millstream.v1.SearchHit.FieldsEntry
-	9,  // 14: millstream.v1.SearchCount.statistics:type_name -> millstream.v1.SearchStatistic
-	13, // 15: millstream.v1.SearchProgress.failures:type_name -> millstream.v1.SearchFailure
-	10, // 16: millstream.v1.SearchProgress.cut:type_name -> millstream.v1.SearchCut
-	12, // 17: millstream.v1.SearchProgress.removing_policies:type_name -> millstream.v1.RemovingPolicy
-	19, // 18: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
-	0,  // 19: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
-	20, // 20: millstream.v1.SearchService.ListFields:input_type -> millstream.v1.ListFieldsRequest
-	21, // 21: millstream.v1.SearchService.ListPatterns:input_type -> millstream.v1.ListPatternsRequest
-	3,  // 22: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
-	4,  // 23: millstream.v1.SearchService.ListFields:output_type -> millstream.v1.ListFieldsResponse
-	5,  // 24: millstream.v1.SearchService.ListPatterns:output_type -> millstream.v1.ListPatternsResponse
-	22, // [22:25] is the sub-list for method output_type
-	19, // [19:22] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	7,  // 2: millstream.v1.SearchResponse.hits:type_name -> millstream.v1.SearchHit
+	9,  // 3: millstream.v1.SearchResponse.counts:type_name -> millstream.v1.SearchCount
+	12, // 4: millstream.v1.SearchResponse.progress:type_name -> millstream.v1.SearchProgress
+	9,  // 5: millstream.v1.SearchResponse.provisional_counts:type_name -> millstream.v1.SearchCount
+	16, // 6: millstream.v1.ListFieldsResponse.list:type_name -> millstream.v1.FieldList
+	12, // 7: millstream.v1.ListFieldsResponse.progress:type_name -> millstream.v1.SearchProgress
+	17, // 8: millstream.v1.ListPatternsResponse.patterns:type_name -> millstream.v1.LogPattern
+	12, // 9: millstream.v1.ListPatternsResponse.progress:type_name -> millstream.v1.SearchProgress
+	18, // 10: millstream.v1.ListPatternsResponse.summary:type_name -> millstream.v1.PatternSummary
+	19, // 11: millstream.v1.GetTraceResponse.rows:type_name -> millstream.v1.TraceRow
+	12, // 12: millstream.v1.GetTraceResponse.progress:type_name -> millstream.v1.SearchProgress
+	20, // 13: millstream.v1.GetTraceResponse.summary:type_name -> millstream.v1.TraceSummary
+	21, // 14: millstream.v1.SearchHit.record:type_name -> millstream.v1.SubscribedRecord
+	8,  // 15: millstream.v1.SearchHit.line:type_name -> millstream.v1.LogLine
+	15, // 16: millstream.v1.SearchHit.fields:type_name -> millstream.v1.SearchHit.FieldsEntry
+	10, // 17: millstream.v1.SearchCount.statistics:type_name -> millstream.v1.SearchStatistic
+	14, // 18: millstream.v1.SearchProgress.failures:type_name -> millstream.v1.SearchFailure
+	11, // 19: millstream.v1.SearchProgress.cut:type_name -> millstream.v1.SearchCut
+	13, // 20: millstream.v1.SearchProgress.removing_policies:type_name -> millstream.v1.RemovingPolicy
+	22, // 21: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
+	0,  // 22: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
+	23, // 23: millstream.v1.SearchService.ListFields:input_type -> millstream.v1.ListFieldsRequest
+	24, // 24: millstream.v1.SearchService.ListPatterns:input_type -> millstream.v1.ListPatternsRequest
+	25, // 25: millstream.v1.SearchService.GetTrace:input_type -> millstream.v1.GetTraceRequest
+	3,  // 26: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
+	4,  // 27: millstream.v1.SearchService.ListFields:output_type -> millstream.v1.ListFieldsResponse
+	5,  // 28: millstream.v1.SearchService.ListPatterns:output_type -> millstream.v1.ListPatternsResponse
+	6,  // 29: millstream.v1.SearchService.GetTrace:output_type -> millstream.v1.GetTraceResponse
+	26, // [26:30] is the sub-list for method output_type
+	22, // [22:26] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_search_service_proto_init() }
@@ -1754,19 +1853,20 @@ func file_millstream_v1_search_service_proto_init() {
 	file_millstream_v1_errors_proto_init()
 	file_millstream_v1_search_fields_proto_init()
 	file_millstream_v1_search_patterns_proto_init()
+	file_millstream_v1_search_traces_proto_init()
 	file_millstream_v1_search_service_proto_msgTypes[0].OneofWrappers = []any{}
-	file_millstream_v1_search_service_proto_msgTypes[7].OneofWrappers = []any{}
 	file_millstream_v1_search_service_proto_msgTypes[8].OneofWrappers = []any{}
 	file_millstream_v1_search_service_proto_msgTypes[9].OneofWrappers = []any{}
 	file_millstream_v1_search_service_proto_msgTypes[10].OneofWrappers = []any{}
 	file_millstream_v1_search_service_proto_msgTypes[11].OneofWrappers = []any{}
+	file_millstream_v1_search_service_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_search_service_proto_rawDesc), len(file_millstream_v1_search_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

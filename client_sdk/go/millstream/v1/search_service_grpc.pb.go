@@ -24,6 +24,7 @@ const (
 	SearchService_Search_FullMethodName       = "/millstream.v1.SearchService/Search"
 	SearchService_ListFields_FullMethodName   = "/millstream.v1.SearchService/ListFields"
 	SearchService_ListPatterns_FullMethodName = "/millstream.v1.SearchService/ListPatterns"
+	SearchService_GetTrace_FullMethodName     = "/millstream.v1.SearchService/GetTrace"
 )
 
 // SearchServiceClient is the client API for SearchService service.
@@ -47,6 +48,9 @@ type SearchServiceClient interface {
 	// Groups the messages that match a query by their template, and exceptions by their type and innermost frame. It reads every
 	// matching line, and reports progress, failures and errors as `Search` does.
 	ListPatterns(ctx context.Context, in *ListPatternsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ListPatternsResponse], error)
+	// Returns the spans and lines of one trace or request as a tree. It reports progress, failures and errors as `Search` does. An id
+	// that no line has gives no rows.
+	GetTrace(ctx context.Context, in *GetTraceRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetTraceResponse], error)
 }
 
 type searchServiceClient struct {
@@ -114,6 +118,25 @@ func (c *searchServiceClient) ListPatterns(ctx context.Context, in *ListPatterns
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type SearchService_ListPatternsClient = grpc.ServerStreamingClient[ListPatternsResponse]
 
+func (c *searchServiceClient) GetTrace(ctx context.Context, in *GetTraceRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetTraceResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &SearchService_ServiceDesc.Streams[3], SearchService_GetTrace_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[GetTraceRequest, GetTraceResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type SearchService_GetTraceClient = grpc.ServerStreamingClient[GetTraceResponse]
+
 // SearchServiceServer is the server API for SearchService service.
 // All implementations must embed UnimplementedSearchServiceServer
 // for forward compatibility.
@@ -135,6 +158,9 @@ type SearchServiceServer interface {
 	// Groups the messages that match a query by their template, and exceptions by their type and innermost frame. It reads every
 	// matching line, and reports progress, failures and errors as `Search` does.
 	ListPatterns(*ListPatternsRequest, grpc.ServerStreamingServer[ListPatternsResponse]) error
+	// Returns the spans and lines of one trace or request as a tree. It reports progress, failures and errors as `Search` does. An id
+	// that no line has gives no rows.
+	GetTrace(*GetTraceRequest, grpc.ServerStreamingServer[GetTraceResponse]) error
 	mustEmbedUnimplementedSearchServiceServer()
 }
 
@@ -153,6 +179,9 @@ func (UnimplementedSearchServiceServer) ListFields(*ListFieldsRequest, grpc.Serv
 }
 func (UnimplementedSearchServiceServer) ListPatterns(*ListPatternsRequest, grpc.ServerStreamingServer[ListPatternsResponse]) error {
 	return status.Error(codes.Unimplemented, "method ListPatterns not implemented")
+}
+func (UnimplementedSearchServiceServer) GetTrace(*GetTraceRequest, grpc.ServerStreamingServer[GetTraceResponse]) error {
+	return status.Error(codes.Unimplemented, "method GetTrace not implemented")
 }
 func (UnimplementedSearchServiceServer) mustEmbedUnimplementedSearchServiceServer() {}
 func (UnimplementedSearchServiceServer) testEmbeddedByValue()                       {}
@@ -208,6 +237,17 @@ func _SearchService_ListPatterns_Handler(srv interface{}, stream grpc.ServerStre
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type SearchService_ListPatternsServer = grpc.ServerStreamingServer[ListPatternsResponse]
 
+func _SearchService_GetTrace_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(GetTraceRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(SearchServiceServer).GetTrace(m, &grpc.GenericServerStream[GetTraceRequest, GetTraceResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type SearchService_GetTraceServer = grpc.ServerStreamingServer[GetTraceResponse]
+
 // SearchService_ServiceDesc is the grpc.ServiceDesc for SearchService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -229,6 +269,11 @@ var SearchService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "ListPatterns",
 			Handler:       _SearchService_ListPatterns_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "GetTrace",
+			Handler:       _SearchService_GetTrace_Handler,
 			ServerStreams: true,
 		},
 	},

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!millstream/v1/search_fields.proto\x12\rmillstream.v1\"\xa7\x01\n\x11ListFieldsRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\x12\r\n\x05query\x18\x02 \x01(\t\x12\r\n\x05since\x18\x03 \x01(\t\x12\r\n\x05until\x18\x04 \x01(\t\x12\x10\n\x03top\x18\x05 \x01(\rH\x00\x88\x01\x01\x12\x0e\n\x06\x66ields\x18\x06 \x03(\t\x12\x16\n\x0evalue_contains\x18\x07 \x01(\t\x12\x13\n\x0bprovisional\x18\x08 \x01(\x08\x42\x06\n\x04_top\"\x7f\n\tFieldList\x12+\n\x06\x66ields\x18\x01 \x03(\x0b\x32\x1b.millstream.v1.FieldSummary\x12\x13\n\x0btotal_lines\x18\x02 \x01(\x04\x12\x13\n\x0bprovisional\x18\x03 \x01(\x08\x12\x1b\n\x13omitted_field_lines\x18\x04 \x01(\x04\"\xbc\x01\n\x0c\x46ieldSummary\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nquery_name\x18\x02 \x01(\t\x12\r\n\x05types\x18\x03 \x03(\t\x12\r\n\x05lines\x18\x04 \x01(\x04\x12\x13\n\x0blines_error\x18\x05 \x01(\x04\x12)\n\x06values\x18\x06 \x03(\x0b\x32\x19.millstream.v1.FieldValue\x12\x17\n\x0f\x64istinct_values\x18\x07 \x01(\x04\x12\x13\n\x0b\x63ount_error\x18\x08 \x01(\x04\"R\n\nFieldValue\x12\r\n\x05value\x18\x01 \x01(\t\x12\r\n\x05\x63ount\x18\x02 \x01(\x04\x12\x13\n\x0b\x63ount_error\x18\x03 \x01(\x04\x12\x11\n\tcondition\x18\x04 \x01(\tBG\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!millstream/v1/search_fields.proto\x12\rmillstream.v1\"\xc2\x01\n\x11ListFieldsRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\x12\r\n\x05query\x18\x02 \x01(\t\x12\r\n\x05since\x18\x03 \x01(\t\x12\r\n\x05until\x18\x04 \x01(\t\x12\x10\n\x03top\x18\x05 \x01(\rH\x00\x88\x01\x01\x12\x0e\n\x06\x66ields\x18\x06 \x03(\t\x12\x16\n\x0evalue_contains\x18\x07 \x01(\t\x12\x13\n\x0bprovisional\x18\x08 \x01(\x08\x12\x19\n\x11\x66\x61iled_spans_only\x18\t \x01(\x08\x42\x06\n\x04_top\"\x7f\n\tFieldList\x12+\n\x06\x66ields\x18\x01 \x03(\x0b\x32\x1b.millstream.v1.FieldSummary\x12\x13\n\x0btotal_lines\x18\x02 \x01(\x04\x12\x13\n\x0bprovisional\x18\x03 \x01(\x08\x12\x1b\n\x13omitted_field_lines\x18\x04 \x01(\x04\"\xbc\x01\n\x0c\x46ieldSummary\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nquery_name\x18\x02 \x01(\t\x12\r\n\x05types\x18\x03 \x03(\t\x12\r\n\x05lines\x18\x04 \x01(\x04\x12\x13\n\x0blines_error\x18\x05 \x01(\x04\x12)\n\x06values\x18\x06 \x03(\x0b\x32\x19.millstream.v1.FieldValue\x12\x17\n\x0f\x64istinct_values\x18\x07 \x01(\x04\x12\x13\n\x0b\x63ount_error\x18\x08 \x01(\x04\"R\n\nFieldValue\x12\r\n\x05value\x18\x01 \x01(\t\x12\r\n\x05\x63ount\x18\x02 \x01(\x04\x12\x13\n\x0b\x63ount_error\x18\x03 \x01(\x04\x12\x11\n\tcondition\x18\x04 \x01(\tBG\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,11 +33,11 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\021dev.millstream.v1P\001Z0millstream.dev/sdk/go/millstream/v1;millstreamv1'
   _globals['_LISTFIELDSREQUEST']._serialized_start=53
-  _globals['_LISTFIELDSREQUEST']._serialized_end=220
-  _globals['_FIELDLIST']._serialized_start=222
-  _globals['_FIELDLIST']._serialized_end=349
-  _globals['_FIELDSUMMARY']._serialized_start=352
-  _globals['_FIELDSUMMARY']._serialized_end=540
-  _globals['_FIELDVALUE']._serialized_start=542
-  _globals['_FIELDVALUE']._serialized_end=624
+  _globals['_LISTFIELDSREQUEST']._serialized_end=247
+  _globals['_FIELDLIST']._serialized_start=249
+  _globals['_FIELDLIST']._serialized_end=376
+  _globals['_FIELDSUMMARY']._serialized_start=379
+  _globals['_FIELDSUMMARY']._serialized_end=567
+  _globals['_FIELDVALUE']._serialized_start=569
+  _globals['_FIELDVALUE']._serialized_end=651
 # @@protoc_insertion_point(module_scope)

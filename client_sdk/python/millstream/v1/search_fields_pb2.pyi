@@ -32,6 +32,7 @@ class ListFieldsRequest(_message.Message):
     FIELDS_FIELD_NUMBER: _builtins.int
     VALUE_CONTAINS_FIELD_NUMBER: _builtins.int
     PROVISIONAL_FIELD_NUMBER: _builtins.int
+    FAILED_SPANS_ONLY_FIELD_NUMBER: _builtins.int
     query: _builtins.str
     """As in `SearchRequest`."""
     since: _builtins.str
@@ -44,6 +45,8 @@ class ListFieldsRequest(_message.Message):
     """Count only the values that contain this text, in any letter case. Types and coverage still describe all values."""
     provisional: _builtins.bool
     """Also send provisional lists during the scan, which begins with the newest offsets."""
+    failed_spans_only: _builtins.bool
+    """As in `SearchRequest`."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """As in `SearchRequest`."""
@@ -63,10 +66,11 @@ class ListFieldsRequest(_message.Message):
         fields: _abc.Iterable[_builtins.str] | None = ...,
         value_contains: _builtins.str = ...,
         provisional: _builtins.bool = ...,
+        failed_spans_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_top", b"_top", "top", b"top"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_top", b"_top", "fields", b"fields", "provisional", b"provisional", "query", b"query", "since", b"since", "top", b"top", "topics", b"topics", "until", b"until", "value_contains", b"value_contains"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_top", b"_top", "failed_spans_only", b"failed_spans_only", "fields", b"fields", "provisional", b"provisional", "query", b"query", "since", b"since", "top", b"top", "topics", b"topics", "until", b"until", "value_contains", b"value_contains"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__top: _TypeAlias = _typing.Literal["top"]  # noqa: Y015
     _WhichOneofArgType__top: _TypeAlias = _typing.Literal["_top", b"_top"]  # noqa: Y015

@@ -56,6 +56,7 @@ class ListPatternsRequest(_message.Message):
     NEW_SINCE_FIELD_NUMBER: _builtins.int
     LIMIT_FIELD_NUMBER: _builtins.int
     INCLUDE_UNCHANGED_FIELD_NUMBER: _builtins.int
+    FAILED_SPANS_ONLY_FIELD_NUMBER: _builtins.int
     query: _builtins.str
     """As in `SearchRequest`."""
     since: _builtins.str
@@ -72,6 +73,8 @@ class ListPatternsRequest(_message.Message):
     """
     include_unchanged: _builtins.bool
     """With `new_since`, return the other patterns too, after those that changed."""
+    failed_spans_only: _builtins.bool
+    """As in `SearchRequest`."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """As in `SearchRequest`."""
@@ -86,10 +89,11 @@ class ListPatternsRequest(_message.Message):
         new_since: _builtins.str = ...,
         limit: _builtins.int = ...,
         include_unchanged: _builtins.bool = ...,
+        failed_spans_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["include_unchanged", b"include_unchanged", "limit", b"limit", "new_since", b"new_since", "query", b"query", "since", b"since", "topics", b"topics", "until", b"until"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed_spans_only", b"failed_spans_only", "include_unchanged", b"include_unchanged", "limit", b"limit", "new_since", b"new_since", "query", b"query", "since", b"since", "topics", b"topics", "until", b"until"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

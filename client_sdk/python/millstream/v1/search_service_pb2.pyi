@@ -11,6 +11,7 @@ from millstream.v1 import broker_service_pb2 as _broker_service_pb2
 from millstream.v1 import errors_pb2 as _errors_pb2
 from millstream.v1 import search_fields_pb2 as _search_fields_pb2
 from millstream.v1 import search_patterns_pb2 as _search_patterns_pb2
+from millstream.v1 import search_traces_pb2 as _search_traces_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -43,6 +44,7 @@ class SearchRequest(_message.Message):
     OFFSETS_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
     PROVISIONAL_FIELD_NUMBER: _builtins.int
+    FAILED_SPANS_ONLY_FIELD_NUMBER: _builtins.int
     query: _builtins.str
     """The query, such as `service=shop level>=error "timed out"`. Empty: every record matches."""
     since: _builtins.str
@@ -71,6 +73,8 @@ class SearchRequest(_message.Message):
     """Set `SearchHit.line`. Leave it off if you need only the records, because it makes each hit larger and slower to return."""
     provisional: _builtins.bool
     """With `count`, set `SearchResponse.provisional_counts` while a long scan runs. Brokers up to version 0.5.0 ignore it."""
+    failed_spans_only: _builtins.bool
+    """In the topics that receive OTLP traces, leave out the spans that did not fail. See `SearchProgress.hides_spans`."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Topic names, or glob patterns with `*`, `?` and `[a-z]`. At least one is required. Patterns do not match internal topics.
@@ -111,10 +115,11 @@ class SearchRequest(_message.Message):
         offsets: Global___SearchOffsets | None = ...,
         fields: _abc.Iterable[_builtins.str] | None = ...,
         provisional: _builtins.bool = ...,
+        failed_spans_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_limit", b"_limit", "count", b"count", "limit", b"limit", "offsets", b"offsets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_limit", b"_limit", "count", b"count", "cursor", b"cursor", "fields", b"fields", "follow", b"follow", "highlight", b"highlight", "interpret", b"interpret", "limit", b"limit", "newest_first", b"newest_first", "offsets", b"offsets", "provisional", b"provisional", "query", b"query", "since", b"since", "text", b"text", "topics", b"topics", "until", b"until"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_limit", b"_limit", "count", b"count", "cursor", b"cursor", "failed_spans_only", b"failed_spans_only", "fields", b"fields", "follow", b"follow", "highlight", b"highlight", "interpret", b"interpret", "limit", b"limit", "newest_first", b"newest_first", "offsets", b"offsets", "provisional", b"provisional", "query", b"query", "since", b"since", "text", b"text", "topics", b"topics", "until", b"until"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__limit: _TypeAlias = _typing.Literal["limit"]  # noqa: Y015
     _WhichOneofArgType__limit: _TypeAlias = _typing.Literal["_limit", b"_limit"]  # noqa: Y015
@@ -323,6 +328,42 @@ class ListPatternsResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ListPatternsResponse: _TypeAlias = ListPatternsResponse  # noqa: Y015
+
+@_typing.final
+class GetTraceResponse(_message.Message):
+    """The next part of a trace. A response without a summary only reports progress."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ROWS_FIELD_NUMBER: _builtins.int
+    PROGRESS_FIELD_NUMBER: _builtins.int
+    SUMMARY_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def rows(self) -> _containers.RepeatedCompositeFieldContainer[_search_traces_pb2.TraceRow]:
+        """The next rows, sent after the scan."""
+
+    @_builtins.property
+    def progress(self) -> Global___SearchProgress:
+        """The state of the search. Always set."""
+
+    @_builtins.property
+    def summary(self) -> _search_traces_pb2.TraceSummary:
+        """Set in every response after the scan, of which there is at least one."""
+
+    def __init__(
+        self,
+        *,
+        rows: _abc.Iterable[_search_traces_pb2.TraceRow] | None = ...,
+        progress: Global___SearchProgress | None = ...,
+        summary: _search_traces_pb2.TraceSummary | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["progress", b"progress", "summary", b"summary"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["progress", b"progress", "rows", b"rows", "summary", b"summary"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetTraceResponse: _TypeAlias = GetTraceResponse  # noqa: Y015
 
 @_typing.final
 class SearchHit(_message.Message):
@@ -739,6 +780,7 @@ class SearchProgress(_message.Message):
     REMOVING_POLICIES_FIELD_NUMBER: _builtins.int
     SUPPORTS_DURATION_FIELD_NUMBER: _builtins.int
     COUNTED_HITS_FIELD_NUMBER: _builtins.int
+    HIDES_SPANS_FIELD_NUMBER: _builtins.int
     partitions_total: _builtins.int
     """The number of partitions in the scope of the search."""
     partitions_done: _builtins.int
@@ -771,6 +813,8 @@ class SearchProgress(_message.Message):
     """True in every response, except from brokers up to version 0.5.0, which take `@duration_ms` for a field that no line has."""
     counted_hits: _builtins.int
     """With `SearchRequest.count`, the number of hits that have been counted so far. Zero from brokers up to version 0.5.0."""
+    hides_spans: _builtins.bool
+    """The request has `failed_spans_only`, and the search covers a topic that receives OTLP traces."""
     @_builtins.property
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[Global___SearchFailure]:
         """The partitions that could not be searched completely. While `following`, a partition is listed until it can be read again, and
@@ -826,10 +870,11 @@ class SearchProgress(_message.Message):
         removing_policies: _abc.Iterable[Global___RemovingPolicy] | None = ...,
         supports_duration: _builtins.bool = ...,
         counted_hits: _builtins.int = ...,
+        hides_spans: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "cut", b"cut", "reached_ms", b"reached_ms", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "bytes_remaining", b"bytes_remaining", "bytes_searched", b"bytes_searched", "counted_hits", b"counted_hits", "cut", b"cut", "failures", b"failures", "following", b"following", "hints", b"hints", "limit_reached", b"limit_reached", "negated_hints", b"negated_hints", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reached_ms", b"reached_ms", "removing_policies", b"removing_policies", "since_ms", b"since_ms", "supports_derived_fields", b"supports_derived_fields", "supports_duration", b"supports_duration", "supports_statistics", b"supports_statistics", "transaction_hints", b"transaction_hints", "until_ms", b"until_ms", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "bytes_remaining", b"bytes_remaining", "bytes_searched", b"bytes_searched", "counted_hits", b"counted_hits", "cut", b"cut", "failures", b"failures", "following", b"following", "hides_spans", b"hides_spans", "hints", b"hints", "limit_reached", b"limit_reached", "negated_hints", b"negated_hints", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reached_ms", b"reached_ms", "removing_policies", b"removing_policies", "since_ms", b"since_ms", "supports_derived_fields", b"supports_derived_fields", "supports_duration", b"supports_duration", "supports_statistics", b"supports_statistics", "transaction_hints", b"transaction_hints", "until_ms", b"until_ms", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__reached_ms: _TypeAlias = _typing.Literal["reached_ms"]  # noqa: Y015
     _WhichOneofArgType__reached_ms: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms"]  # noqa: Y015

@@ -6,6 +6,7 @@ import warnings
 from millstream.v1 import search_fields_pb2 as millstream_dot_v1_dot_search__fields__pb2
 from millstream.v1 import search_patterns_pb2 as millstream_dot_v1_dot_search__patterns__pb2
 from millstream.v1 import search_service_pb2 as millstream_dot_v1_dot_search__service__pb2
+from millstream.v1 import search_traces_pb2 as millstream_dot_v1_dot_search__traces__pb2
 
 GRPC_GENERATED_VERSION = '1.75.1'
 GRPC_VERSION = grpc.__version__
@@ -52,6 +53,11 @@ class SearchServiceStub(object):
                 request_serializer=millstream_dot_v1_dot_search__patterns__pb2.ListPatternsRequest.SerializeToString,
                 response_deserializer=millstream_dot_v1_dot_search__service__pb2.ListPatternsResponse.FromString,
                 _registered_method=True)
+        self.GetTrace = channel.unary_stream(
+                '/millstream.v1.SearchService/GetTrace',
+                request_serializer=millstream_dot_v1_dot_search__traces__pb2.GetTraceRequest.SerializeToString,
+                response_deserializer=millstream_dot_v1_dot_search__service__pb2.GetTraceResponse.FromString,
+                _registered_method=True)
 
 
 class SearchServiceServicer(object):
@@ -88,6 +94,14 @@ class SearchServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetTrace(self, request, context):
+        """Returns the spans and lines of one trace or request as a tree. It reports progress, failures and errors as `Search` does. An id
+        that no line has gives no rows.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_SearchServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -105,6 +119,11 @@ def add_SearchServiceServicer_to_server(servicer, server):
                     servicer.ListPatterns,
                     request_deserializer=millstream_dot_v1_dot_search__patterns__pb2.ListPatternsRequest.FromString,
                     response_serializer=millstream_dot_v1_dot_search__service__pb2.ListPatternsResponse.SerializeToString,
+            ),
+            'GetTrace': grpc.unary_stream_rpc_method_handler(
+                    servicer.GetTrace,
+                    request_deserializer=millstream_dot_v1_dot_search__traces__pb2.GetTraceRequest.FromString,
+                    response_serializer=millstream_dot_v1_dot_search__service__pb2.GetTraceResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -189,6 +208,33 @@ class SearchService(object):
             '/millstream.v1.SearchService/ListPatterns',
             millstream_dot_v1_dot_search__patterns__pb2.ListPatternsRequest.SerializeToString,
             millstream_dot_v1_dot_search__service__pb2.ListPatternsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetTrace(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/millstream.v1.SearchService/GetTrace',
+            millstream_dot_v1_dot_search__traces__pb2.GetTraceRequest.SerializeToString,
+            millstream_dot_v1_dot_search__service__pb2.GetTraceResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -8,6 +8,7 @@ from grpc import aio as _aio
 from millstream.v1 import search_fields_pb2 as _search_fields_pb2
 from millstream.v1 import search_patterns_pb2 as _search_patterns_pb2
 from millstream.v1 import search_service_pb2 as _search_service_pb2
+from millstream.v1 import search_traces_pb2 as _search_traces_pb2
 import abc as _abc_1
 import grpc as _grpc
 import sys
@@ -53,6 +54,10 @@ class SearchServiceStub:
     """Groups the messages that match a query by their template, and exceptions by their type and innermost frame. It reads every
     matching line, and reports progress, failures and errors as `Search` does.
     """
+    GetTrace: _grpc.UnaryStreamMultiCallable[_search_traces_pb2.GetTraceRequest, _search_service_pb2.GetTraceResponse]
+    """Returns the spans and lines of one trace or request as a tree. It reports progress, failures and errors as `Search` does. An id
+    that no line has gives no rows.
+    """
 
 @_typing.type_check_only
 class SearchServiceAsyncStub(SearchServiceStub):
@@ -76,6 +81,10 @@ class SearchServiceAsyncStub(SearchServiceStub):
     ListPatterns: _aio.UnaryStreamMultiCallable[_search_patterns_pb2.ListPatternsRequest, _search_service_pb2.ListPatternsResponse]  # type: ignore[assignment]
     """Groups the messages that match a query by their template, and exceptions by their type and innermost frame. It reads every
     matching line, and reports progress, failures and errors as `Search` does.
+    """
+    GetTrace: _aio.UnaryStreamMultiCallable[_search_traces_pb2.GetTraceRequest, _search_service_pb2.GetTraceResponse]  # type: ignore[assignment]
+    """Returns the spans and lines of one trace or request as a tree. It reports progress, failures and errors as `Search` does. An id
+    that no line has gives no rows.
     """
 
 class SearchServiceServicer(metaclass=_abc_1.ABCMeta):
@@ -115,6 +124,16 @@ class SearchServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_abc.Iterator[_search_service_pb2.ListPatternsResponse], _abc.AsyncIterator[_search_service_pb2.ListPatternsResponse]]:
         """Groups the messages that match a query by their template, and exceptions by their type and innermost frame. It reads every
         matching line, and reports progress, failures and errors as `Search` does.
+        """
+
+    @_abc_1.abstractmethod
+    def GetTrace(
+        self,
+        request: _search_traces_pb2.GetTraceRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_search_service_pb2.GetTraceResponse], _abc.AsyncIterator[_search_service_pb2.GetTraceResponse]]:
+        """Returns the spans and lines of one trace or request as a tree. It reports progress, failures and errors as `Search` does. An id
+        that no line has gives no rows.
         """
 
 def add_SearchServiceServicer_to_server(servicer: SearchServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

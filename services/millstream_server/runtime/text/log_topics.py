@@ -18,13 +18,19 @@ _PATTERNS_MAX = 64
 class LogTopics(Struct, frozen=True):
     """The cluster's log topics, as names and glob patterns."""
 
-    patterns: tuple[str, ...] = ("logs", "logs.*", "otlp-logs", "syslog")
+    patterns: tuple[str, ...] = ("logs", "logs.*", "otlp-logs", "otlp-traces", "syslog")
     # Whether a write creates a missing log topic (auto.create.log.topics.enable).
     auto_create: bool = False
+    #: The names and patterns of the log topics that receive OTLP traces.
+    trace_patterns: tuple[str, ...] = ("otlp-traces",)
 
     def includes(self, name: str) -> bool:
         """True if the name matches. Callers exclude internal topics, which ``*`` would match."""
         return any(matching(pattern, [name]) for pattern in self.patterns)
+
+    def receives_traces(self, name: str) -> bool:
+        """True if the topic may hold spans from OTLP."""
+        return any(matching(pattern, [name]) for pattern in self.trace_patterns)
 
     def may_overlap(self, first: Iterable[str], second: Iterable[str]) -> bool:
         """False if two lists of names, patterns and ``@logs`` can never select the same topic."""

@@ -14,13 +14,15 @@ import type { FieldList, ListFieldsRequestSchema } from "./search_fields_pb.js";
 import { file_millstream_v1_search_fields } from "./search_fields_pb.js";
 import type { ListPatternsRequestSchema, LogPattern, PatternSummary } from "./search_patterns_pb.js";
 import { file_millstream_v1_search_patterns } from "./search_patterns_pb.js";
+import type { GetTraceRequestSchema, TraceRow, TraceSummary } from "./search_traces_pb.js";
+import { file_millstream_v1_search_traces } from "./search_traces_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file millstream/v1/search_service.proto.
  */
 export const file_millstream_v1_search_service: GenFile = /*@__PURE__*/
-  fileDesc("CiJtaWxsc3RyZWFtL3YxL3NlYXJjaF9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxItYCCg1TZWFyY2hSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRINCgVxdWVyeRgCIAEoCRINCgVzaW5jZRgDIAEoCRINCgV1bnRpbBgEIAEoCRIUCgxuZXdlc3RfZmlyc3QYBSABKAgSEgoFbGltaXQYBiABKARIAIgBARIOCgZmb2xsb3cYByABKAgSDgoGY3Vyc29yGAggASgMEgwKBHRleHQYCSABKAgSEQoJaGlnaGxpZ2h0GAogASgIEiwKBWNvdW50GAsgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hDb3VudGluZxIRCglpbnRlcnByZXQYDCABKAgSLQoHb2Zmc2V0cxgNIAEoCzIcLm1pbGxzdHJlYW0udjEuU2VhcmNoT2Zmc2V0cxIOCgZmaWVsZHMYDiADKAkSEwoLcHJvdmlzaW9uYWwYDyABKAhCCAoGX2xpbWl0IkwKDVNlYXJjaE9mZnNldHMSEQoJcGFydGl0aW9uGAEgASgNEhQKDHN0YXJ0X29mZnNldBgCIAEoBBISCgplbmRfb2Zmc2V0GAMgASgEIowBCg5TZWFyY2hDb3VudGluZxIOCgZmaWVsZHMYASADKAkSEwoLaW50ZXJ2YWxfbXMYAiABKAQSEQoJb3JpZ2luX21zGAMgASgDEhIKCnN0YXRpc3RpY3MYBCADKAkSCwoDdG9wGAUgASgNEg4KBnRvcF9ieRgGIAEoCRIRCglhbGxvd19jdXQYByABKAgi3QEKDlNlYXJjaFJlc3BvbnNlEiYKBGhpdHMYASADKAsyGC5taWxsc3RyZWFtLnYxLlNlYXJjaEhpdBIqCgZjb3VudHMYAiADKAsyGi5taWxsc3RyZWFtLnYxLlNlYXJjaENvdW50Ei8KCHByb2dyZXNzGAMgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hQcm9ncmVzcxIOCgZjdXJzb3IYBCABKAwSNgoScHJvdmlzaW9uYWxfY291bnRzGAUgAygLMhoubWlsbHN0cmVhbS52MS5TZWFyY2hDb3VudCJtChJMaXN0RmllbGRzUmVzcG9uc2USJgoEbGlzdBgBIAEoCzIYLm1pbGxzdHJlYW0udjEuRmllbGRMaXN0Ei8KCHByb2dyZXNzGAIgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hQcm9ncmVzcyKkAQoUTGlzdFBhdHRlcm5zUmVzcG9uc2USKwoIcGF0dGVybnMYASADKAsyGS5taWxsc3RyZWFtLnYxLkxvZ1BhdHRlcm4SLwoIcHJvZ3Jlc3MYAiABKAsyHS5taWxsc3RyZWFtLnYxLlNlYXJjaFByb2dyZXNzEi4KB3N1bW1hcnkYAyABKAsyHS5taWxsc3RyZWFtLnYxLlBhdHRlcm5TdW1tYXJ5IvYBCglTZWFyY2hIaXQSDQoFdG9waWMYASABKAkSLwoGcmVjb3JkGAIgASgLMh8ubWlsbHN0cmVhbS52MS5TdWJzY3JpYmVkUmVjb3JkEg8KB21hdGNoZXMYAyADKAkSJAoEbGluZRgEIAEoCzIWLm1pbGxzdHJlYW0udjEuTG9nTGluZRINCgVuYW5vcxgFIAEoDRI0CgZmaWVsZHMYBiADKAsyJC5taWxsc3RyZWFtLnYxLlNlYXJjaEhpdC5GaWVsZHNFbnRyeRotCgtGaWVsZHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIuEFCgdMb2dMaW5lEhIKCnN0cnVjdHVyZWQYASABKAgSEQoEdGltZRgCIAEoCUgAiAEBEhIKBWxldmVsGAMgASgJSAGIAQESFAoHbWVzc2FnZRgEIAEoCUgCiAEBEhMKBmxvZ2dlchgFIAEoCUgDiAEBEhQKB3NlcnZpY2UYBiABKAlIBIgBARIRCgRob3N0GAcgASgJSAWIAQESEAoDcGlkGAggASgDSAaIAQESFQoIdHJhY2VfaWQYCSABKAlIB4gBARIUCgdzcGFuX2lkGAogASgJSAiIAQESFgoJZXhjZXB0aW9uGAsgASgJSAmIAQESEgoKb3RoZXJfanNvbhgMIAEoCRIXCgpyZXF1ZXN0X2lkGA0gASgJSAqIAQESGwoOc3RhbmRhcmRfbGV2ZWwYDiABKAlIC4gBARIbCg5leGNlcHRpb25fdHlwZRgPIAEoCUgMiAEBEh4KEWV4Y2VwdGlvbl9tZXNzYWdlGBAgASgJSA2IAQESHAoPZXhjZXB0aW9uX2ZyYW1lGBEgASgJSA6IAQESFwoKY2F1c2VfdHlwZRgSIAEoCUgPiAEBEhoKDWNhdXNlX21lc3NhZ2UYEyABKAlIEIgBARIYCgtjYXVzZV9mcmFtZRgUIAEoCUgRiAEBQgcKBV90aW1lQggKBl9sZXZlbEIKCghfbWVzc2FnZUIJCgdfbG9nZ2VyQgoKCF9zZXJ2aWNlQgcKBV9ob3N0QgYKBF9waWRCCwoJX3RyYWNlX2lkQgoKCF9zcGFuX2lkQgwKCl9leGNlcHRpb25CDQoLX3JlcXVlc3RfaWRCEQoPX3N0YW5kYXJkX2xldmVsQhEKD19leGNlcHRpb25fdHlwZUIUChJfZXhjZXB0aW9uX21lc3NhZ2VCEgoQX2V4Y2VwdGlvbl9mcmFtZUINCgtfY2F1c2VfdHlwZUIQCg5fY2F1c2VfbWVzc2FnZUIOCgxfY2F1c2VfZnJhbWUiuwEKC1NlYXJjaENvdW50Eg4KBnZhbHVlcxgBIAMoCRIcCg9idWNrZXRfc3RhcnRfbXMYAiABKANIAIgBARINCgVjb3VudBgDIAEoBBIRCgljb25kaXRpb24YBCABKAkSFAoMYnVja2V0X3RvdGFsGAUgASgEEjIKCnN0YXRpc3RpY3MYBiADKAsyHi5taWxsc3RyZWFtLnYxLlNlYXJjaFN0YXRpc3RpY0ISChBfYnVja2V0X3N0YXJ0X21zInYKD1NlYXJjaFN0YXRpc3RpYxISCgV2YWx1ZRgBIAEoAUgAiAEBEhUKDWxhcmdlX2ludGVnZXIYAiABKAkSFgoOcmVsYXRpdmVfZXJyb3IYAyABKAESFgoOc2tpcHBlZF92YWx1ZXMYBCABKARCCAoGX3ZhbHVlIqUBCglTZWFyY2hDdXQSFwoPcmV0dXJuZWRfc2VyaWVzGAEgASgEEhkKDHRvdGFsX3NlcmllcxgCIAEoBEgAiAEBEhgKEHJhbmtpbmdfaXNfZXhhY3QYAyABKAgSGAoLb21pdHRlZF9tYXgYBCABKAFIAYgBARIPCgdtZXNzYWdlGAUgASgJQg8KDV90b3RhbF9zZXJpZXNCDgoMX29taXR0ZWRfbWF4IuEECg5TZWFyY2hQcm9ncmVzcxIYChBwYXJ0aXRpb25zX3RvdGFsGAEgASgNEhcKD3BhcnRpdGlvbnNfZG9uZRgCIAEoDRIWCg5ieXRlc19zZWFyY2hlZBgDIAEoBBIXCg9ieXRlc19yZW1haW5pbmcYBCABKAQSFwoKcmVhY2hlZF9tcxgFIAEoA0gAiAEBEi4KCGZhaWx1cmVzGAYgAygLMhwubWlsbHN0cmVhbS52MS5TZWFyY2hGYWlsdXJlEhEKCWZvbGxvd2luZxgHIAEoCBIVCg1saW1pdF9yZWFjaGVkGAggASgIEhUKCHNpbmNlX21zGAkgASgDSAGIAQESFQoIdW50aWxfbXMYCiABKANIAogBARINCgVoaW50cxgLIAMoCRIVCg1uZWdhdGVkX2hpbnRzGAwgAygJEhkKEXRyYW5zYWN0aW9uX2hpbnRzGA0gAygJEhAKCHdhcm5pbmdzGA4gAygJEiUKA2N1dBgPIAEoCzIYLm1pbGxzdHJlYW0udjEuU2VhcmNoQ3V0EhsKE3N1cHBvcnRzX3N0YXRpc3RpY3MYECABKAgSHwoXc3VwcG9ydHNfZGVyaXZlZF9maWVsZHMYESABKAgSOAoRcmVtb3ZpbmdfcG9saWNpZXMYEiADKAsyHS5taWxsc3RyZWFtLnYxLlJlbW92aW5nUG9saWN5EhkKEXN1cHBvcnRzX2R1cmF0aW9uGBMgASgIEhQKDGNvdW50ZWRfaGl0cxgUIAEoBEINCgtfcmVhY2hlZF9tc0ILCglfc2luY2VfbXNCCwoJX3VudGlsX21zIjMKDlJlbW92aW5nUG9saWN5EgwKBG5hbWUYASABKAkSEwoLZGVzY3JpcHRpb24YAiABKAkigAEKDVNlYXJjaEZhaWx1cmUSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgNEikKBWVycm9yGAMgASgOMhoubWlsbHN0cmVhbS52MS5FcnJvclJlYXNvbhIPCgdtZXNzYWdlGAQgASgJEhEKCXBlcm1hbmVudBgFIAEoCDKXAgoNU2VhcmNoU2VydmljZRJMCgZTZWFyY2gSHC5taWxsc3RyZWFtLnYxLlNlYXJjaFJlcXVlc3QaHS5taWxsc3RyZWFtLnYxLlNlYXJjaFJlc3BvbnNlIgOQAgEwARJYCgpMaXN0RmllbGRzEiAubWlsbHN0cmVhbS52MS5MaXN0RmllbGRzUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuTGlzdEZpZWxkc1Jlc3BvbnNlIgOQAgEwARJeCgxMaXN0UGF0dGVybnMSIi5taWxsc3RyZWFtLnYxLkxpc3RQYXR0ZXJuc1JlcXVlc3QaIy5taWxsc3RyZWFtLnYxLkxpc3RQYXR0ZXJuc1Jlc3BvbnNlIgOQAgEwAUJHChFkZXYubWlsbHN0cmVhbS52MVABWjBtaWxsc3RyZWFtLmRldi9zZGsvZ28vbWlsbHN0cmVhbS92MTttaWxsc3RyZWFtdjFiBnByb3RvMw", [file_millstream_v1_broker_service, file_millstream_v1_errors, file_millstream_v1_search_fields, file_millstream_v1_search_patterns]);
+  fileDesc("CiJtaWxsc3RyZWFtL3YxL3NlYXJjaF9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxIvECCg1TZWFyY2hSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRINCgVxdWVyeRgCIAEoCRINCgVzaW5jZRgDIAEoCRINCgV1bnRpbBgEIAEoCRIUCgxuZXdlc3RfZmlyc3QYBSABKAgSEgoFbGltaXQYBiABKARIAIgBARIOCgZmb2xsb3cYByABKAgSDgoGY3Vyc29yGAggASgMEgwKBHRleHQYCSABKAgSEQoJaGlnaGxpZ2h0GAogASgIEiwKBWNvdW50GAsgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hDb3VudGluZxIRCglpbnRlcnByZXQYDCABKAgSLQoHb2Zmc2V0cxgNIAEoCzIcLm1pbGxzdHJlYW0udjEuU2VhcmNoT2Zmc2V0cxIOCgZmaWVsZHMYDiADKAkSEwoLcHJvdmlzaW9uYWwYDyABKAgSGQoRZmFpbGVkX3NwYW5zX29ubHkYECABKAhCCAoGX2xpbWl0IkwKDVNlYXJjaE9mZnNldHMSEQoJcGFydGl0aW9uGAEgASgNEhQKDHN0YXJ0X29mZnNldBgCIAEoBBISCgplbmRfb2Zmc2V0GAMgASgEIowBCg5TZWFyY2hDb3VudGluZxIOCgZmaWVsZHMYASADKAkSEwoLaW50ZXJ2YWxfbXMYAiABKAQSEQoJb3JpZ2luX21zGAMgASgDEhIKCnN0YXRpc3RpY3MYBCADKAkSCwoDdG9wGAUgASgNEg4KBnRvcF9ieRgGIAEoCRIRCglhbGxvd19jdXQYByABKAgi3QEKDlNlYXJjaFJlc3BvbnNlEiYKBGhpdHMYASADKAsyGC5taWxsc3RyZWFtLnYxLlNlYXJjaEhpdBIqCgZjb3VudHMYAiADKAsyGi5taWxsc3RyZWFtLnYxLlNlYXJjaENvdW50Ei8KCHByb2dyZXNzGAMgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hQcm9ncmVzcxIOCgZjdXJzb3IYBCABKAwSNgoScHJvdmlzaW9uYWxfY291bnRzGAUgAygLMhoubWlsbHN0cmVhbS52MS5TZWFyY2hDb3VudCJtChJMaXN0RmllbGRzUmVzcG9uc2USJgoEbGlzdBgBIAEoCzIYLm1pbGxzdHJlYW0udjEuRmllbGRMaXN0Ei8KCHByb2dyZXNzGAIgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hQcm9ncmVzcyKkAQoUTGlzdFBhdHRlcm5zUmVzcG9uc2USKwoIcGF0dGVybnMYASADKAsyGS5taWxsc3RyZWFtLnYxLkxvZ1BhdHRlcm4SLwoIcHJvZ3Jlc3MYAiABKAsyHS5taWxsc3RyZWFtLnYxLlNlYXJjaFByb2dyZXNzEi4KB3N1bW1hcnkYAyABKAsyHS5taWxsc3RyZWFtLnYxLlBhdHRlcm5TdW1tYXJ5IpgBChBHZXRUcmFjZVJlc3BvbnNlEiUKBHJvd3MYASADKAsyFy5taWxsc3RyZWFtLnYxLlRyYWNlUm93Ei8KCHByb2dyZXNzGAIgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hQcm9ncmVzcxIsCgdzdW1tYXJ5GAMgASgLMhsubWlsbHN0cmVhbS52MS5UcmFjZVN1bW1hcnki9gEKCVNlYXJjaEhpdBINCgV0b3BpYxgBIAEoCRIvCgZyZWNvcmQYAiABKAsyHy5taWxsc3RyZWFtLnYxLlN1YnNjcmliZWRSZWNvcmQSDwoHbWF0Y2hlcxgDIAMoCRIkCgRsaW5lGAQgASgLMhYubWlsbHN0cmVhbS52MS5Mb2dMaW5lEg0KBW5hbm9zGAUgASgNEjQKBmZpZWxkcxgGIAMoCzIkLm1pbGxzdHJlYW0udjEuU2VhcmNoSGl0LkZpZWxkc0VudHJ5Gi0KC0ZpZWxkc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEi4QUKB0xvZ0xpbmUSEgoKc3RydWN0dXJlZBgBIAEoCBIRCgR0aW1lGAIgASgJSACIAQESEgoFbGV2ZWwYAyABKAlIAYgBARIUCgdtZXNzYWdlGAQgASgJSAKIAQESEwoGbG9nZ2VyGAUgASgJSAOIAQESFAoHc2VydmljZRgGIAEoCUgEiAEBEhEKBGhvc3QYByABKAlIBYgBARIQCgNwaWQYCCABKANIBogBARIVCgh0cmFjZV9pZBgJIAEoCUgHiAEBEhQKB3NwYW5faWQYCiABKAlICIgBARIWCglleGNlcHRpb24YCyABKAlICYgBARISCgpvdGhlcl9qc29uGAwgASgJEhcKCnJlcXVlc3RfaWQYDSABKAlICogBARIbCg5zdGFuZGFyZF9sZXZlbBgOIAEoCUgLiAEBEhsKDmV4Y2VwdGlvbl90eXBlGA8gASgJSAyIAQESHgoRZXhjZXB0aW9uX21lc3NhZ2UYECABKAlIDYgBARIcCg9leGNlcHRpb25fZnJhbWUYESABKAlIDogBARIXCgpjYXVzZV90eXBlGBIgASgJSA+IAQESGgoNY2F1c2VfbWVzc2FnZRgTIAEoCUgQiAEBEhgKC2NhdXNlX2ZyYW1lGBQgASgJSBGIAQFCBwoFX3RpbWVCCAoGX2xldmVsQgoKCF9tZXNzYWdlQgkKB19sb2dnZXJCCgoIX3NlcnZpY2VCBwoFX2hvc3RCBgoEX3BpZEILCglfdHJhY2VfaWRCCgoIX3NwYW5faWRCDAoKX2V4Y2VwdGlvbkINCgtfcmVxdWVzdF9pZEIRCg9fc3RhbmRhcmRfbGV2ZWxCEQoPX2V4Y2VwdGlvbl90eXBlQhQKEl9leGNlcHRpb25fbWVzc2FnZUISChBfZXhjZXB0aW9uX2ZyYW1lQg0KC19jYXVzZV90eXBlQhAKDl9jYXVzZV9tZXNzYWdlQg4KDF9jYXVzZV9mcmFtZSK7AQoLU2VhcmNoQ291bnQSDgoGdmFsdWVzGAEgAygJEhwKD2J1Y2tldF9zdGFydF9tcxgCIAEoA0gAiAEBEg0KBWNvdW50GAMgASgEEhEKCWNvbmRpdGlvbhgEIAEoCRIUCgxidWNrZXRfdG90YWwYBSABKAQSMgoKc3RhdGlzdGljcxgGIAMoCzIeLm1pbGxzdHJlYW0udjEuU2VhcmNoU3RhdGlzdGljQhIKEF9idWNrZXRfc3RhcnRfbXMidgoPU2VhcmNoU3RhdGlzdGljEhIKBXZhbHVlGAEgASgBSACIAQESFQoNbGFyZ2VfaW50ZWdlchgCIAEoCRIWCg5yZWxhdGl2ZV9lcnJvchgDIAEoARIWCg5za2lwcGVkX3ZhbHVlcxgEIAEoBEIICgZfdmFsdWUipQEKCVNlYXJjaEN1dBIXCg9yZXR1cm5lZF9zZXJpZXMYASABKAQSGQoMdG90YWxfc2VyaWVzGAIgASgESACIAQESGAoQcmFua2luZ19pc19leGFjdBgDIAEoCBIYCgtvbWl0dGVkX21heBgEIAEoAUgBiAEBEg8KB21lc3NhZ2UYBSABKAlCDwoNX3RvdGFsX3Nlcmllc0IOCgxfb21pdHRlZF9tYXgi9gQKDlNlYXJjaFByb2dyZXNzEhgKEHBhcnRpdGlvbnNfdG90YWwYASABKA0SFwoPcGFydGl0aW9uc19kb25lGAIgASgNEhYKDmJ5dGVzX3NlYXJjaGVkGAMgASgEEhcKD2J5dGVzX3JlbWFpbmluZxgEIAEoBBIXCgpyZWFjaGVkX21zGAUgASgDSACIAQESLgoIZmFpbHVyZXMYBiADKAsyHC5taWxsc3RyZWFtLnYxLlNlYXJjaEZhaWx1cmUSEQoJZm9sbG93aW5nGAcgASgIEhUKDWxpbWl0X3JlYWNoZWQYCCABKAgSFQoIc2luY2VfbXMYCSABKANIAYgBARIVCgh1bnRpbF9tcxgKIAEoA0gCiAEBEg0KBWhpbnRzGAsgAygJEhUKDW5lZ2F0ZWRfaGludHMYDCADKAkSGQoRdHJhbnNhY3Rpb25faGludHMYDSADKAkSEAoId2FybmluZ3MYDiADKAkSJQoDY3V0GA8gASgLMhgubWlsbHN0cmVhbS52MS5TZWFyY2hDdXQSGwoTc3VwcG9ydHNfc3RhdGlzdGljcxgQIAEoCBIfChdzdXBwb3J0c19kZXJpdmVkX2ZpZWxkcxgRIAEoCBI4ChFyZW1vdmluZ19wb2xpY2llcxgSIAMoCzIdLm1pbGxzdHJlYW0udjEuUmVtb3ZpbmdQb2xpY3kSGQoRc3VwcG9ydHNfZHVyYXRpb24YEyABKAgSFAoMY291bnRlZF9oaXRzGBQgASgEEhMKC2hpZGVzX3NwYW5zGBUgASgIQg0KC19yZWFjaGVkX21zQgsKCV9zaW5jZV9tc0ILCglfdW50aWxfbXMiMwoOUmVtb3ZpbmdQb2xpY3kSDAoEbmFtZRgBIAEoCRITCgtkZXNjcmlwdGlvbhgCIAEoCSKAAQoNU2VhcmNoRmFpbHVyZRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKA0SKQoFZXJyb3IYAyABKA4yGi5taWxsc3RyZWFtLnYxLkVycm9yUmVhc29uEg8KB21lc3NhZ2UYBCABKAkSEQoJcGVybWFuZW50GAUgASgIMusCCg1TZWFyY2hTZXJ2aWNlEkwKBlNlYXJjaBIcLm1pbGxzdHJlYW0udjEuU2VhcmNoUmVxdWVzdBodLm1pbGxzdHJlYW0udjEuU2VhcmNoUmVzcG9uc2UiA5ACATABElgKCkxpc3RGaWVsZHMSIC5taWxsc3RyZWFtLnYxLkxpc3RGaWVsZHNSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5MaXN0RmllbGRzUmVzcG9uc2UiA5ACATABEl4KDExpc3RQYXR0ZXJucxIiLm1pbGxzdHJlYW0udjEuTGlzdFBhdHRlcm5zUmVxdWVzdBojLm1pbGxzdHJlYW0udjEuTGlzdFBhdHRlcm5zUmVzcG9uc2UiA5ACATABElIKCEdldFRyYWNlEh4ubWlsbHN0cmVhbS52MS5HZXRUcmFjZVJlcXVlc3QaHy5taWxsc3RyZWFtLnYxLkdldFRyYWNlUmVzcG9uc2UiA5ACATABQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z", [file_millstream_v1_broker_service, file_millstream_v1_errors, file_millstream_v1_search_fields, file_millstream_v1_search_patterns, file_millstream_v1_search_traces]);
 
 /**
  * A search.
@@ -138,6 +140,13 @@ export type SearchRequest = Message<"millstream.v1.SearchRequest"> & {
    * @generated from field: bool provisional = 15;
    */
   provisional: boolean;
+
+  /**
+   * In the topics that receive OTLP traces, leave out the spans that did not fail. See `SearchProgress.hides_spans`.
+   *
+   * @generated from field: bool failed_spans_only = 16;
+   */
+  failedSpansOnly: boolean;
 };
 
 /**
@@ -363,6 +372,41 @@ export const ListPatternsResponseSchema: GenMessage<ListPatternsResponse> = /*@_
   messageDesc(file_millstream_v1_search_service, 5);
 
 /**
+ * The next part of a trace. A response without a summary only reports progress.
+ *
+ * @generated from message millstream.v1.GetTraceResponse
+ */
+export type GetTraceResponse = Message<"millstream.v1.GetTraceResponse"> & {
+  /**
+   * The next rows, sent after the scan.
+   *
+   * @generated from field: repeated millstream.v1.TraceRow rows = 1;
+   */
+  rows: TraceRow[];
+
+  /**
+   * The state of the search. Always set.
+   *
+   * @generated from field: millstream.v1.SearchProgress progress = 2;
+   */
+  progress?: SearchProgress;
+
+  /**
+   * Set in every response after the scan, of which there is at least one.
+   *
+   * @generated from field: millstream.v1.TraceSummary summary = 3;
+   */
+  summary?: TraceSummary;
+};
+
+/**
+ * Describes the message millstream.v1.GetTraceResponse.
+ * Use `create(GetTraceResponseSchema)` to create a new message.
+ */
+export const GetTraceResponseSchema: GenMessage<GetTraceResponse> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_search_service, 6);
+
+/**
  * A record that matches the query.
  *
  * @generated from message millstream.v1.SearchHit
@@ -419,7 +463,7 @@ export type SearchHit = Message<"millstream.v1.SearchHit"> & {
  * Use `create(SearchHitSchema)` to create a new message.
  */
 export const SearchHitSchema: GenMessage<SearchHit> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 6);
+  messageDesc(file_millstream_v1_search_service, 7);
 
 /**
  * A record as the broker interprets it for queries and counts. The core fields, from `time` to `exception`, are also found under the
@@ -574,7 +618,7 @@ export type LogLine = Message<"millstream.v1.LogLine"> & {
  * Use `create(LogLineSchema)` to create a new message.
  */
 export const LogLineSchema: GenMessage<LogLine> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 7);
+  messageDesc(file_millstream_v1_search_service, 8);
 
 /**
  * The number of hits in one group. Values that differ only in letter case form one group, under their most frequent spelling. So do
@@ -635,7 +679,7 @@ export type SearchCount = Message<"millstream.v1.SearchCount"> & {
  * Use `create(SearchCountSchema)` to create a new message.
  */
 export const SearchCountSchema: GenMessage<SearchCount> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 8);
+  messageDesc(file_millstream_v1_search_service, 9);
 
 /**
  * A statistic of one group. A value is a number if a query such as `field>=0` compares it as one. Every element of an array
@@ -679,7 +723,7 @@ export type SearchStatistic = Message<"millstream.v1.SearchStatistic"> & {
  * Use `create(SearchStatisticSchema)` to create a new message.
  */
 export const SearchStatisticSchema: GenMessage<SearchStatistic> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 9);
+  messageDesc(file_millstream_v1_search_service, 10);
 
 /**
  * Describes the series that a count omits. The returned groups are complete: a cut never changes their counts or statistics.
@@ -728,7 +772,7 @@ export type SearchCut = Message<"millstream.v1.SearchCut"> & {
  * Use `create(SearchCutSchema)` to create a new message.
  */
 export const SearchCutSchema: GenMessage<SearchCut> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 10);
+  messageDesc(file_millstream_v1_search_service, 11);
 
 /**
  * How far a search has come.
@@ -880,6 +924,13 @@ export type SearchProgress = Message<"millstream.v1.SearchProgress"> & {
    * @generated from field: uint64 counted_hits = 20;
    */
   countedHits: bigint;
+
+  /**
+   * The request has `failed_spans_only`, and the search covers a topic that receives OTLP traces.
+   *
+   * @generated from field: bool hides_spans = 21;
+   */
+  hidesSpans: boolean;
 };
 
 /**
@@ -887,7 +938,7 @@ export type SearchProgress = Message<"millstream.v1.SearchProgress"> & {
  * Use `create(SearchProgressSchema)` to create a new message.
  */
 export const SearchProgressSchema: GenMessage<SearchProgress> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 11);
+  messageDesc(file_millstream_v1_search_service, 12);
 
 /**
  * A policy because of which a search may lack lines.
@@ -915,7 +966,7 @@ export type RemovingPolicy = Message<"millstream.v1.RemovingPolicy"> & {
  * Use `create(RemovingPolicySchema)` to create a new message.
  */
 export const RemovingPolicySchema: GenMessage<RemovingPolicy> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 12);
+  messageDesc(file_millstream_v1_search_service, 13);
 
 /**
  * A partition whose hits may be missing.
@@ -964,7 +1015,7 @@ export type SearchFailure = Message<"millstream.v1.SearchFailure"> & {
  * Use `create(SearchFailureSchema)` to create a new message.
  */
 export const SearchFailureSchema: GenMessage<SearchFailure> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 13);
+  messageDesc(file_millstream_v1_search_service, 14);
 
 /**
  * Finds and counts records. Every broker serves it for all topics.
@@ -1010,6 +1061,17 @@ export const SearchService: GenService<{
     methodKind: "server_streaming";
     input: typeof ListPatternsRequestSchema;
     output: typeof ListPatternsResponseSchema;
+  },
+  /**
+   * Returns the spans and lines of one trace or request as a tree. It reports progress, failures and errors as `Search` does. An id
+   * that no line has gives no rows.
+   *
+   * @generated from rpc millstream.v1.SearchService.GetTrace
+   */
+  getTrace: {
+    methodKind: "server_streaming";
+    input: typeof GetTraceRequestSchema;
+    output: typeof GetTraceResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_millstream_v1_search_service, 0);
