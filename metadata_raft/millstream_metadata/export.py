@@ -21,6 +21,7 @@ def export_metadata(image: Image) -> bytes:
         Image(
             cluster_id=image.cluster_id,
             metadata_version=image.metadata_version,
+            initial_metadata_version=image.initial_metadata_version,
             next_producer_id=image.next_producer_id,
             topics=image.topics,
             security=image.security,

@@ -25,6 +25,7 @@ from millstream_metadata.metadata_version import (
     BACKUP_VERSION,
     FIRST_VERSION,
     QUEUES_VERSION,
+    TRACES_VERSION,
     TRANSACTIONS_VERSION,
 )
 from millstream_metadata.security_state import SecurityState
@@ -392,6 +393,14 @@ class Image(Struct, frozen=True, dict=True):
     archive: ArchiveState = field(default_factory=ArchiveState)
     backups: BackupState = field(default_factory=BackupState)
     clock: ClockState = field(default_factory=ClockState)
+    # The metadata version with which the cluster began, or the original of a restored cluster. It
+    # is 0 if that was below ``TRACES_VERSION``, and until the first raise.
+    initial_metadata_version: int = 0
+
+    @property
+    def stores_spans_by_default(self) -> bool:
+        """True if the cluster was created by a release that stores spans, and not upgraded."""
+        return self.initial_metadata_version >= TRACES_VERSION
 
     def topic(self, name: str) -> TopicState | None:
         """The topic with a name, None if there is none."""

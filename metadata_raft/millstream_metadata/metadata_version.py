@@ -29,7 +29,8 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
   dashboards.
 - Version 15 (release 0.5.0) adds queues, with the topic ``__share_group_state``.
 - Version 16 (release 0.6.0) adds the handover of leaders, missed trims, the accounts of single
-  sign-on, the cluster's clock, the confirmation of policies, and the retention of unfinished jobs.
+  sign-on, the cluster's clock, the confirmation of policies, the retention of unfinished jobs, and
+  the version with which a cluster began.
 """
 
 from collections.abc import Mapping
@@ -90,6 +91,8 @@ FIELDS_VERSION = 16
 REVISIONS_VERSION = 16
 #: The version from which all brokers keep the unfinished jobs of protected topics.
 QUEUE_RETENTION_VERSION = 16
+#: A cluster that began with at least this version stores spans without a setting.
+TRACES_VERSION = 16
 #: The highest version that this software supports.
 LATEST_VERSION = 16
 

@@ -151,6 +151,8 @@ def _raise_metadata_version(builder: ImageBuilder, command: pb.RaiseMetadataVers
         )
     check_supported(command.version)
     builder.metadata_version = command.version
+    if command.is_initial:
+        builder.initial_metadata_version = command.version
 
 
 def _take_producer_id(builder: ImageBuilder, command: pb.TakeProducerId) -> None:

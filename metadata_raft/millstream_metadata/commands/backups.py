@@ -115,6 +115,7 @@ def _set_origin(builder: ImageBuilder, origin: pb.RestoreOrigin) -> None:
         if builder.base.topics:
             raise ServiceError(Reason.VERSION_CONFLICT, "the cluster is not empty")
         builder.next_producer_id = max(builder.next_producer_id, origin.next_producer_id)
+        builder.initial_metadata_version = origin.initial_metadata_version
         _put_erasures(builder, map(deepcopy, origin.erasures))
         builder.retention = replace(builder.retention, remembered=dict(origin.retention))
         if origin.clock_jumps:

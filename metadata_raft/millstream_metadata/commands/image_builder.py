@@ -40,6 +40,7 @@ class ImageBuilder:
         self.version = base.version
         self.cluster_id = base.cluster_id
         self.metadata_version = base.metadata_version
+        self.initial_metadata_version = base.initial_metadata_version
         self.controller_id = base.controller_id
         self.controller_epoch = base.controller_epoch
         self.next_node_epoch = base.next_node_epoch
@@ -234,6 +235,7 @@ class ImageBuilder:
             version=self.version,
             cluster_id=self.cluster_id,
             metadata_version=self.metadata_version,
+            initial_metadata_version=self.initial_metadata_version,
             controller_id=self.controller_id,
             controller_epoch=self.controller_epoch,
             next_node_epoch=self.next_node_epoch,

@@ -22,6 +22,7 @@ from millstream_metadata.metadata_version import (
     LATEST_VERSION,
     LOG_TOPICS_VERSION,
     SINGLE_SIGN_ON_VERSION,
+    TRACES_VERSION,
 )
 from millstream_metadata.security.log_topics import LOG_TOPICS_NAME, names_log_topics
 from millstream_metadata.security.principals import GROUP_PREFIX
@@ -88,9 +89,23 @@ def decide_raise(image: Image, limits: Sequence[VersionLimit]) -> tuple[pb.Metad
     if version <= image.metadata_version:
         return ()
     command = pb.RaiseMetadataVersion(
-        version=version, expected_next_node_epoch=image.next_node_epoch
+        version=version,
+        expected_next_node_epoch=image.next_node_epoch,
+        is_initial=version >= TRACES_VERSION and may_be_new(image),
     )
     return (pb.MetadataCommand(raise_metadata_version=command),)
+
+
+def may_be_new(image: Image) -> bool:
+    """True if the version was never raised, and no earlier release can have stored records.
+
+    A cluster of release 0.2.0 is at the first version too, but its upgrade replaces the
+    registrations of its brokers. A new cluster that gets topics and restarts a broker before all
+    its members have connected looks the same, and counts as upgraded, which is the safe error.
+    """
+    has_replaced_nodes = image.next_node_epoch - 1 > len(image.nodes)
+    has_topics = any(not topic.internal for topic in image.topics.values())
+    return image.metadata_version == FIRST_VERSION and not (has_replaced_nodes and has_topics)
 
 
 def check_proposable(

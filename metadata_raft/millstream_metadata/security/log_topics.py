@@ -20,6 +20,9 @@ from millstream_metadata.security_state import Acl
 
 #: The resource name that stands for all log topics.
 LOG_TOPICS_NAME = "@logs"
+#: A log topic of every cluster that stores spans by default. In an upgraded cluster, a topic with
+#: this name may hold other data.
+DEFAULT_TRACE_TOPIC = "otlp-traces"
 _GLOB_SYNTAX = re.compile(r"[*?[]")
 
 

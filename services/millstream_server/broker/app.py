@@ -312,6 +312,7 @@ class BrokerApp:
             self._conversion_workers,
             lambda topic: rules_for(cluster.image, topic, config.log_topics),
             self.policies,
+            lambda: config.trace_topic.template(cluster.image),
         )
         streams = OpenStreams(self.counters)
         self._servicer = BrokerServicer(

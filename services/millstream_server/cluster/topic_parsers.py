@@ -49,10 +49,14 @@ def decode_rule(encoded: bytes) -> ParserRule:
     return msgspec.json.decode(encoded, type=ParserRule)
 
 
-@lru_cache(maxsize=4096)
 def selects(entries: tuple[str, ...], topic_name: str, log_topics: LogTopics) -> bool:
     """True if one of some names, patterns and ``@logs`` stands for a topic."""
-    if LOG_TOPICS in entries and log_topics.includes(topic_name):
+    return _selects(entries, topic_name, log_topics.patterns)
+
+
+@lru_cache(maxsize=4096)
+def _selects(entries: tuple[str, ...], topic_name: str, log_patterns: tuple[str, ...]) -> bool:
+    if LOG_TOPICS in entries and LogTopics(log_patterns).includes(topic_name):
         return True
     return any(matching(entry, [topic_name]) for entry in entries)
 

@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 from pydantic import BaseModel, ConfigDict, Field, ValidationInfo, field_validator, model_validator
 
 from millstream._units import is_number, unit_of
+from millstream_metadata.security.log_topics import DEFAULT_TRACE_TOPIC
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.logs.formats.time_zones import zone_named
 from millstream_server.logs.ingestion.templates import check_key_template, check_topic_template
@@ -337,11 +338,12 @@ class NodeConfig(BaseModel):
     )
     log_topics: tuple[str, ...] = _key(
         "log.topics",
-        _BROKER_DEFAULTS.log_topics.patterns,
+        tuple(name for name in _BROKER_DEFAULTS.log_topics.patterns if name != DEFAULT_TRACE_TOPIC),
         "The log topics, which searches and ACLs name as `@logs`: names and glob patterns, "
         "separated by commas. The configured OTLP and syslog topics are added, unless they "
-        "consist only of placeholders. Set the same value on every node: ACLs cover the log topics "
-        "of all nodes.",
+        "consist only of placeholders. So is otlp-traces, unless the cluster was upgraded from "
+        "version 0.5.0 or earlier. Set the same value on every node: ACLs cover the log topics of "
+        "all nodes.",
     )
     num_partitions: int = _key(
         "num.partitions", 1, "Default number of partitions of a new topic.", ge=1, le=10_000
@@ -781,11 +783,19 @@ class NodeConfig(BaseModel):
         "Topic for OpenTelemetry logs. {NAME} is replaced by that resource attribute, as in "
         "logs.{service.name}. Empty: the broker rejects OpenTelemetry logs.",
     )
+    otlp_traces_topic: str = _key(
+        "otlp.traces.topic",
+        DEFAULT_TRACE_TOPIC,
+        "Topic for OpenTelemetry spans, with the placeholders of otlp.logs.topic. Empty: the "
+        "broker rejects spans. Until you set it, the broker also rejects spans if the cluster was "
+        "upgraded from version 0.5.0 or earlier, or if otlp.logs.topic is empty or has "
+        "placeholders. Set the same value on every node.",
+    )
     otlp_logs_key: str = _key(
         "otlp.logs.key",
         "{service.name}",
-        "Record key for OpenTelemetry logs. {NAME} is replaced by that resource attribute. "
-        "Records with the same key stay in order. Empty: no key.",
+        "Record key for OpenTelemetry logs and spans. {NAME} is replaced by that resource "
+        "attribute. Records with the same key stay in order. Empty: no key.",
     )
     syslog_listener: str = _key(
         "syslog.listener",
@@ -951,7 +961,9 @@ class NodeConfig(BaseModel):
         check_syslog_address
     )
     _check_mapping_rules = field_validator("tls_principal_mapping_rules")(check_rules)
-    _check_otlp_topic = field_validator("otlp_logs_topic")(check_topic_template)
+    _check_otlp_topic = field_validator("otlp_logs_topic", "otlp_traces_topic")(
+        check_topic_template
+    )
     _check_otlp_key = field_validator("otlp_logs_key")(check_key_template)
 
     @field_validator("cors_allowed_origins", "console_origins")

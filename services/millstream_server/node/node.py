@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import structlog
 from prometheus_client import CollectorRegistry, Gauge, Info
 
+from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import LISTENERS_VERSION, highest_allowed
 from millstream_protocol.errors import Reason, ServiceError
@@ -95,6 +96,7 @@ class Node:
         """``fail_stop`` terminates the process when a metadata node cannot continue safely."""
         self._fail_stop = fail_stop
         self._config = config
+        self._log_topics = settings.log_topics(config)
         # Credentials expire by the machine's clock, which runs on without a controller.
         self._clock = clock
         self._random = random.SystemRandom()
@@ -417,7 +419,7 @@ class Node:
         if "metadata" in identity.roles:
             from millstream_server.metadata.app import MetadataApp, quorum_on_disk
 
-            metadata_config = settings.metadata_config(config, voters)
+            metadata_config = settings.metadata_config(config, voters, self._log_topics)
             quorum = quorum_on_disk(
                 metadata_config,
                 identity,
@@ -439,7 +441,9 @@ class Node:
 
             self._is_new_broker = not self._ballast.broker_files.exists(self._folder.log_path)
             self._broker = BrokerApp(
-                settings.broker_config(config, self._descriptor_limit, usable_processors()),
+                settings.broker_config(
+                    config, self._log_topics, self._descriptor_limit, usable_processors()
+                ),
                 identity,
                 self._folder.log_path,
                 clock=self._cluster_clock,
@@ -450,7 +454,7 @@ class Node:
             self._broker.directory.health.release_for_trim = self._ballast.release_for_trim
             await self._broker.open(RecoveryReport(self._clock))
             registration = self._broker.registration
-        cluster_config = settings.cluster_config(config)
+        cluster_config = settings.cluster_config(config, self._log_topics)
         self._view = ClusterView(
             identity,
             voters,
@@ -462,6 +466,7 @@ class Node:
             stored_voters=self._voters_file.read(),
             store_voters=self._voters_file.store,
         )
+        self._view.subscribe(self._update_log_topics)  # Later subscribers read the log topics.
         server.table.gate = self._guard = Guard(
             self._security_config, self._view, self._clock, self._metrics, self._jwts
         )
@@ -522,13 +527,20 @@ class Node:
                 dial=dial,
             )
 
+    def _update_log_topics(self, delta: Delta) -> None:
+        by_default = delta.image.stores_spans_by_default
+        if by_default != delta.previous.stores_spans_by_default:
+            current = settings.log_topics(self._config, stores_spans_by_default=by_default)
+            self._log_topics.patterns = current.patterns
+            self._log_topics.trace_patterns = current.trace_patterns
+
     def _kafka_routes(self, view: ClusterView) -> list[DirectRoute]:
         from millstream_server.kafka.routes import node_routes
 
         assert self._transactions is not None
         assert self._hanging is not None
         assert self._queues is not None
-        config = settings.cluster_config(self._config)
+        config = settings.cluster_config(self._config, self._log_topics)
         return node_routes(
             view,
             config,

@@ -7,13 +7,15 @@ from millstream_metadata.default_retention import (
     OFFSETS_RETENTION_MINUTES,
     SETTING_ROLES,
 )
+from millstream_metadata.security.log_topics import DEFAULT_TRACE_TOPIC
 from millstream_raft.raft_config import RaftConfig
 from millstream_server.alerts.evaluator.config import AlertConfig
 from millstream_server.broker.resources.config import ArchiveConfig, BrokerConfig
 from millstream_server.cluster.config import ClusterConfig, NodeSetting
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.transactions.config import TransactionConfig
-from millstream_server.logs.ingestion.templates import patterns_of
+from millstream_server.logs.ingestion.otlp.trace_topic import TraceTopic
+from millstream_server.logs.ingestion.templates import all_patterns_of, patterns_of
 from millstream_server.metadata.config import MetadataConfig, RestoreConfig
 from millstream_server.node.config import NodeConfig, origin_of
 from millstream_server.node.listeners import Listener
@@ -36,6 +38,8 @@ _SEARCH_WORKERS_MAX = 4
 # The event loop cannot keep more conversion workers busy. There are at least two, so that one huge
 # record does not delay other senders.
 _CONVERSION_WORKERS_MAX = 4
+# The topics of Loki's pushes and tenants, and of the logging handlers.
+_PUSHED_TOPICS = ("logs", "logs.*")
 # The prefixes of the settings that clients may read. They cover topics and groups, and exclude
 # paths.
 _SHOWN_KEYS = (
@@ -149,7 +153,9 @@ def single_sign_on_config(config: NodeConfig) -> SingleSignOnConfig:
     )
 
 
-def metadata_config(config: NodeConfig, voters: tuple[tuple[int, str], ...]) -> MetadataConfig:
+def metadata_config(
+    config: NodeConfig, voters: tuple[tuple[int, str], ...], topics: LogTopics
+) -> MetadataConfig:
     """Settings of the metadata service."""
     return MetadataConfig(
         voters=voters,
@@ -175,7 +181,7 @@ def metadata_config(config: NodeConfig, voters: tuple[tuple[int, str], ...]) -> 
             topic_configs=topic_configs(config),
             restores=bool(config.restore_from),
             has_archive=bool(config.archive_url),
-            is_log_topic=log_topics(config).includes,
+            is_log_topic=topics.includes,
         ),
     )
 
@@ -192,7 +198,7 @@ def raft_config(config: NodeConfig) -> RaftConfig:
     )
 
 
-def cluster_config(config: NodeConfig) -> ClusterConfig:
+def cluster_config(config: NodeConfig, topics: LogTopics) -> ClusterConfig:
     """Settings of the node's view of its cluster."""
     retention = {
         LOG_RETENTION_BYTES: config.log_retention_bytes,
@@ -206,19 +212,39 @@ def cluster_config(config: NodeConfig) -> ClusterConfig:
         topic_configs=topic_configs(config),
         retention={name: retention[name] for name, role in SETTING_ROLES.items() if role in roles},
         auto_create_topics=config.auto_create_topics_enable,
-        log_topics=log_topics(config),
+        log_topics=topics,
         node_settings=_node_settings(config),
         data_dir=config.data_dir,
     )
 
 
-def log_topics(config: NodeConfig) -> LogTopics:
+def log_topics(config: NodeConfig, *, stores_spans_by_default: bool = False) -> LogTopics:
     """The log topics, including those that the node's own receivers write to."""
-    patterns = [*config.log_topics, *patterns_of(config.otlp_logs_topic, config.syslog_topic)]
+    logs = [config.otlp_logs_topic, config.syslog_topic]
+    traces = [trace_topic(config).configured or ""]
+    if stores_spans_by_default:
+        traces.append(DEFAULT_TRACE_TOPIC)
+    patterns = [*config.log_topics, *patterns_of(*logs, *traces)]
     # This includes nodes without a syslog port, because the controller creates the topic.
     if config.receives_syslog or "syslog_topic" in config.model_fields_set:
         patterns.append(config.syslog_topic)
-    return LogTopics(tuple(dict.fromkeys(patterns)), config.auto_create_log_topics_enable)
+    # A pattern of spans without a fixed word may match any topic of logs.
+    is_specific = patterns_of(*traces) == all_patterns_of(*traces)
+    return LogTopics(
+        tuple(dict.fromkeys(patterns)),
+        config.auto_create_log_topics_enable,
+        trace_patterns=tuple(dict.fromkeys(all_patterns_of(*traces))),
+        mixed_patterns=(*_PUSHED_TOPICS, *all_patterns_of(*logs)) if is_specific else ("*",),
+    )
+
+
+def trace_topic(config: NodeConfig) -> TraceTopic:
+    """The settings that decide whether and where the broker stores spans."""
+    return TraceTopic(
+        config.otlp_traces_topic if "otlp_traces_topic" in config.model_fields_set else None,
+        config.otlp_logs_topic,
+        config.metadata_version_max,
+    )
 
 
 def _node_settings(config: NodeConfig) -> dict[str, NodeSetting]:
@@ -232,14 +258,17 @@ def _node_settings(config: NodeConfig) -> dict[str, NodeSetting]:
     }
 
 
-def broker_config(config: NodeConfig, descriptor_limit: int, processors: int) -> BrokerConfig:
+def broker_config(
+    config: NodeConfig, topics: LogTopics, descriptor_limit: int, processors: int
+) -> BrokerConfig:
     """Settings of the broker. ``descriptor_limit`` is the process's limit of file descriptors."""
     return BrokerConfig(
         log_files_open_max=max(1, min(_LOG_FILES_OPEN_MAX, descriptor_limit // 4)),
         auto_create_topics=config.auto_create_topics_enable,
         request_bytes_max=config.request_max_bytes,
         topic_defaults=topic_configs(config),
-        log_topics=log_topics(config),
+        log_topics=topics,
+        trace_topic=trace_topic(config),
         replica_lag_time_ms_max=config.replica_lag_time_max_ms,
         retention_interval_ms=config.log_retention_check_interval_ms,
         disk_bytes_max=max(0, config.log_retention_disk_bytes) or None,

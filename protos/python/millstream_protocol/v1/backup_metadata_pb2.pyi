@@ -353,6 +353,7 @@ class RestoreOrigin(_message.Message):
     ENDS_FIELD_NUMBER: _builtins.int
     TIME_MS_FIELD_NUMBER: _builtins.int
     CLOCK_JUMPS_FIELD_NUMBER: _builtins.int
+    INITIAL_METADATA_VERSION_FIELD_NUMBER: _builtins.int
     url: _builtins.str
     """URL of the store."""
     root: _builtins.str
@@ -369,6 +370,8 @@ class RestoreOrigin(_message.Message):
     """The first producer id that the new cluster may assign."""
     time_ms: _builtins.int
     """When the restore began, milliseconds since 1970 UTC."""
+    initial_metadata_version: _builtins.int
+    """The original's `ImageSnapshot.initial_metadata_version`, which the restored cluster adopts. Requires metadata version 16."""
     @_builtins.property
     def retention(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """The original's default retention, by node setting."""
@@ -400,10 +403,11 @@ class RestoreOrigin(_message.Message):
         ends: _abc.Iterable[Global___RestoredEnds] | None = ...,
         time_ms: _builtins.int = ...,
         clock_jumps: _abc.Iterable[_clock_pb2.ClockJumpRecord] | None = ...,
+        initial_metadata_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["clock_jumps", b"clock_jumps", "cluster_id", b"cluster_id", "cut_ms", b"cut_ms", "ends", b"ends", "erasures", b"erasures", "is_imported", b"is_imported", "next_producer_id", b"next_producer_id", "retention", b"retention", "root", b"root", "sequence", b"sequence", "time_ms", b"time_ms", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clock_jumps", b"clock_jumps", "cluster_id", b"cluster_id", "cut_ms", b"cut_ms", "ends", b"ends", "erasures", b"erasures", "initial_metadata_version", b"initial_metadata_version", "is_imported", b"is_imported", "next_producer_id", b"next_producer_id", "retention", b"retention", "root", b"root", "sequence", b"sequence", "time_ms", b"time_ms", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -361,21 +361,25 @@ class RaiseMetadataVersion(_message.Message):
 
     VERSION_FIELD_NUMBER: _builtins.int
     EXPECTED_NEXT_NODE_EPOCH_FIELD_NUMBER: _builtins.int
+    IS_INITIAL_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """The new metadata version."""
     expected_next_node_epoch: _builtins.int
     """The image's `next_node_epoch` at the time of the decision. The command is rejected if a node has registered since then,
     because that node may run an older release.
     """
+    is_initial: _builtins.bool
+    """True if this is the first raise of a new cluster, whose initial metadata version it sets. Requires a `version` of at least 16."""
     def __init__(
         self,
         *,
         version: _builtins.int = ...,
         expected_next_node_epoch: _builtins.int = ...,
+        is_initial: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["expected_next_node_epoch", b"expected_next_node_epoch", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expected_next_node_epoch", b"expected_next_node_epoch", "is_initial", b"is_initial", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1548,6 +1552,7 @@ class ImageSnapshot(_message.Message):
     ARCHIVE_FIELD_NUMBER: _builtins.int
     BACKUPS_FIELD_NUMBER: _builtins.int
     CLOCK_FIELD_NUMBER: _builtins.int
+    INITIAL_METADATA_VERSION_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """Number of commands applied."""
     cluster_id: _builtins.str
@@ -1566,6 +1571,8 @@ class ImageSnapshot(_message.Message):
     """Next session id to assign."""
     reassignment_bytes_per_s: _builtins.int
     """Bytes per second that a leader sends to replicas that are being added. Zero: no limit."""
+    initial_metadata_version: _builtins.int
+    """The metadata version with which the cluster began, if that is at least 16. Otherwise zero."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeRecord]:
         """Registrations, by node id."""
@@ -1633,10 +1640,11 @@ class ImageSnapshot(_message.Message):
         archive: Global___ArchiveRecord | None = ...,
         backups: _backup_metadata_pb2.BackupsRecord | None = ...,
         clock: _clock_pb2.ClockRecord | None = ...,
+        initial_metadata_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "backups", b"backups", "catalog", b"catalog", "clock", b"clock", "security", b"security"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "backups", b"backups", "catalog", b"catalog", "clock", b"clock", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controller_id", b"controller_id", "metadata_version", b"metadata_version", "next_node_epoch", b"next_node_epoch", "next_producer_id", b"next_producer_id", "next_session_id", b"next_session_id", "nodes", b"nodes", "reassignment_bytes_per_s", b"reassignment_bytes_per_s", "remembered_retention", b"remembered_retention", "retention_reports", b"retention_reports", "security", b"security", "sessions", b"sessions", "shards", b"shards", "topics", b"topics", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "backups", b"backups", "catalog", b"catalog", "clock", b"clock", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controller_id", b"controller_id", "initial_metadata_version", b"initial_metadata_version", "metadata_version", b"metadata_version", "next_node_epoch", b"next_node_epoch", "next_producer_id", b"next_producer_id", "next_session_id", b"next_session_id", "nodes", b"nodes", "reassignment_bytes_per_s", b"reassignment_bytes_per_s", "remembered_retention", b"remembered_retention", "retention_reports", b"retention_reports", "security", b"security", "sessions", b"sessions", "shards", b"shards", "topics", b"topics", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -15,7 +15,7 @@ from millstream_metadata.clock.state import jump_records
 from millstream_metadata.clock.timeline import Timeline
 from millstream_metadata.default_retention import LOG_RETENTION_MS, OFFSETS_RETENTION_MINUTES
 from millstream_metadata.image import ERASURES_TOPIC, TRANSACTIONS_TOPIC, Image, TopicState
-from millstream_metadata.metadata_version import check_clock_jumps_allowed
+from millstream_metadata.metadata_version import TRACES_VERSION, check_clock_jumps_allowed
 from millstream_metadata.security_records import snapshot_of
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_protocol.v1 import controller_service_pb2 as controller_pb
@@ -135,6 +135,11 @@ class ClusterImport:
             retention=self._retention(),
             erasures=self._erasures(image),
             clock_jumps=jump_records(self._clock_jumps),
+            initial_metadata_version=(
+                self.original.initial_metadata_version
+                if image.metadata_version >= TRACES_VERSION
+                else 0
+            ),
         )
 
     def _end_offsets(self, topic: TopicState) -> list[int]:

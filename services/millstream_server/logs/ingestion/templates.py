@@ -22,8 +22,12 @@ def topic_of(template: str, attributes: Mapping[str, bytes | None]) -> str:
 def patterns_of(*templates: str) -> list[str]:
     """Return glob patterns for the topics that templates expand to. A template without a fixed word
     gets none, because its pattern would also match unrelated topics."""
-    patterns = (_ATTRIBUTE.sub(b"*", template.encode()).decode() for template in templates)
-    return [pattern for pattern in patterns if pattern.strip("*._-")]
+    return [pattern for pattern in all_patterns_of(*templates) if pattern.strip("*._-")]
+
+
+def all_patterns_of(*templates: str) -> list[str]:
+    """Return a glob pattern for each template that is not empty, however much it matches."""
+    return [_ATTRIBUTE.sub(b"*", template.encode()).decode() for template in templates if template]
 
 
 def key_of(template: str, attributes: Mapping[str, bytes | None]) -> bytes | None:

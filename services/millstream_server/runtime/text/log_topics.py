@@ -15,14 +15,17 @@ from millstream_server.runtime.text.topic_patterns import (
 _PATTERNS_MAX = 64
 
 
-class LogTopics(Struct, frozen=True):
-    """The cluster's log topics, as names and glob patterns."""
+class LogTopics(Struct):
+    """The cluster's log topics, as names and glob patterns. The parts of a node share one instance,
+    whose patterns change when the node learns whether its cluster stores spans by default."""
 
     patterns: tuple[str, ...] = ("logs", "logs.*", "otlp-logs", "otlp-traces", "syslog")
     # Whether a write creates a missing log topic (auto.create.log.topics.enable).
     auto_create: bool = False
     #: The names and patterns of the log topics that receive OTLP traces.
     trace_patterns: tuple[str, ...] = ("otlp-traces",)
+    #: The names and patterns of the topics that may receive logs, even if they also receive traces.
+    mixed_patterns: tuple[str, ...] = ()
 
     def includes(self, name: str) -> bool:
         """True if the name matches. Callers exclude internal topics, which ``*`` would match."""
@@ -31,6 +34,12 @@ class LogTopics(Struct, frozen=True):
     def receives_traces(self, name: str) -> bool:
         """True if the topic may hold spans from OTLP."""
         return any(matching(pattern, [name]) for pattern in self.trace_patterns)
+
+    def receives_only_traces(self, name: str) -> bool:
+        """True if the topic may hold spans, and the settings route no logs to it."""
+        return self.receives_traces(name) and not any(
+            matching(pattern, [name]) for pattern in self.mixed_patterns
+        )
 
     def may_overlap(self, first: Iterable[str], second: Iterable[str]) -> bool:
         """False if two lists of names, patterns and ``@logs`` can never select the same topic."""

@@ -7,7 +7,7 @@ from millstream_metadata.image import Image
 from millstream_metadata.security.acl_index import AclIndex, allows
 from millstream_metadata.security.acls import CLUSTER_NAME, operation_name, resource_text
 from millstream_metadata.security.aliases import Aliases
-from millstream_metadata.security.log_topics import ClusterLogTopics
+from millstream_metadata.security.log_topics import DEFAULT_TRACE_TOPIC, ClusterLogTopics
 from millstream_metadata.security.principals import ADMIN_NAME, NODE_NAME, principal_text
 from millstream_metadata.security_state import Acl
 from millstream_protocol.errors import Reason, ServiceError
@@ -71,7 +71,10 @@ class Authorizer:
 
     def update(self, image: Image) -> None:
         """Use the ACLs and the log topics of a new image."""
-        log_topics = ClusterLogTopics.of(image.nodes.values(), self._own_log_topics)
+        patterns = self._own_log_topics
+        if image.stores_spans_by_default:
+            patterns += (DEFAULT_TRACE_TOPIC,)
+        log_topics = ClusterLogTopics.of(image.nodes.values(), patterns)
         aliases = Aliases.of(image.security, self._syslog_user) if self._has_provider else None
         if (
             image.security.acls is not self._acls

@@ -7,13 +7,14 @@ import pytest
 
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.settings import broker_config
+from millstream_server.runtime.text.log_topics import LogTopics
 
 pytestmark = pytest.mark.slow
 
 
 def console_url(**settings):
     named = {f"console.{name}": value for name, value in settings.items()}
-    return broker_config(NodeConfig.model_validate(named), 1024, 2).alerts.console_url
+    return broker_config(NodeConfig.model_validate(named), LogTopics(), 1024, 2).alerts.console_url
 
 
 def test_links_use_the_url_or_else_the_first_origin():

@@ -47,7 +47,7 @@ class Broker:
         clock = SimpleNamespace(wall_ms=lambda: NOW_MS, monotonic_ms=lambda: 0)
         policies = SimpleNamespace(topic_ids=())
         budget = ByteBudget(10**9, "test")
-        self.store = LineStore(self, budget, clock, {}, 10**6, 0, None, None, policies)
+        self.store = LineStore(self, budget, clock, {}, 10**6, 0, None, None, policies, None)
 
     async def request(self, convert, data, slow):
         return convert(data)

@@ -29,7 +29,9 @@ class Broker:
         self.is_replicating.set()
         clock = SimpleNamespace(wall_ms=lambda: 0, monotonic_ms=lambda: 0)
         policies = SimpleNamespace(topic_ids=())
-        store = LineStore(self, ByteBudget(100, "test"), clock, {}, 10**6, 0, None, None, policies)
+        store = LineStore(
+            self, ByteBudget(100, "test"), clock, {}, 10**6, 0, None, None, policies, None
+        )
         self._filter = RetryFilter(store, self._count_retry)
 
     def _count_retry(self):
