@@ -9,6 +9,7 @@ from millstream.v1 import search_service_pb2 as search_pb
 from millstream.v1.loki_query_service_pb2 import QueryLokiRequest, QueryLokiResponse
 from millstream.v1.search_fields_pb2 import ListFieldsRequest
 from millstream.v1.search_patterns_pb2 import ListPatternsRequest
+from millstream.v1.search_traces_pb2 import GetTraceRequest
 from millstream_protocol.v1 import partition_search_service_pb2 as partition_search_pb
 from millstream_server.broker.resources.open_streams import OpenStreams
 from millstream_server.runtime.rpc.access import (
@@ -67,6 +68,14 @@ class SearchServicer:
             self._searches.with_policies(responses, request.topics, request.query, caller)
         )
 
+    def get_trace(
+        self, request: GetTraceRequest, caller: Caller
+    ) -> AsyncIterator[search_pb.GetTraceResponse]:
+        """Yield the spans and lines of a trace or request, as a tree."""
+        from millstream_server.search.traces.call import get_trace
+
+        return self._search_stream(get_trace(self._searches, request, caller))
+
     def query_loki(
         self, request: QueryLokiRequest, caller: Caller
     ) -> AsyncIterator[QueryLokiResponse]:
@@ -85,12 +94,16 @@ class SearchServicer:
 
 
 def _searched_topics(
-    request: search_pb.SearchRequest | ListFieldsRequest | ListPatternsRequest,
+    request: search_pb.SearchRequest | ListFieldsRequest | ListPatternsRequest | GetTraceRequest,
 ) -> list[Resource]:
     if len(request.topics) > ENTRIES_MAX:  # The search rejects this without reading the entries.
         return [ANY_TOPIC]
     named = topics(entry for entry in request.topics if names_topic(entry))
     return named if all(map(names_topic, request.topics)) else [*named, ANY_TOPIC]
+
+
+def _topics_of_trace(request: GetTraceRequest) -> list[Resource]:
+    return _searched_topics(request) if request.topics else [ANY_TOPIC]
 
 
 SEARCH_SERVICE = ServiceRows(
@@ -116,6 +129,14 @@ SEARCH_SERVICE = ServiceRows(
         SearchServicer.list_patterns,
         Operation.READ,
         _searched_topics,
+        api="search",
+        quotas=(REQUESTS, SEARCH_TIME),
+    ),
+    MethodRow(
+        "GetTrace",
+        SearchServicer.get_trace,
+        Operation.READ,
+        _topics_of_trace,
         api="search",
         quotas=(REQUESTS, SEARCH_TIME),
     ),

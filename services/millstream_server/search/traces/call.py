@@ -1,0 +1,99 @@
+"""Serves `GetTrace`."""
+
+import asyncio
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+
+from millstream.v1 import search_service_pb2 as pb
+from millstream.v1.search_traces_pb2 import GetTraceRequest
+from millstream_metadata.metadata_version import FIELDS_VERSION
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.derived_fields.fields import DURATION
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
+from millstream_server.search.service import Searches
+from millstream_server.search.traces.query import (
+    id_in,
+    is_about_missing_field,
+    query_for,
+    span_query_for,
+)
+from millstream_server.search.traces.rows import row_of
+from millstream_server.search.traces.tree import TraceTree
+
+# Each of these takes a few milliseconds of the event loop.
+_STEPS_PER_PAUSE = 1000
+_ROWS_PER_RESPONSE = 500
+
+
+async def get_trace(
+    searches: Searches, request: GetTraceRequest, caller: Caller
+) -> AsyncGenerator[pb.GetTraceResponse, None]:
+    """Yield the progress, and then the rows. Raises ServiceError."""
+    try:
+        wanted_id = id_in(request.id)
+    except ValueError as error:
+        raise ServiceError(Reason.INVALID_REQUEST, f"id: {error}") from None
+    tree = TraceTree(wanted_id)
+    progress = pb.SearchProgress()
+    with searches.admitted():
+        async with aclosing(_collect(searches, request, caller, wanted_id, tree)) as states:
+            async for progress in states:
+                yield pb.GetTraceResponse(progress=progress)
+        progress.limit_reached = tree.has_too_many_spans or tree.has_too_many_lines
+        for step, _ in enumerate(tree.build(), 1):
+            if step % _STEPS_PER_PAUSE == 0:
+                await asyncio.sleep(0)
+        summary = tree.summary()
+        for start in range(0, max(1, len(tree.rows)), _ROWS_PER_RESPONSE):
+            rows = map(tree.message_of, tree.rows[start : start + _ROWS_PER_RESPONSE])
+            yield pb.GetTraceResponse(rows=rows, progress=progress, summary=summary)
+            await asyncio.sleep(0)
+
+
+async def _collect(
+    searches: Searches, request: GetTraceRequest, caller: Caller, wanted_id: str, tree: TraceTree
+) -> AsyncGenerator[pb.SearchProgress, None]:
+    """Add the spans and lines to the tree, oldest first, until it has too many of either."""
+    search = pb.SearchRequest(
+        topics=request.topics or [LOG_TOPICS],
+        query=query_for(wanted_id),
+        since=request.since,
+        until=request.until,
+        interpret=True,
+        fields=[DURATION] if searches.metadata_version >= FIELDS_VERSION else [],
+    )
+    async with aclosing(_search(searches, search, caller, tree)) as states:
+        async for progress in states:
+            yield progress
+            if tree.has_too_many_spans:
+                return
+            if tree.has_too_many_lines:
+                break
+        else:
+            return
+    # Millions of lines may follow, so a search of its own finds the spans among them.
+    search.query = span_query_for(wanted_id)
+    tree.forget_spans()
+    async with aclosing(_search(searches, search, caller, tree)) as states:
+        async for progress in states:
+            yield progress
+            if tree.has_too_many_spans:
+                return
+
+
+async def _search(
+    searches: Searches, search: pb.SearchRequest, caller: Caller, tree: TraceTree
+) -> AsyncGenerator[pb.SearchProgress, None]:
+    """Add the hits of one search to the tree."""
+    responses = searches.with_policies(
+        searches.run(search, caller), search.topics, search.query, caller
+    )
+    async with aclosing(responses):
+        async for response in responses:
+            for hit in response.hits:
+                tree.add(row_of(hit))
+            progress = response.progress
+            for texts in (progress.warnings, progress.hints):
+                texts[:] = [text for text in texts if not is_about_missing_field(text)]
+            yield progress

@@ -1,0 +1,237 @@
+"""Reduces a hit to the few values that its row in a trace needs. No I/O."""
+
+from typing import Any
+
+import msgspec
+from msgspec import Struct, field
+
+from millstream.v1 import search_traces_pb2 as pb
+from millstream.v1.search_service_pb2 import LogLine, SearchHit
+from millstream_server.logs.derived_fields.fields import DURATION
+from millstream_server.logs.fields.fine_time import NANOS_PER_MS
+from millstream_server.logs.fields.ids import ID_NAMES, normalized_id
+from millstream_server.logs.formats.times import SECOND_NS, zoned_time_ns
+
+SPAN = pb.TRACE_ROW_KIND_SPAN
+LINE = pb.TRACE_ROW_KIND_LINE
+MISSING_SPAN = pb.TRACE_ROW_KIND_MISSING_SPAN
+#: A longer duration or distance comes from a time that was never set, or that has the wrong unit.
+PLAUSIBLE_DAYS = 30
+PLAUSIBLE_NS = PLAUSIBLE_DAYS * 86_400 * SECOND_NS
+
+# The year 2116. Sums and differences of such times fit into 64 bits.
+_TIME_NS_MAX = 1 << 62
+_NAME_LENGTH_MAX = 100
+_TEXT_LENGTH_MAX = 300
+_ATTEMPT_MAX = (1 << 31) - 1
+# The fields of Envoy's formats, whose time is the start of the request.
+_TIMED_AT_START = ("bytes_received", "start_time")
+# These fields are the same in all lines of a request, or come with every line from OTLP.
+_ROUTINE = frozenset(
+    (*ID_NAMES, "attributes", "severity_number", "observed_time", "trace_flags", "scope_version")
+)
+# The other fields of a line are only summarized, so a huge object is not worth decoding.
+_FIELDS_LENGTH_MAX = 1 << 16
+
+
+class Row(Struct, eq=False):
+    """A span, a line or a missing span. Most members are those of ``TraceRow``."""
+
+    kind: pb.TraceRowKind.ValueType
+    #: Nanoseconds since 1970, including ``shift_ns``.
+    start_ns: int
+    duration_ns: int | None = None
+    trace_id: str = ""
+    span_id: str = ""
+    parent_id: str = ""
+    service: str = ""
+    host: str = ""
+    text: str = ""
+    detail: str = ""
+    level: str = ""
+    span_kind: str = ""
+    topic: str = ""
+    partition: int = 0
+    offset: int = 0
+    waited_ns: int | None = None
+    attempt: int = 0
+    #: The id of the record that a consumer's span has processed.
+    message_id: str = ""
+    #: A line's time is the start of its duration. Most lines are written at the end.
+    is_timed_at_start: bool = False
+    shift_ns: int = 0
+    self_ns: int = 0
+    depth: int = 0
+    children: "list[Row]" = []
+
+    @property
+    def end_ns(self) -> int:
+        """The end, which is the start for a row without a duration."""
+        return self.start_ns + (self.duration_ns or 0)
+
+    @property
+    def has_failed(self) -> bool:
+        """True for a failed span."""
+        return self.kind == SPAN and self.level == "ERROR"
+
+    def shift(self, shift_ns: int) -> None:
+        """Move the row in time."""
+        self.start_ns += shift_ns
+        self.shift_ns += shift_ns
+
+
+class _Attributes(Struct):
+    """The attributes that a row uses. A sender can give each of them any type."""
+
+    query: Any = field(default=None, name="db.query.text")
+    old_query: Any = field(default=None, name="db.statement")
+    url: Any = field(default=None, name="url.full")
+    old_url: Any = field(default=None, name="http.url")
+    path: Any = field(default=None, name="url.path")
+    old_path: Any = field(default=None, name="http.target")
+    wait_ms: Any = field(default=None, name="messaging.millstream.wait_ms")
+    delivery_count: Any = field(default=None, name="messaging.millstream.delivery_count")
+    retries: Any = field(default=None, name="celery.retries")
+    message_id: Any = field(default=None, name="messaging.message.id")
+
+    @property
+    def subject(self) -> str:
+        """The SQL statement or the URL, in the current or the old semantic conventions."""
+        for value in (self.query, self.old_query, self.url, self.old_url, self.path, self.old_path):
+            if value and type(value) is str:
+                return value
+        return ""
+
+
+class _StoredSpan(Struct):
+    """The members of a span's line that are not among the core fields."""
+
+    duration_ms: float
+    span_kind: str
+    parent_span_id: str = ""
+    error: str = ""
+    attributes: _Attributes = field(default_factory=_Attributes)
+
+
+_decode_span = msgspec.json.Decoder(_StoredSpan).decode
+_decode_fields = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
+
+
+def row_of(hit: SearchHit) -> Row:
+    """Return the row of an interpreted hit."""
+    line = hit.line
+    record = hit.record
+    row = Row(
+        LINE,
+        record.timestamp_ms * NANOS_PER_MS + hit.nanos,
+        trace_id=normalized_id(line.trace_id[:_NAME_LENGTH_MAX]) or "",
+        span_id=_span_id(line.span_id),
+        service=line.service[:_NAME_LENGTH_MAX] or hit.topic,
+        host=line.host[:_NAME_LENGTH_MAX],
+        detail=_exception_title(line),
+        level=line.standard_level,
+        topic=hit.topic,
+        partition=record.partition,
+        offset=record.offset,
+    )
+    if span := _stored_span(record.value):
+        _add_span(row, span, line)
+    else:
+        _add_line(row, hit)
+    row.start_ns = max(0, min(row.start_ns, _TIME_NS_MAX))
+    return row
+
+
+def _stored_span(value: bytes) -> _StoredSpan | None:
+    if b'"span_kind"' not in value:
+        return None
+    try:
+        return _decode_span(value)
+    except (ValueError, RecursionError):
+        return None
+
+
+def _add_span(row: Row, span: _StoredSpan, line: LogLine) -> None:
+    attributes = span.attributes
+    row.kind = SPAN
+    # The record's timestamp may be the time of its arrival.
+    row.start_ns = zoned_time_ns(line.time) or row.start_ns
+    row.is_timed_at_start = True
+    row.duration_ns = _nanoseconds(span.duration_ms)
+    row.parent_id = _span_id(span.parent_span_id)
+    row.span_kind = span.span_kind[:_NAME_LENGTH_MAX].lower()
+    row.text = _first_line(line.message)
+    row.detail = row.detail or _one_line(span.error or attributes.subject)
+    if row.span_kind != "consumer":
+        return
+    row.waited_ns = _nanoseconds(attributes.wait_ms)
+    row.message_id = str(attributes.message_id or "")[:_NAME_LENGTH_MAX]
+    if _is_count(attributes.retries):
+        row.attempt = attributes.retries + 1
+    if _is_count(attributes.delivery_count):
+        row.attempt = attributes.delivery_count
+
+
+def _add_line(row: Row, hit: SearchHit) -> None:
+    line = hit.line
+    if DURATION in hit.fields:
+        row.duration_ns = _nanoseconds(float(hit.fields[DURATION]))
+    if not line.structured:
+        row.text = _first_line(hit.record.value[: 4 * _TEXT_LENGTH_MAX].decode("utf-8", "replace"))
+        return
+    fields = _other_fields(line)
+    row.is_timed_at_start = any(name in fields for name in _TIMED_AT_START)
+    row.text = _first_line(line.message)
+    if not row.text:
+        row.text = _pairs(fields)
+    elif not row.detail:
+        row.detail = _pairs({name: fields[name] for name in fields if name not in _ROUTINE})
+
+
+def _pairs(fields: dict[str, msgspec.Raw]) -> str:
+    return _one_line(" ".join(f"{name}={bytes(value).decode()}" for name, value in fields.items()))
+
+
+def _other_fields(line: LogLine) -> dict[str, msgspec.Raw]:
+    if len(line.other_json) > _FIELDS_LENGTH_MAX:
+        return {}
+    try:
+        return _decode_fields(line.other_json)
+    except (ValueError, RecursionError):
+        return {}
+
+
+def _span_id(text: str) -> str:
+    """Return an id in lower case. Programs write zeros outside of spans."""
+    return text[:_NAME_LENGTH_MAX].lower() if text.strip("0") else ""
+
+
+def _exception_title(line: LogLine) -> str:
+    if line.exception_type:
+        return _one_line(f"{line.exception_type}: {line.exception_message}".removesuffix(": "))
+    return _first_line(line.exception)
+
+
+def _nanoseconds(milliseconds: Any) -> int | None:
+    """Convert a duration, unless it is not plausible."""
+    if type(milliseconds) not in (int, float) or milliseconds < 0:
+        return None
+    nanoseconds = milliseconds * NANOS_PER_MS
+    return round(nanoseconds) if nanoseconds <= PLAUSIBLE_NS else None
+
+
+def _is_count(value: Any) -> bool:
+    return type(value) is int and 0 <= value < _ATTEMPT_MAX
+
+
+def _first_line(text: str) -> str:
+    return _shortened(text.lstrip()[: _TEXT_LENGTH_MAX + 1].partition("\n")[0].rstrip())
+
+
+def _one_line(text: str) -> str:
+    """Join the lines of a text, such as those of an indented SQL statement."""
+    return _shortened(" ".join(text[: 4 * _TEXT_LENGTH_MAX].split()))
+
+
+def _shortened(text: str) -> str:
+    return text if len(text) <= _TEXT_LENGTH_MAX else f"{text[: _TEXT_LENGTH_MAX - 1]}…"
