@@ -37,9 +37,8 @@ from millstream.transport.messages import prefix
 from millstream.transport.tracebacks import without_tracebacks
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1.errors_pb2 import ErrorReason
-from millstream_server.logs.ingestion.otlp.http_endpoint import LOGS_PATH
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX
-from millstream_server.logs.ingestion.otlp.receiver import LOGS_METHOD, METHODS
+from millstream_server.logs.ingestion.otlp.signals import LOGS, TRACES
 from tests.fakes.kafka_batches import Sent, kafka_batch
 from tests.fakes.raw_http2 import RawClient
 from tests.kafka.raw_requests import encode_partition, encode_request
@@ -241,13 +240,13 @@ def prepare_kinds(port: int, kafka_port: int, admin_port: int) -> dict[str, Kind
         ("unknown encoding", "415", "UNIMPLEMENTED", junk, "br"),
         ("disconnect", _CLOSED, _CLOSED, lost, "identity", True),
     ):
-        add(f"OTLP/gRPC: {name}", code, grpc_call, port, LOGS_METHOD, *request)
-        add(f"OTLP/HTTP1: {name}", status, http1, port, LOGS_PATH, _PROTOBUF, *request)
-        add(f"OTLP/HTTP2: {name}", status, http2, port, LOGS_PATH, _PROTOBUF, *request)
-    add("OTLP/gRPC: traces", "UNIMPLEMENTED", grpc_call, port, METHODS["/v1/traces"], junk)
+        add(f"OTLP/gRPC: {name}", code, grpc_call, port, LOGS.grpc_path, *request)
+        add(f"OTLP/HTTP1: {name}", status, http1, port, LOGS.http_path, _PROTOBUF, *request)
+        add(f"OTLP/HTTP2: {name}", status, http2, port, LOGS.http_path, _PROTOBUF, *request)
+    add("OTLP/gRPC: traces", "UNIMPLEMENTED", grpc_call, port, TRACES.grpc_path, junk)
     add("OTLP/HTTP1: traces", "404", http1, port, "/v1/traces", _PROTOBUF, junk)
-    add("OTLP/JSON: missing topic", "404", http1, port, LOGS_PATH, _JSON, lost_json)
-    add("OTLP/JSON: malformed", "400", http1, port, LOGS_PATH, _JSON, lost_json[:-1])
+    add("OTLP/JSON: missing topic", "404", http1, port, LOGS.http_path, _JSON, lost_json)
+    add("OTLP/JSON: malformed", "400", http1, port, LOGS.http_path, _JSON, lost_json[:-1])
 
     for name, status, code, path, *request in (
         ("missing topic", "404", "NOT_FOUND", _PUBLISH, _publish(_MISSING)),
@@ -293,9 +292,9 @@ def prepare_kinds(port: int, kafka_port: int, admin_port: int) -> dict[str, Kind
     ):
         add(f"Kafka: {name}", expected, _kafka, kafka_port, *requests)
     add("Kafka: disconnect", _CLOSED, partial(_kafka, truncated=True), kafka_port, first, valid)
-    add("Kafka: wrong port", _CLOSED, http1, kafka_port, LOGS_PATH, _PROTOBUF, lost)
+    add("Kafka: wrong port", _CLOSED, http1, kafka_port, LOGS.http_path, _PROTOBUF, lost)
 
     # With a larger body, the reset of the connection could overtake the response.
-    add("admin: wrong port", "405", http1, admin_port, LOGS_PATH, _PROTOBUF, lost[:20_000])
+    add("admin: wrong port", "405", http1, admin_port, LOGS.http_path, _PROTOBUF, lost[:20_000])
     add("admin: large head", "431", http1, admin_port, f"/{line}", _PROTOBUF, b"")
     return kinds

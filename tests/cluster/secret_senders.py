@@ -18,7 +18,7 @@ from millstream import MillstreamError, Producer, search
 from millstream.logging import MillstreamHandler
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1.broker_service_pb2_grpc import BrokerServiceStub
-from millstream_server.logs.ingestion.otlp.receiver import LOGS_METHOD
+from millstream_server.logs.ingestion.otlp.signals import LOGS
 from tests.cluster import loki_pushes, test_otlp_http, uploads
 from tests.cluster.restored import command
 from tests.kafka.clients.aio import Aio
@@ -186,7 +186,7 @@ def _export(kind, address, target, lines):
 def _export_grpc(address, target, lines):
     body = test_otlp_http.export(test_otlp_http.PROTOBUF, target.secret, *lines)
     with grpc.insecure_channel(address) as channel:
-        channel.unary_unary(LOGS_METHOD)(body, timeout=LIMIT_S)
+        channel.unary_unary(LOGS.grpc_path)(body, timeout=LIMIT_S)
     return True
 
 

@@ -19,7 +19,7 @@ from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
 from millstream import Admin, Consumer, NewTopic
 from millstream.testing import Cluster
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX
-from millstream_server.logs.ingestion.otlp.receiver import METHODS
+from millstream_server.logs.ingestion.otlp.signals import LOGS, SIGNALS, TRACES, Signal
 from tests.fakes.certificate_authority import Authority
 from tests.programs import installed
 
@@ -163,8 +163,9 @@ def test_a_permanent_error_has_a_status_in_the_encoding_of_the_request(
         (good, {"method": "PUT"}, 405, "POST"),
         (good, {"path": "/"}, 404, "send OTLP logs to /v1/logs"),
         (good, {"path": "/v1/logs/v1/logs"}, 404, "OTEL_EXPORTER_OTLP_ENDPOINT"),
-        (good, {"path": "/v1/traces"}, 404, "OTEL_TRACES_EXPORTER=none"),
-        (good, {"path": "/v1/metrics"}, 404, "OTEL_METRICS_EXPORTER=none"),
+        (good, {"path": "/otlp/v1/traces"}, 404, "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"),
+        # This cluster routes its logs by service.
+        (b"{}" if kind == JSON else b"", {"path": "/v1/traces"}, 404, "otlp.traces.topic"),
     ):
         found, message = failure(cluster.bootstrap_servers, kind, body, **more)
         assert (found, sentence in message) == (status, True), message
@@ -196,12 +197,12 @@ def test_a_node_without_the_broker_role_names_the_variable_for_each_signal() -> 
         status, message = failure(address, JSON, export(JSON, "shop", "1"))
         assert (status, "does not have the broker role" in message) == (404, True)
         with grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)]) as channel:
-            for path, method in METHODS.items():
+            for signal in SIGNALS:
                 with pytest.raises(grpc.RpcError) as failed:
-                    channel.unary_unary(method)(b"")
+                    channel.unary_unary(signal.grpc_path)(b"")
                 assert failed.value.code() is grpc.StatusCode.UNIMPLEMENTED
-                signal = path.removeprefix("/v1/").upper()
-                assert f"OTEL_EXPORTER_OTLP_{signal}_ENDPOINT" in failed.value.details()
+                variable = f"OTEL_EXPORTER_OTLP_{signal.name.upper()}_ENDPOINT"
+                assert variable in failed.value.details()
 
 
 @pytest.mark.parametrize("kind", [PROTOBUF, JSON, "grpc"])
@@ -211,19 +212,19 @@ def test_lost_lines_are_counted_once_in_the_metrics(cluster: Cluster, kind: str)
     value_of = cluster._nodes[1]._node._metrics.get_sample_value
     names = [f"millstream_otlp_rejected_{unit}_total" for unit in ("exports", "records")]
 
-    def counted(body: bytes, path: str = "/v1/logs") -> list[float]:
+    def counted(body: bytes, signal: Signal = LOGS) -> list[float]:
         before = {name: value_of(name) for name in names}
         if kind == "grpc":
             with grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)]) as channel:
-                channel.unary_unary(METHODS[path]).future(body).code()
+                channel.unary_unary(signal.grpc_path).future(body).code()
         else:
-            post(address, kind, body, path)
+            post(address, kind, body, signal.http_path)
         return [value_of(name) - before[name] for name in names]
 
     assert counted(export(kind, topic, "kept")) == [0, 0]
     assert counted(export(kind, topic, large, "kept", large)) == [0, 2]
     assert counted(export(kind, topic, large, large)) == [1, 0]
     assert counted(bytes(EXPORT_BYTES_MAX + 1)) == [1, 0]
-    assert counted(b"", "/v1/traces") == [0, 0]
+    assert counted(b"{}" if kind == JSON else b"", TRACES) == [0, 0]
     if kind == JSON:
         assert counted(export(kind, topic, large, "kept", "bad").replace(b'"bad"', b"7")) == [0, 2]

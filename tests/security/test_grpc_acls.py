@@ -10,13 +10,14 @@ import pytest
 from google.protobuf import json_format, message_factory
 
 from millstream_protocol.errors import Reason
-from millstream_server.logs.ingestion.otlp.receiver import OTLP_LOGS_SERVICE
+from millstream_server.logs.ingestion.otlp.receiver import OTLP_SERVICES
+from millstream_server.logs.ingestion.otlp.signals import LOGS
 from millstream_server.runtime.network.node_secret import NODE_PROOF, NodeSecret
 from millstream_server.runtime.rpc.errors import error_of
 from tests.fakes.services import INTERNAL_SERVICES, PUBLIC_SERVICES
 from tests.security.secured import TIMEOUT_S, acl, secured_cluster
 
-SERVICE_OF = {name: one for one in (*PUBLIC_SERVICES, OTLP_LOGS_SERVICE) for name in one.rows}
+SERVICE_OF = {name: one for one in (*PUBLIC_SERVICES, OTLP_SERVICES[LOGS]) for name in one.rows}
 ID = "the id of topic a"
 A, G, T = "topic:a", "group:g", "transactional_id:t"
 TRANSACTION = {"transactional_id": "t"}
@@ -39,6 +40,7 @@ CASES = {
     "ResumeArchiving": ({"topic": "a"}, [("DELETE", A)]),
     "DescribeLogDirs": ({}, SEE_CLUSTER),
     "ListFields": ({"topics": ["a"], "query": "("}, [("READ", A)]),
+    "GetTrace": ({"topics": ["a"], "id": "?"}, [("READ", A)]),
     "ListPatterns": ({"topics": ["a"], "query": "("}, [("READ", A)]),
     "Search": ({"topics": ["a"], "query": "("}, [("READ", A)]),
     "PushStreams": ({"topic": "a"}, [("WRITE", A)]),

@@ -12,8 +12,7 @@ from typing import Any
 
 from millstream import Admin, NewTopic
 from millstream.transport import Channel
-from millstream_server.logs.ingestion.otlp.http_endpoint import LOGS_PATH
-from millstream_server.logs.ingestion.otlp.receiver import LOGS_METHOD
+from millstream_server.logs.ingestion.otlp.signals import LOGS
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.process_status import rss_megabytes
 from tests.cluster.rejected_requests import (
@@ -83,15 +82,15 @@ async def _rejections(node: EmbeddedNode, measurement: _Measurement) -> None:
 async def _large_exports(node: EmbeddedNode, measurement: _Measurement) -> None:
     lines, port = ["x" * 100_000] * 300, _port(node.address)
     plain, in_json = export(TOPIC, *lines), gzip.compress(export(TOPIC, *lines, as_json=True))
-    compressed, post = gzip.compress(plain), partial(http1, port, LOGS_PATH)
+    compressed, post = gzip.compress(plain), partial(http1, port, LOGS.http_path)
 
     async def call_without_compression() -> str:
         async with Channel(node.address) as channel:
-            return (await channel.unary_unary(LOGS_METHOD)(plain).code()).name
+            return (await channel.unary_unary(LOGS.grpc_path)(plain).code()).name
 
     for name, send in {
         "gRPC": call_without_compression,
-        "gRPC, gzip": partial(grpc_call, port, LOGS_METHOD, compressed, "gzip"),
+        "gRPC, gzip": partial(grpc_call, port, LOGS.grpc_path, compressed, "gzip"),
         "HTTP": partial(post, "application/x-protobuf", plain),
         "HTTP, gzip": partial(post, "application/x-protobuf", compressed, "gzip"),
         "JSON, gzip": partial(post, "application/json", in_json, "gzip"),

@@ -14,7 +14,7 @@ from millstream_server.cluster.config import ClusterConfig
 from millstream_server.kafka.port.routes import Routes
 from millstream_server.kafka.protocol.encoding.api import Structure
 from millstream_server.kafka.routes import node_routes
-from millstream_server.logs.ingestion.otlp.receiver import OTLP_LOGS_SERVICE
+from millstream_server.logs.ingestion.otlp.receiver import OTLP_SERVICES
 from millstream_server.runtime.rpc.access import Operation, Resources
 from tests.fakes.services import PUBLIC_SERVICES
 from tools.generators.reference.markdown import NOTE, table
@@ -62,12 +62,12 @@ def _permissions(operation: Operation, resources: Resources, requests: Iterable[
 
 
 def _grpc_rows() -> Iterator[tuple[str, ...]]:
-    for service in (*PUBLIC_SERVICES, OTLP_LOGS_SERVICE):
+    for service in (*PUBLIC_SERVICES, *OTLP_SERVICES.values()):
         for name, row in service.rows.items():
             descriptor = service.descriptor.methods_by_name[name].input_type
             message = GetMessageClass(descriptor)
             # An export's values are recursive, and do not name its topics.
-            fields = {} if service is OTLP_LOGS_SERVICE else _proto_fields(descriptor)
+            fields = {} if service in OTLP_SERVICES.values() else _proto_fields(descriptor)
             # One field at a time, because the members of a oneof replace each other.
             requests = [message(**{key: value}) for key, value in fields.items()] or [message()]
             if row.parse:

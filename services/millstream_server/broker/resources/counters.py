@@ -64,6 +64,8 @@ APIS = (
     "delete_records",
     "describe_log_dirs",
     "export_logs",
+    "export_metrics",
+    "export_traces",
     "write_lines",
     "push_streams",
 )

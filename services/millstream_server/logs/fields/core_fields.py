@@ -158,6 +158,8 @@ def interpret(
         _add_pairs_of_rest(line, other)
     if "exception" in core:
         _remove_repetitions(other, core["exception"])
+        if "span_kind" in other and type(events := other.get("events")) is list:
+            other["events"] = [_without_repetitions(each, core["exception"]) for each in events]
     if extracted:
         other |= extracted
     return pb.LogLine(structured=bool(shown), other_json=_encoded(other), **core)
@@ -256,6 +258,14 @@ def _remove_repetitions(other: Fields, exception: str) -> None:
             is_text = place.position is Position.FIRST and type(value) is str
             if is_text and value.strip() in exception:
                 _remove(other, place.path)
+
+
+def _without_repetitions(event: Any, exception: str) -> Any:
+    """Return an event of a span without the attributes that the field ``exception`` repeats."""
+    if type(event) is dict:
+        event = event.copy()
+        _remove_repetitions(event, exception)
+    return event
 
 
 def _remove(fields: Fields, path: tuple[str, ...]) -> None:

@@ -155,7 +155,7 @@ class LineStore(Struct, frozen=True):
     parser_rules: Callable[[str], tuple[ParserRule, ...]]
     policies: LinePolicies
     #: Returns the template of the topic for spans. Raises ServiceError if spans are not accepted.
-    traces_topic: Callable[[], str]
+    traces_topic: Callable[[Caller], str]
 
     def writer(self, caller: Caller, size: int) -> "LineWriter":
         """Return the writer for a request of ``size`` bytes. Use it in a ``with`` statement."""

@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 from google.protobuf import message_factory
-from opentelemetry.proto.collector.logs.v1 import logs_service_pb2
 
 import millstream.v1
 import millstream_protocol.v1
-from millstream_server.logs.ingestion.otlp.receiver import OTLP_LOGS_SERVICE
+from millstream_server.logs.ingestion.otlp.receiver import OTLP_SERVICES
+from millstream_server.logs.ingestion.otlp.signals import SIGNALS
 from millstream_server.runtime.rpc.access import (
     ANY_GROUP,
     ANY_TOPIC,
@@ -25,7 +25,7 @@ from millstream_server.runtime.rpc.reflection import REFLECTION_SERVICES
 from millstream_server.runtime.rpc.requests import parser_of
 from tests.fakes.services import INTERNAL_SERVICES, PUBLIC_SERVICES, services_of
 
-OPEN_SERVICES = (*PUBLIC_SERVICES, OTLP_LOGS_SERVICE, HEALTH_SERVICE, *REFLECTION_SERVICES)
+OPEN_SERVICES = (*PUBLIC_SERVICES, *OTLP_SERVICES.values(), HEALTH_SERVICE, *REFLECTION_SERVICES)
 SERVICE_OF = {method: service for service in OPEN_SERVICES for method in service.rows}
 ID = b"i" * 16
 A, B, BY_ID = topics(["a", "b", ID])
@@ -60,6 +60,8 @@ SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
     ("DescribeLogDirs", {}, "DESCRIBE", [CLUSTER]),
     ("QueryLoki", {}, "READ", [ANY_TOPIC]),
     ("ListFields", {"topics": ["a", "b*"]}, "READ", [A, ANY_TOPIC]),
+    ("GetTrace", {"topics": ["a", "b*"]}, "READ", [A, ANY_TOPIC]),
+    ("GetTrace", {}, "READ", [ANY_TOPIC]),
     ("ListPatterns", {"topics": ["a", "b*"]}, "READ", [A, ANY_TOPIC]),
     ("Search", {"topics": ["a", "b"]}, "READ", [A, B]),
     ("Search", {"topics": ["a", "b*"]}, "READ", [A, ANY_TOPIC]),
@@ -227,11 +229,11 @@ def test_every_method_of_every_service_has_a_row() -> None:
         for service in (
             *services_of(millstream.v1),
             *services_of(millstream_protocol.v1),
-            *logs_service_pb2.DESCRIPTOR.services_by_name.values(),
+            *(signal.service for signal in SIGNALS),
         )
         for method in service.methods
     }
-    served = (*PUBLIC_SERVICES, *INTERNAL_SERVICES, OTLP_LOGS_SERVICE)
+    served = (*PUBLIC_SERVICES, *INTERNAL_SERVICES, *OTLP_SERVICES.values())
     assert {f"{one.name}.{method}" for one in served for method in one.rows} == declared
 
 

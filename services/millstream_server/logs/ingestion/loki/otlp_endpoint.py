@@ -2,11 +2,11 @@
 
 import grpc
 from google.protobuf.message import Message
-from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceResponse
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.loki.http_endpoint import PushTranslation
 from millstream_server.logs.ingestion.otlp.http_endpoint import PROTOBUF, as_json, content_type_of
+from millstream_server.logs.ingestion.otlp.signals import LOGS
 from millstream_server.runtime.rpc.requests import BuiltRequest
 from millstream_server.runtime.web.error_responses import http_status_of, retry_fields
 from millstream_server.runtime.web.response import JSON, respond_whole
@@ -31,11 +31,7 @@ class OtlpPushTranslation(PushTranslation):
         if status.code is not grpc.StatusCode.OK or (result.rejected and not result.stored):
             self._fail(self._failure(status))
             return
-        response = ExportLogsServiceResponse()
-        if result.first_error:  # Without rejected records, OTLP treats the message as a warning.
-            response.partial_success.rejected_log_records = result.rejected
-            response.partial_success.error_message = result.first_error
-        self._respond(200, response)
+        self._respond(200, LOGS.response(result.rejected, result.first_error))
 
     def _fail(self, status: Status) -> None:
         http_status = http_status_of(status)

@@ -34,6 +34,7 @@ from millstream_server.logs.ingestion.otlp.json_export import JsonExport
 from millstream_server.logs.ingestion.otlp.layout import ExportLayout, RecordRun, runs_if_small
 from millstream_server.logs.ingestion.otlp.log_records import RecordColumns
 from millstream_server.logs.ingestion.otlp.repair import PRUNED_WARNING, decode
+from millstream_server.logs.ingestion.otlp.signals import LOGS
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 
 # A sender repeats its resource and its scopes in every export.
@@ -48,7 +49,7 @@ def decode_otlp(body: bytes, *, is_json: bool, now_ns: int) -> LokiPush:
     """Decode a body. Raises ValueError if it is malformed, and ServiceError."""
     push = LokiPush(len(body))
     if is_json:
-        export = JsonExport(body)
+        export = JsonExport(LOGS, body)
         push.reject(export.rejected, ValueError(export.first_problem))
         push.unknown_field = export.unknown_field
         body = export.take_request()

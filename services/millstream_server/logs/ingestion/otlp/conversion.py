@@ -1,18 +1,20 @@
-"""Converts encoded log records to lines, on the event loop or in a worker. Does no I/O.
+"""Converts encoded log records and spans to lines, on the event loop or in a worker. Does no I/O.
 
 Records are decoded to columns, and their lines are written from these. The records of a scope that
-needs a repair, or has unusual JSON, are decoded one by one. The records of a small export are also
-written one by one.
+needs a repair, or has unusual JSON, are decoded one by one. The log records of a small export are
+also written one by one.
 """
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import accumulate, chain, repeat
 from operator import floordiv, mod
+from typing import TypeVar
 
 from google.protobuf.message import DecodeError
 from msgspec import Struct
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
+from opentelemetry.proto.trace.v1.trace_pb2 import Span
 
 from millstream_server.logs.ingestion.otlp.json_messages import JsonMessages
 from millstream_server.logs.ingestion.otlp.json_records import usual_columns, usual_record
@@ -25,8 +27,16 @@ from millstream_server.logs.ingestion.otlp.log_records import (
     columns_of,
     plain_record,
 )
+from millstream_server.logs.ingestion.otlp.message_views import ScopeOutline
 from millstream_server.logs.ingestion.otlp.protobuf_records import record_columns, structure_bytes
 from millstream_server.logs.ingestion.otlp.repair import PRUNED_WARNING, decode
+from millstream_server.logs.ingestion.otlp.signals import LOGS, TRACES
+from millstream_server.logs.ingestion.otlp.span_lines import span_lines, start_times_ns
+from millstream_server.logs.ingestion.otlp.spans import (
+    DecodedSpans,
+    protobuf_spans,
+    usual_json_spans,
+)
 
 # For fewer records, setting up columns costs more than it saves.
 _COLUMN_RECORDS_MIN = 16
@@ -37,6 +47,13 @@ _UNIT_WARNING = (
     "a record has a time in 1970, so it is stored with the time at which it was observed or "
     "received: timeUnixNano and observedTimeUnixNano must be in nanoseconds"
 )
+_SPAN_UNIT_WARNING = (
+    "a span has no start, or a start in 1970, so it is stored with the time at which it was "
+    "received: startTimeUnixNano and endTimeUnixNano must be in nanoseconds"
+)
+
+_Record = TypeVar("_Record")
+_Message = TypeVar("_Message", LogRecord, Span)
 
 
 class ScopeRecords(Struct):
@@ -53,8 +70,9 @@ class ConvertedRecords(Struct):
 
     #: For each ``ScopeRecords``, its lines and their timestamps in milliseconds.
     scopes: list[tuple[list[bytes], list[int | None]]] = []
-    #: True if the time of any record is not a whole millisecond.
-    has_fine_time: bool = False
+    #: True if an equal export can only be a retry: a record is a span, which has a random id, or
+    #: has a time that is not a whole millisecond.
+    is_unique: bool = False
     #: The number of invalid records, and the reason for the first.
     rejected: int = 0
     first_problem: str = ""
@@ -63,8 +81,8 @@ class ConvertedRecords(Struct):
     unknown_field: str = ""
 
 
-def convert(piece: Sequence[ScopeRecords], are_json: bool) -> ConvertedRecords:
-    """Convert records, and count those that are invalid."""
+def convert_logs(piece: Sequence[ScopeRecords], are_json: bool) -> ConvertedRecords:
+    """Convert log records, and count those that are invalid."""
     result = ConvertedRecords()
     messages = JsonMessages()
     read = partial(_of_json, messages) if are_json else _of_protobuf
@@ -79,10 +97,37 @@ def convert(piece: Sequence[ScopeRecords], are_json: bool) -> ConvertedRecords:
     return result
 
 
+def convert_spans(piece: Sequence[ScopeRecords], are_json: bool) -> ConvertedRecords:
+    """Convert spans, and count those that are invalid."""
+    result = ConvertedRecords(is_unique=True)
+    counts = [records.count for records in piece]
+    decoded = _usual_spans(_joined(piece), are_json)
+    if decoded is None:
+        messages = JsonMessages()
+        repair = partial(_repaired_span, messages if are_json else None)
+        valid = [list(_each_valid(records.encoded, repair, result)) for records in piece]
+        counts = list(map(len, valid))
+        outline = ScopeOutline(log_records=chain.from_iterable(valid))
+        decoded = protobuf_spans(outline.SerializeToString())
+        result.unknown_field = messages.warning
+    starts_ns = start_times_ns(decoded.spans)
+    scopes = [records.scope for records in piece]
+    lines = span_lines(decoded, starts_ns, scopes, counts) if starts_ns else []
+    timestamps_ms = [ns // _NS_PER_MS if ns >= _TIME_NS_MIN else None for ns in starts_ns]
+    if None in timestamps_ms:
+        result.warnings.add(_SPAN_UNIT_WARNING)
+    _add_scopes(lines, timestamps_ms, counts, result)
+    return result
+
+
+#: The conversion for the name of each signal that is stored.
+CONVERSIONS = {LOGS.name: convert_logs, TRACES.name: convert_spans}
+
+
 def convert_if_cheap(
     piece: Sequence[ScopeRecords], structure_bytes_max: int
 ) -> ConvertedRecords | None:
-    """Convert Protobuf records, unless any needs a repair, or they have more than
+    """Convert Protobuf log records, unless any needs a repair, or they have more than
     ``structure_bytes_max`` bytes apart from the text of their bodies."""
     try:
         if structure_bytes(_joined(piece)) > structure_bytes_max:
@@ -112,6 +157,16 @@ def _usual_columns(scope_logs: bytes, are_json: bool) -> RecordColumns | None:
     """Decode records, or return None if any is invalid or unusual."""
     try:
         return usual_columns(records_in(scope_logs)) if are_json else record_columns(scope_logs)
+    except DecodeError:
+        return None
+
+
+def _usual_spans(scope_spans: bytes, are_json: bool) -> DecodedSpans | None:
+    """Decode spans, or return None if any is invalid or unusual."""
+    try:
+        if are_json:
+            return usual_json_spans(records_in(scope_spans))
+        return protobuf_spans(scope_spans)
     except DecodeError:
         return None
 
@@ -156,7 +211,12 @@ def _add_columns(
     result: ConvertedRecords,
 ) -> None:
     lines = lines_of(columns, [records.scope for records in piece], counts)
-    timestamps_ms = _timestamps_ms(columns, result)
+    _add_scopes(lines, _timestamps_ms(columns, result), counts, result)
+
+
+def _add_scopes(
+    lines: list[bytes], timestamps_ms: list[int | None], counts: list[int], result: ConvertedRecords
+) -> None:
     begin = 0
     for end in accumulate(counts):
         result.scopes.append((lines[begin:end], timestamps_ms[begin:end]))
@@ -168,7 +228,7 @@ def _timestamps_ms(columns: RecordColumns, result: ConvertedRecords) -> list[int
     if not any(times_ns):
         return [None] * len(columns.bodies)
     if min(times_ns) >= _TIME_NS_MIN:
-        result.has_fine_time |= any(map(mod, times_ns, repeat(_NS_PER_MS)))
+        result.is_unique |= any(map(mod, times_ns, repeat(_NS_PER_MS)))
         return list(map(floordiv, times_ns, repeat(_NS_PER_MS)))
     all_observed_ns = columns.observed_time_unix_nano or [0] * len(times_ns)
     return list(map(_timestamp_ms, times_ns, all_observed_ns, repeat(result)))
@@ -182,15 +242,15 @@ def _timestamp_ms(time_ns: int, observed_ns: int, result: ConvertedRecords) -> i
         time_ns = observed_ns
     if time_ns < _TIME_NS_MIN:
         return None
-    result.has_fine_time |= time_ns % _NS_PER_MS != 0
+    result.is_unique |= time_ns % _NS_PER_MS != 0
     return time_ns // _NS_PER_MS
 
 
 def _each_valid(
     scope_logs: bytes,
-    read: Callable[[bytes, ConvertedRecords], PlainRecord],
+    read: Callable[[bytes, ConvertedRecords], _Record],
     result: ConvertedRecords,
-) -> Iterator[PlainRecord]:
+) -> Iterator[_Record]:
     for data in records_in(scope_logs):
         try:
             yield read(data, result)
@@ -204,7 +264,19 @@ def _of_json(messages: JsonMessages, text: bytes, result: ConvertedRecords) -> P
 
 
 def _of_protobuf(data: bytes, result: ConvertedRecords) -> PlainRecord:
-    record, pruned = decode(LogRecord, data)
+    return plain_record(_decoded(LogRecord, data, result))
+
+
+def _repaired_span(messages: JsonMessages | None, data: bytes, result: ConvertedRecords) -> bytes:
+    """Return a span as valid Protobuf. With ``messages``, the data is JSON."""
+    encoded = data if messages is None else messages.encode(Span.DESCRIPTOR, data)
+    span = _decoded(Span, encoded, result)
+    span.DiscardUnknownFields()  # Within a scope, they could exceed the parser's depth.
+    return span.SerializeToString()
+
+
+def _decoded(message_type: type[_Message], data: bytes, result: ConvertedRecords) -> _Message:
+    message, pruned = decode(message_type, data)
     if pruned:
         result.warnings.add(PRUNED_WARNING)
-    return plain_record(record)
+    return message

@@ -23,10 +23,9 @@ _LEVEL_NAMES = ("TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL")
 SEVERITY_NAMES = {index + 1: _LEVEL_NAMES[index // 4] for index in range(4 * len(_LEVEL_NAMES))}
 # The core fields that identify the sender, and their attributes.
 _ORIGIN = {"service": "service.name", "host": "host.name", "pid": "process.pid"}
+EXCEPTION_ATTRIBUTES = ("exception.type", "exception.message", "exception.stacktrace")
 #: The attributes of a record that ``derived_fields`` reads.
-DERIVED_FROM = frozenset(
-    {*_ORIGIN.values(), "exception.type", "exception.message", "exception.stacktrace"}
-)
+DERIVED_FROM = frozenset({*_ORIGIN.values(), *EXCEPTION_ATTRIBUTES})
 # The fields of a severity are cached, unless its text is longer than this.
 _CACHED_LENGTH_MAX = 32
 
@@ -81,7 +80,9 @@ def fields_of(scope: InstrumentationScope) -> ScopeFields:
     """Return the fields that a scope adds to each of its lines."""
     return ScopeFields(
         b'"logger": %b, ' % _encode_compactly(scope.name) if scope.name else b"",
-        _present(scope_version=scope.version, scope_attributes=plain_object(scope.attributes)),
+        present_members(
+            scope_version=scope.version, scope_attributes=plain_object(scope.attributes)
+        ),
     )
 
 
@@ -100,7 +101,7 @@ def _severity(text: str, number: int) -> SeverityFields:
     level = text.upper() or SEVERITY_NAMES.get(number, "")
     return SeverityFields(
         b'"level": %b, ' % _encode_compactly(level) if level else b"",
-        _present(severity_text="" if text == level else text, severity_number=number),
+        present_members(severity_text="" if text == level else text, severity_number=number),
     )
 
 
@@ -112,7 +113,8 @@ def _members(fields: Mapping[str, object]) -> bytes:
     return b", " + json_text(fields)[1:-1] if fields else b""
 
 
-def _present(**fields: object) -> bytes:
+def present_members(**fields: object) -> bytes:
+    """Return the fields that are not empty as JSON, each after a comma."""
     return _members({name: value for name, value in fields.items() if value})
 
 
@@ -128,9 +130,7 @@ def _origin(attributes: Mapping[str, object]) -> dict[str, object]:
 def _exception(attributes: Mapping[str, object]) -> dict[str, str]:
     """Return the field ``exception``: the stack trace, followed by the type and the message unless
     it contains the message. The stack traces of Go, for example, do not."""
-    kind = attributes.get("exception.type")
-    message = attributes.get("exception.message")
-    stack = attributes.get("exception.stacktrace")
+    kind, message, stack = map(attributes.get, EXCEPTION_ATTRIBUTES)
     if not (kind or message or stack):
         return {}
     kind = _text(kind)

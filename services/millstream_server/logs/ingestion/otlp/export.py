@@ -1,4 +1,4 @@
-"""Serves OTLP's `Export`, converting its log records one piece at a time.
+"""Serves OTLP's `Export` for logs and traces, converting its records one piece at a time.
 
 An export can fail in three ways. If some records can never be stored, the response counts them in a
 partial success, and the others are stored. If no record can be stored, the export fails
@@ -9,23 +9,21 @@ completely is recognized.
 
 import asyncio
 from collections.abc import Callable, Iterable
-from functools import lru_cache, partial
+from functools import cache, lru_cache, partial
 from typing import Any, TypeVar
 
 from google.protobuf.message import Message
 from msgspec import Struct
-from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
 from opentelemetry.proto.common.v1.common_pb2 import InstrumentationScope
-from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
 from millstream.record.protobuf_fields import fields
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.otlp.conversion import (
+    CONVERSIONS,
     ConvertedRecords,
     ScopeRecords,
-    convert,
     convert_if_cheap,
 )
 from millstream_server.logs.ingestion.otlp.core_fields import (
@@ -43,6 +41,7 @@ from millstream_server.logs.ingestion.otlp.layout import (
 from millstream_server.logs.ingestion.otlp.lines import LineScope
 from millstream_server.logs.ingestion.otlp.rejections import RejectionReports
 from millstream_server.logs.ingestion.otlp.repair import PRUNED_WARNING, decode
+from millstream_server.logs.ingestion.otlp.signals import LOGS, Signal
 from millstream_server.logs.ingestion.otlp.worker import convert_in_worker
 from millstream_server.logs.ingestion.retries import Attempt, RetryFilter
 from millstream_server.logs.ingestion.templates import key_of, topic_of
@@ -56,13 +55,12 @@ from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
 
-EXPORT = otlp.DESCRIPTOR.services_by_name["LogsService"].methods_by_name["Export"]
 # Records are converted in pieces whose lines have about this size. A piece takes some tens of
 # milliseconds, so a large export neither fills the memory nor keeps a worker from other senders.
 _PIECE_BYTES = 512 * 1024
 # Converting this much costs the event loop about as much as passing it to a worker.
 _ON_LOOP_PIECE_BYTES_MAX = 32 * 1024
-# The limit for Protobuf records, if the text of their bodies makes up the difference.
+# The limit for Protobuf log records, if the text of their bodies makes up the difference.
 _ON_LOOP_TEXT_PIECE_BYTES_MAX = 128 * 1024
 # What a line adds to the size of its record, apart from the fields of its resource and scope.
 _LINE_BYTES = 100
@@ -74,46 +72,70 @@ _CACHED_MAX = 1024
 
 _Message = TypeVar("_Message", bound=Message)
 _Result = TypeVar("_Result")
+_ToSource = Callable[[Resource], tuple[LineSource, ResourceFields]]
 
 
-class LogExports:
-    """Serves `Export`."""
+class StoredExports:
+    """Serves `Export` for a signal whose records become lines."""
 
     def __init__(
-        self, store: LineStore, rejections: RejectionReports, topic: str, key: str
+        self,
+        signal: Signal,
+        store: LineStore,
+        rejections: RejectionReports,
+        topic: Callable[[Caller], str],
+        key: str,
     ) -> None:
-        """``topic`` and ``key`` are templates. Only a partial success is reported to
-        ``rejections`` here, because the ports report exports that fail."""
+        """``topic`` returns a template, or raises the ServiceError that rejects an export. ``key``
+        is a template too. Only a partial success is reported to ``rejections`` here, because the
+        ports report exports that fail."""
+        self._signal = signal
         self._retries = RetryFilter(store, rejections.note_retry)
         self._rejections = rejections
-        self._is_enabled = bool(topic)
-        self._to_source = partial(_source_of, topic, key)
+        self._topic = topic
+        self._key = key
 
-    async def export(self, request: bytes, caller: Caller) -> otlp.ExportLogsServiceResponse:
+    async def export(self, request: bytes, caller: Caller) -> Any:
         """Store the records of an encoded request. Raises ServiceError."""
-        if not self._is_enabled:
-            raise ServiceError(
-                Reason.UNSUPPORTED,
-                "this broker does not accept OTLP logs: otlp.logs.topic is empty",
-            )
-        write = partial(self._write, request, caller)
+        write = partial(self._write, _sources_for(self._topic(caller), self._key), request, caller)
         response = await self._retries.store_once(caller, "", request, len(request), write)
-        return otlp.ExportLogsServiceResponse() if response is None else response
+        return self._signal.response(0) if response is None else response
 
     async def _write(
-        self, request: bytes, caller: Caller, writer: LineWriter, attempt: Attempt
-    ) -> otlp.ExportLogsServiceResponse:
-        response = await _RunningExport(self._to_source, writer, attempt, request).run()
+        self,
+        to_source: _ToSource,
+        request: bytes,
+        caller: Caller,
+        writer: LineWriter,
+        attempt: Attempt,
+    ) -> Any:
+        response = await _RunningExport(self._signal, to_source, writer, attempt, request).run()
         error = writer.first_error
         if error is not None:
             self._rejections.note_records(caller.address, writer.rejected, error.message)
         return response
 
 
+async def runs_of(signal: Signal, request: bytes) -> Iterable[RecordRun]:
+    """Return the runs of an encoded request. Raises ServiceError."""
+    if runs := runs_if_small(request):
+        return runs
+    layout = ExportLayout(request)
+    try:
+        for _ in layout.scan():
+            if time_is_up():
+                await yield_time_slice()
+    except ValueError as error:
+        message = f"the bytes are not a message of type {signal.request.name}: {error}"
+        raise ServiceError(Reason.INVALID_REQUEST, message) from None
+    return layout.runs()
+
+
 class _RunningExport(Struct):
     """One export in progress."""
 
-    _to_source: Callable[[Resource], tuple[LineSource, ResourceFields]]
+    _signal: Signal
+    _to_source: _ToSource
     _writer: LineWriter
     _attempt: Attempt
     _request: bytes
@@ -123,37 +145,20 @@ class _RunningExport(Struct):
     _piece_bytes: int = 0
     _warnings: set[str] = set()
     _unknown_field: str = ""
-    _has_fine_time: bool = False
+    _is_unique: bool = False
     # The timestamps so far. It stops growing once it shows that the export is not ambiguous.
     _timestamps_ms: set[int | None] = set()
 
-    async def run(self) -> otlp.ExportLogsServiceResponse:
-        """Store the records. Raises ServiceError."""
+    async def run(self) -> Any:
+        """Store the records, and return the response. Raises ServiceError."""
         writer = self._writer
-        await self._add_runs(runs_if_small(self._request) or await self._scanned_runs())
+        await self._add_runs(await runs_of(self._signal, self._request))
         await self._write_piece()
-        self._attempt.is_ambiguous = len(self._timestamps_ms) == 1 and not self._has_fine_time
+        self._attempt.is_ambiguous = len(self._timestamps_ms) == 1 and not self._is_unique
         await writer.finish()
-        response = otlp.ExportLogsServiceResponse()
-        # Without rejected records, OTLP treats the message as a warning.
-        messages = [*sorted(self._warnings), self._unknown_field]
-        if writer.first_error is not None:
-            response.partial_success.rejected_log_records = writer.rejected
-            messages.insert(0, writer.first_error.message)
-        if any(messages):
-            response.partial_success.error_message = "; ".join(filter(None, messages))
-        return response
-
-    async def _scanned_runs(self) -> Iterable[RecordRun]:
-        layout = ExportLayout(self._request)
-        try:
-            for _ in layout.scan():
-                if time_is_up():
-                    await yield_time_slice()
-        except ValueError as error:
-            message = f"the bytes are not a message of type {EXPORT.input_type.name}: {error}"
-            raise ServiceError(Reason.INVALID_REQUEST, message) from None
-        return layout.runs()
+        problem = "" if writer.first_error is None else writer.first_error.message
+        warnings = *sorted(self._warnings), self._unknown_field
+        return self._signal.response(writer.rejected, problem, *warnings)
 
     async def _add_runs(self, runs: Iterable[RecordRun]) -> None:
         resource = scope = None
@@ -188,7 +193,7 @@ class _RunningExport(Struct):
         if len(run.encoded) > MESSAGE_BYTES_MAX:
             [(_, begin, end)] = fields(run.encoded)  # Only a single record can be this large.
             if end - begin > MESSAGE_BYTES_MAX:
-                await self._reject(1, _too_large(LogRecord, end - begin))
+                await self._reject(1, _too_large(self._signal.records.message_type, end - begin))
                 return
         shared_bytes = len(scope.origin.text) + len(scope.fields.logger) + len(scope.fields.details)
         line_bytes = _LINE_BYTES + shared_bytes
@@ -216,7 +221,7 @@ class _RunningExport(Struct):
         self._piece_bytes = 0
         self._warnings |= converted.warnings
         self._unknown_field = self._unknown_field or converted.unknown_field
-        self._has_fine_time |= converted.has_fine_time
+        self._is_unique |= converted.is_unique
         if converted.rejected:
             writer.reject(
                 converted.rejected, ServiceError(Reason.INVALID_REQUEST, converted.first_problem)
@@ -224,19 +229,21 @@ class _RunningExport(Struct):
         for target, (lines, timestamps_ms) in zip(targets, converted.scopes, strict=True):
             if None in timestamps_ms:
                 self._attempt.exclude()
-            if not self._has_fine_time and len(self._timestamps_ms) <= 1:
+            if not self._is_unique and len(self._timestamps_ms) <= 1:
                 self._timestamps_ms.update(timestamps_ms)
             await writer.add_all(target, lines, timestamps_ms)
 
     async def _convert_piece(self) -> ConvertedRecords:
+        signal = self._signal
+        piece = self._piece
         are_json = isinstance(self._request, WithJsonRecords)
         if self._piece_bytes <= _ON_LOOP_PIECE_BYTES_MAX:
-            return convert(self._piece, are_json)
-        if self._piece_bytes <= _ON_LOOP_TEXT_PIECE_BYTES_MAX and not are_json:
-            converted = convert_if_cheap(self._piece, _ON_LOOP_PIECE_BYTES_MAX)
+            return CONVERSIONS[signal.name](piece, are_json)
+        if self._piece_bytes <= _ON_LOOP_TEXT_PIECE_BYTES_MAX and signal is LOGS and not are_json:
+            converted = convert_if_cheap(piece, _ON_LOOP_PIECE_BYTES_MAX)
             if converted is not None:
                 return converted
-        return await convert_in_worker(self._writer.submit_to_worker, self._piece, are_json)
+        return await convert_in_worker(self._writer.submit_to_worker, signal.name, piece, are_json)
 
     async def _shared(
         self, message_type: type[_Message], data: memoryview, read: Callable[[_Message], _Result]
@@ -244,7 +251,7 @@ class _RunningExport(Struct):
         """Decode a resource or a scope and pass it to ``read``, or return the error that rejects
         its records. The result is cached for other exports, so the caller must not change it."""
         if len(data) > MESSAGE_BYTES_MAX:  # the parser would hold the GIL for too long
-            return _too_large(message_type, len(data))
+            return _too_large(message_type.DESCRIPTOR, len(data))
         result: _Result
         try:
             if len(data) <= _CACHED_BYTES_MAX:
@@ -260,10 +267,10 @@ class _RunningExport(Struct):
         return result
 
 
-def _too_large(message_type: type[Message], size: int) -> ServiceError:
+def _too_large(descriptor: Any, size: int) -> ServiceError:
     return ServiceError(
         Reason.RECORD_TOO_LARGE,
-        f"a {message_type.__name__} has {size} bytes, at most {MESSAGE_BYTES_MAX} are accepted",
+        f"a {descriptor.name} has {size} bytes, at most {MESSAGE_BYTES_MAX} are accepted",
     )
 
 
@@ -279,6 +286,11 @@ def _converted(
 
 
 _cached: Callable[..., tuple[Any, bool]] = lru_cache(maxsize=_CACHED_MAX)(_converted)
+
+
+@cache  # The function is a part of the keys in ``_cached``, so it must stay the same object.
+def _sources_for(topic: str, key: str) -> _ToSource:
+    return partial(_source_of, topic, key)
 
 
 def _source_of(topic: str, key: str, resource: Resource) -> tuple[LineSource, ResourceFields]:

@@ -3,7 +3,7 @@
 import json
 import re
 import threading
-from collections.abc import Awaitable, Mapping
+from collections.abc import Awaitable
 from functools import partial
 
 import grpc
@@ -16,6 +16,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.otlp.json_export import JsonExport
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX
 from millstream_server.logs.ingestion.otlp.rejections import RejectionReports
+from millstream_server.logs.ingestion.otlp.signals import LOGS, METRICS, SIGNALS, TRACES, Signal
 from millstream_server.runtime.rpc.encodings import ENCODINGS
 from millstream_server.runtime.transport.exchange import HttpRequest
 from millstream_server.runtime.web.call import WebCall, WebContext
@@ -24,26 +25,26 @@ from millstream_server.runtime.web.response import JSON, respond_whole
 from millstream_server.runtime.web.routes import HttpError, HttpRoute, path_of
 from millstream_server.runtime.web.statuses import Status
 
-LOGS_PATH = "/v1/logs"
 PROTOBUF = b"application/x-protobuf"
 _RPC_PATH = re.compile(rb"/\w+\.[\w.]+/\w+")
 
 
-def routes_of(
-    methods: Mapping[str, str], rejections: RejectionReports
-) -> list[HttpRoute[WebContext]]:
-    """Return the routes that call the gRPC method of each path, and a route for wrong paths."""
+def routes_of(rejections: RejectionReports) -> list[HttpRoute[WebContext]]:
+    """Return the route of each signal, and a route for wrong paths."""
 
-    def reject(context: WebContext, rejection: HttpError) -> None:
-        _ExportTranslation(context, rejections).fail(
-            rejection.http_status, Status.of(rejection.error)
-        )
+    def reject(signal: Signal | None, context: WebContext, rejection: HttpError) -> None:
+        status = Status.of(rejection.error)
+        _respond_with_error(context, rejections, signal, rejection.http_status, status)
 
     routes = [
-        HttpRoute(path, {b"POST": partial(_export, method, rejections)}, reject)
-        for path, method in methods.items()
+        HttpRoute(
+            signal.http_path,
+            {b"POST": partial(_export, signal, rejections)},
+            partial(reject, signal),
+        )
+        for signal in SIGNALS
     ]
-    return [*routes, HttpRoute(_looks_like_export, {b"POST": _reject_path}, reject)]
+    return [*routes, HttpRoute(_looks_like_export, {b"POST": _reject_path}, partial(reject, None))]
 
 
 def _looks_like_export(request: HttpRequest) -> bool:
@@ -54,13 +55,14 @@ async def _reject_path(context: WebContext) -> None:
     raise HttpError(
         404,
         Reason.INVALID_REQUEST,
-        f"the path {path_of(context.request)!r} does not exist: send OTLP logs to {LOGS_PATH}. "
-        "Exporters append this path to OTEL_EXPORTER_OTLP_ENDPOINT, but use "
-        "OTEL_EXPORTER_OTLP_LOGS_ENDPOINT as it is",
+        f"the path {path_of(context.request)!r} does not exist: send OTLP logs to "
+        f"{LOGS.http_path}, and traces to {TRACES.http_path}. Exporters append these paths to "
+        "OTEL_EXPORTER_OTLP_ENDPOINT, but use OTEL_EXPORTER_OTLP_LOGS_ENDPOINT and "
+        "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT as they are",
     )
 
 
-def _export(method: str, rejections: RejectionReports, context: WebContext) -> Awaitable[None]:
+def _export(signal: Signal, rejections: RejectionReports, context: WebContext) -> Awaitable[None]:
     if content_type_of(context.request) not in (PROTOBUF, JSON):
         message = f"content-type must be {PROTOBUF.decode()} or {JSON.decode()}"
         raise HttpError(415, Reason.INVALID_REQUEST, message)
@@ -70,8 +72,8 @@ def _export(method: str, rejections: RejectionReports, context: WebContext) -> A
         context.fields.append((b"accept-encoding", known))
         message = f"content-encoding must be one of identity, {known.decode()}"
         raise HttpError(415, Reason.INVALID_REQUEST, message)
-    translation = _ExportTranslation(context, rejections, ENCODINGS.get(encoding))
-    return WebCall(context, method, translation).run()
+    translation = _ExportTranslation(context, rejections, signal, ENCODINGS.get(encoding))
+    return WebCall(context, signal.grpc_path, translation).run()
 
 
 class _ExportTranslation:
@@ -81,14 +83,13 @@ class _ExportTranslation:
         self,
         context: WebContext,
         rejections: RejectionReports,
-        decompress: Decompress | None = None,
+        signal: Signal,
+        decompress: Decompress | None,
     ) -> None:
         self._context = context
-        self._peer = context.request.peer
         self._rejections = rejections
         self._decompress = decompress
-        self._of_logs = path_of(context.request) == LOGS_PATH
-        self._is_json = content_type_of(context.request) != PROTOBUF
+        self._signal = signal
         self._json: JsonExport | None = None
         self._response = b""
 
@@ -96,14 +97,12 @@ class _ExportTranslation:
         """OTLP/HTTP has no header for a timeout."""
 
     async def request(self, body: bytes) -> bytes:
-        if not self._of_logs:  # the call fails, whatever the body contains
-            return b""
         if self._decompress is not None:
             body = await self._decompressed(self._decompress, body)
-        if not self._is_json:
+        if not _is_json(self._context):
             return body
         abandoned = threading.Event()
-        convert = partial(JsonExport, is_abandoned=abandoned.is_set)
+        convert = partial(JsonExport, self._signal, is_abandoned=abandoned.is_set)
         try:
             self._json = await self._context.converter.request(convert, body)
         finally:
@@ -133,30 +132,43 @@ class _ExportTranslation:
         self._response = message
 
     def end(self, status: Status) -> None:
-        if status.code is not grpc.StatusCode.OK:
-            self.fail(http_status_of(status), status)
-        elif self._json is None:
-            self._respond(200, self._response, [])
-        else:
-            if self._json.rejected:  # the broker has not seen these records
-                self._rejections.note_records(
-                    self._peer, self._json.rejected, self._json.first_problem
-                )
-            self._respond(200, as_json(self._json.response(self._response)), [])
-
-    def fail(self, http_status: int, status: Status) -> None:
-        """Send an error. A permanent one is also reported."""
-        proto = status.proto
-        retry = retry_fields(http_status, proto)
-        if not retry:
-            self._rejections.note_export(self._peer, status.message, of_logs=self._of_logs)
-        body = as_json(proto) if self._is_json else proto.SerializeToString()
-        self._respond(http_status, body, retry)
-
-    def _respond(self, http_status: int, body: bytes, fields: Fields) -> None:
         context = self._context
-        content_type = JSON if self._is_json else PROTOBUF
-        respond_whole(context.exchange, http_status, context.fields + fields, content_type, body)
+        export = self._json
+        if status.code is not grpc.StatusCode.OK:
+            http_status = http_status_of(status)
+            _respond_with_error(context, self._rejections, self._signal, http_status, status)
+        elif export is None:
+            _respond(context, 200, self._response, [])
+        else:
+            if export.rejected and self._signal is not METRICS:  # the broker has not seen them
+                peer = context.request.peer
+                self._rejections.note_records(peer, export.rejected, export.first_problem)
+            _respond(context, 200, as_json(export.response(self._response)), [])
+
+
+def _respond_with_error(
+    context: WebContext,
+    rejections: RejectionReports,
+    signal: Signal | None,
+    http_status: int,
+    status: Status,
+) -> None:
+    """Send an error. A permanent one is also reported."""
+    proto = status.proto
+    retry = retry_fields(http_status, proto)
+    if not retry:
+        rejections.note_export(context.request.peer, signal, status.code, status.message)
+    body = as_json(proto) if _is_json(context) else proto.SerializeToString()
+    _respond(context, http_status, body, retry)
+
+
+def _respond(context: WebContext, http_status: int, body: bytes, fields: Fields) -> None:
+    content_type = JSON if _is_json(context) else PROTOBUF
+    respond_whole(context.exchange, http_status, context.fields + fields, content_type, body)
+
+
+def _is_json(context: WebContext) -> bool:
+    return content_type_of(context.request) != PROTOBUF
 
 
 def as_json(message: Message) -> bytes:

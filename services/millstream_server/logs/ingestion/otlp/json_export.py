@@ -1,6 +1,6 @@
 """Gives an export in OTLP/JSON the structure of a Protobuf export. Does no I/O.
 
-Resources and scopes become Protobuf. Log records keep their text until they are converted to lines.
+Resources and scopes become Protobuf. Records keep their text until they are converted to lines.
 As with Protobuf, an invalid resource or scope does not fail the export: its records are left out,
 and the response counts them in the partial success.
 """
@@ -10,7 +10,6 @@ from functools import cache
 from typing import Any
 
 import msgspec
-from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.json_cursor import PARSED_BYTES_MAX, RUN_BYTES_MAX, JsonCursor
@@ -21,16 +20,15 @@ from millstream_server.logs.ingestion.otlp.json_to_wire import (
 )
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_RECORDS_MAX
 from millstream_server.logs.ingestion.otlp.message_views import ScopeOutline
+from millstream_server.logs.ingestion.otlp.signals import Signal
 from millstream_server.runtime.text.field_names import quoted_name
 
-# The repeated fields that lead from the request to a log record.
-_NESTING = ("resource_logs", "scope_logs", "log_records")
 _SHARED = ("resource", "scope")
 _split_elements = msgspec.json.Decoder(list[msgspec.Raw]).decode
 
 
 class WithJsonRecords(bytes):
-    """A serialised request in which each log record is JSON text."""
+    """A serialised request in which each record is JSON text."""
 
     __slots__ = ()
 
@@ -43,23 +41,26 @@ def _fields_by_name(descriptor: Any) -> dict[str, Any]:
 class JsonExport:
     """One export."""
 
-    def __init__(self, body: bytes, is_abandoned: Callable[[], bool] = lambda: False) -> None:
+    def __init__(
+        self, signal: Signal, body: bytes, is_abandoned: Callable[[], bool] = lambda: False
+    ) -> None:
         """Convert the request. Raises ServiceError if it is malformed or has only invalid
         records, and as soon as ``is_abandoned`` returns True."""
         #: The number of records that were left out, and the reason for the first.
         self.rejected = 0
         self.first_problem = ""
+        self._signal = signal
         self._is_abandoned = is_abandoned
         self._members = 0
         self._messages = JsonMessages()
         cursor = JsonCursor(body)
         try:
-            request, count = self._group(cursor, otlp.ExportLogsServiceRequest.DESCRIPTOR)
+            request, count = self._group(cursor, signal.request)
             cursor.end()
         except ValueError as error:
             raise ServiceError(
                 Reason.INVALID_REQUEST,
-                f"the body is not an ExportLogsServiceRequest in JSON: {error}",
+                f"the body is not an {signal.request.name} in JSON: {error}",
             ) from None
         if self.rejected and not count:
             raise ServiceError(Reason.INVALID_REQUEST, self.first_problem)
@@ -67,7 +68,7 @@ class JsonExport:
 
     @property
     def unknown_field(self) -> str:
-        """The warning about the first unknown field outside of the log records, if there is one."""
+        """The warning about the first unknown field outside of the records, if there is one."""
         return self._messages.warning
 
     def take_request(self) -> bytes:
@@ -76,23 +77,17 @@ class JsonExport:
         self._request = b""
         return request
 
-    def response(self, data: bytes) -> otlp.ExportLogsServiceResponse:
+    def response(self, data: bytes) -> Any:
         """Parse the serialised response, and add the records and fields that were left out."""
-        response = otlp.ExportLogsServiceResponse.FromString(data)
-        partial = response.partial_success
-        if self.rejected:
-            partial.rejected_log_records += self.rejected
-        messages = (
-            self.first_problem if self.rejected else "",
-            partial.error_message,
-            self._messages.warning,
+        rejected, message = self._signal.partial_success(data)
+        own_problem = self.first_problem if self.rejected else ""
+        return self._signal.response(
+            rejected + self.rejected, own_problem, message, self._messages.warning
         )
-        if any(messages):
-            partial.error_message = "; ".join(filter(None, messages))
-        return response
 
     def _group(self, cursor: JsonCursor, descriptor: Any) -> tuple[bytearray, int]:
         """Convert the request, a `ResourceLogs` or a `ScopeLogs`, and count its records."""
+        signal = self._signal
         fields = _fields_by_name(descriptor)
         out = bytearray()
         count = 0
@@ -101,8 +96,8 @@ class JsonExport:
         has_members = False
         for name in cursor.names():
             field = fields.get(name)
-            if field is not None and field.name in _NESTING:
-                add = self._add_records if field.name == _NESTING[-1] else self._add_groups
+            if field in (signal.resources, signal.scopes, signal.records):
+                add = self._add_records if field is signal.records else self._add_groups
                 count += add(cursor, field, out)
                 has_members = True
             elif field is not None and field.name in _SHARED:
@@ -113,8 +108,9 @@ class JsonExport:
                 if field is None and not is_null and not self._messages.warning:
                     self._messages.warning = str(UnknownField(descriptor, name))
         # Plain JSON lines are not stored, so a shipper that posts them must get an error.
-        if unknown and not has_members and descriptor is otlp.ExportLogsServiceRequest.DESCRIPTOR:
-            raise ValueError(f"it has the field {quoted_name(unknown)}, but no resourceLogs")
+        if unknown and not has_members and descriptor is signal.request:
+            expected = signal.resources.json_name
+            raise ValueError(f"it has the field {quoted_name(unknown)}, but no {expected}")
         if valid:
             return out, count
         self.rejected += count
@@ -160,7 +156,7 @@ class JsonExport:
         """Add a record, a resource or a scope. Returns False if it is invalid."""
         if bytes(text[:5]) == b"null":
             return True
-        if field.name == _NESTING[-1] and len(text) <= PARSED_BYTES_MAX:
+        if field is self._signal.records and len(text) <= PARSED_BYTES_MAX:
             out += delimited(field.number, bytes(text))
             return True
         try:

@@ -27,10 +27,12 @@ from millstream_server.logs.ingestion.otlp.values import Double, plain_doubles
 _DEPTH_MAX = 16
 _TIMES = ("time_unix_nano", "observed_time_unix_nano")
 _IDS = ("trace_id", "span_id")
-_Count = Annotated[int, Meta(ge=0, lt=2**31)]
+Count = Annotated[int, Meta(ge=0, lt=2**31)]
 
 
-class _JsonPair(Struct, forbid_unknown_fields=True, gc=False):
+class JsonPair(Struct, forbid_unknown_fields=True, gc=False):
+    """An attribute."""
+
     key: str
     value: dict[str, Any]
 
@@ -40,21 +42,21 @@ class _JsonArray(Struct, forbid_unknown_fields=True, gc=False):
 
 
 class _JsonMap(Struct, forbid_unknown_fields=True, gc=False):
-    values: tuple[_JsonPair, ...] = ()
+    values: tuple[JsonPair, ...] = ()
 
 
 class _JsonRecord(Struct, rename="camel", forbid_unknown_fields=True, gc=False):
     time_unix_nano: int | str = 0
     observed_time_unix_nano: int | str = 0
-    severity_number: _Count = 0
+    severity_number: Count = 0
     severity_text: str = ""
     body: dict[str, Any] = {}
-    attributes: tuple[_JsonPair, ...] = ()
+    attributes: tuple[JsonPair, ...] = ()
     event_name: str = ""
     trace_id: str = ""
     span_id: str = ""
-    flags: _Count = 0
-    dropped_attributes_count: _Count = 0
+    flags: Count = 0
+    dropped_attributes_count: Count = 0
 
 
 _decode = msgspec.json.Decoder(_JsonRecord).decode
@@ -95,10 +97,14 @@ def usual_columns(texts: Iterable[bytes]) -> RecordColumns | None:
         for name in _IDS:
             scalars[name] = list(map(bytes.fromhex, scalars[name]))
         bodies = _plain_values(list(map(attrgetter("body"), records)), 0)
-        attributes = _objects(list(map(attrgetter("attributes"), records)), 0)
-        return RecordColumns(bodies, list(attributes), **scalars)
+        return RecordColumns(bodies, attribute_objects(records), **scalars)
     except (ValueError, OverflowError, RecursionError, msgspec.DecodeError):
         return None
+
+
+def attribute_objects(records: list[Any]) -> list[dict[str, object]]:
+    """Convert the attributes of each record. Raises an error if a value is unusual or invalid."""
+    return list(_objects(list(map(attrgetter("attributes"), records)), 0))
 
 
 def _integers(values: Iterable[int | str], allowed: range) -> list[int]:
@@ -108,7 +114,7 @@ def _integers(values: Iterable[int | str], allowed: range) -> list[int]:
     return numbers
 
 
-def _objects(pair_lists: list[Sequence[_JsonPair]], depth: int) -> Iterator[dict[str, object]]:
+def _objects(pair_lists: list[Sequence[JsonPair]], depth: int) -> Iterator[dict[str, object]]:
     pairs = list(chain.from_iterable(pair_lists))
     values = _plain_values(list(map(attrgetter("value"), pairs)), depth)
     items = zip(map(attrgetter("key"), pairs), values, strict=True)

@@ -21,7 +21,7 @@ _VARINT = 0
 _FIXED_64 = 1
 _LENGTH_DELIMITED = 2
 _FIXED_32 = 5
-_HEXADECIMAL = ("trace_id", "span_id")
+_HEXADECIMAL = ("trace_id", "span_id", "parent_span_id")
 # JavaScript's SDK repeats this field of a `ResourceLogs` in its resource.
 _EXPECTED_UNKNOWN = "schemaUrl"
 _DOUBLE = struct.Struct("<d")

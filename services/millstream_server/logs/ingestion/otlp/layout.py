@@ -1,7 +1,7 @@
-"""Finds the resources, scopes and log records of an encoded export, and checks its structure and
+"""Finds the resources, scopes and records of an encoded export, and checks its structure and
 its limits before anything is stored. Does no I/O.
 
-An export nests three levels::
+An export of any signal nests three levels. This one has logs::
 
     request
       ResourceLogs    resource {service.name: cart}

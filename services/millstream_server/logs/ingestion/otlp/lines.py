@@ -53,7 +53,7 @@ def line_of(plain: PlainRecord, scope: LineScope) -> bytes:
     """Return the line of a record."""
     record, body, attributes = plain
     observed_ns = record.observed_time_unix_nano
-    time = _time(TIME, record.time_unix_nano or observed_ns)
+    time = time_field(TIME, record.time_unix_nano or observed_ns)
     severity = severity_fields(record.severity_text, record.severity_number)
     before = [b"{", time, severity.level, scope.fields.logger, MESSAGE, json_text(body)]
     core = scope.origin.text
@@ -68,7 +68,7 @@ def line_of(plain: PlainRecord, scope: LineScope) -> bytes:
         TRACE_ID % hexlify(record.trace_id) if any(record.trace_id) else b"",
         SPAN_ID % hexlify(record.span_id) if any(record.span_id) else b"",
         TRACE_FLAGS % record.flags if record.flags else b"",
-        _time(OBSERVED_TIME, observed_ns),
+        time_field(OBSERVED_TIME, observed_ns),
         DROPPED_COUNT % dropped_count if dropped_count else b"",
         scope.fields.details,
         b"}",
@@ -77,7 +77,8 @@ def line_of(plain: PlainRecord, scope: LineScope) -> bytes:
     return line if len(line) <= scope.line_bytes_max else b"".join(before + after)
 
 
-def _time(template: bytes, time_ns: int) -> bytes:
+def time_field(template: bytes, time_ns: int) -> bytes:
+    """Fill the template of a time field, or return no text for the time 0."""
     if not time_ns:
         return b""
     minute, later_ns = divmod(time_ns, NS_PER_MINUTE)

@@ -14,7 +14,9 @@ from google.protobuf.message import Message
 from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
 from opentelemetry.proto.common.v1 import common_pb2
 from opentelemetry.proto.logs.v1 import logs_pb2
+from opentelemetry.proto.metrics.v1 import metrics_pb2
 from opentelemetry.proto.resource.v1 import resource_pb2
+from opentelemetry.proto.trace.v1 import trace_pb2
 
 _PACKAGE = "millstream.otlp_views"
 _UNDECODED_TYPES = {
@@ -52,13 +54,45 @@ def _with_view(field: Field, view: str, *, is_repeated: bool) -> Field:
     )
 
 
+def _shallow(message_type: type[Message]) -> dict[str, Field]:
+    """Return the fields of a message whose attributes stay encoded."""
+    fields = _fields_of(message_type)
+    return fields | {"attributes": _undecoded(fields["attributes"])}
+
+
+def _span_views() -> dict[str, list[Field]]:
+    span = _shallow(trace_pb2.Span)
+    span["events"] = _with_view(span["events"], "ShallowEvent", is_repeated=True)
+    span["links"] = _with_view(span["links"], "ShallowLink", is_repeated=True)
+    spans = _fields_of(trace_pb2.ScopeSpans)["spans"]
+    return {
+        "ShallowEvent": list(_shallow(trace_pb2.Span.Event).values()),
+        "ShallowLink": list(_shallow(trace_pb2.Span.Link).values()),
+        "ShallowSpan": list(span.values()),
+        "ShallowSpans": [_with_view(spans, "ShallowSpan", is_repeated=True)],
+    }
+
+
+def _metric_views() -> dict[str, list[Field]]:
+    kinds = [
+        _with_view(field, "DataPoints", is_repeated=False)
+        for field in _fields_of(metrics_pb2.Metric).values()
+        if field.HasField("oneof_index")
+    ]
+    metrics = _fields_of(metrics_pb2.ScopeMetrics)["metrics"]
+    return {
+        "DataPoints": [_undecoded(_fields_of(metrics_pb2.Gauge)["data_points"])],
+        "MergedMetric": kinds,
+        "MergedMetrics": [_with_view(metrics, "MergedMetric", is_repeated=False)],
+    }
+
+
 def _pool_of_views() -> descriptor_pool.DescriptorPool:
     export = _fields_of(ExportLogsServiceRequest)
     resource_logs = _fields_of(logs_pb2.ResourceLogs)
     scope_logs = _fields_of(logs_pb2.ScopeLogs)
     record = _fields_of(logs_pb2.LogRecord)
     value = _fields_of(common_pb2.AnyValue)
-    shallow_record = record | {"attributes": _undecoded(record["attributes"])}
     merged_record = {name: _undecoded(field) for name, field in record.items()}
     merged_record["body"] = _with_view(record["body"], "MergedBody", is_repeated=False)
     resource_outline = {name: _undecoded(field) for name, field in resource_logs.items()}
@@ -70,21 +104,23 @@ def _pool_of_views() -> descriptor_pool.DescriptorPool:
         "ExportOutline": [_with_view(export["resource_logs"], "ResourceOutline", is_repeated=True)],
         "ResourceOutline": list(resource_outline.values()),
         "ScopeOutline": [_undecoded(field) for field in scope_logs.values()],
-        "ShallowRecord": list(shallow_record.values()),
+        "ShallowRecord": list(_shallow(logs_pb2.LogRecord).values()),
         "ShallowRecords": [_with_view(log_records, "ShallowRecord", is_repeated=True)],
         "MergedBody": [_undecoded(value["string_value"])],
         "MergedRecord": list(merged_record.values()),
         "MergedRecords": [_with_view(log_records, "MergedRecord", is_repeated=False)],
+        **_span_views(),
+        **_metric_views(),
     }
     pool = descriptor_pool.DescriptorPool()
-    for module in (common_pb2, resource_pb2, logs_pb2):
+    for module in (common_pb2, resource_pb2, logs_pb2, trace_pb2):
         pool.AddSerializedFile(module.DESCRIPTOR.serialized_pb)
     pool.Add(
         FileDescriptorProto(
             name="otlp_views.proto",
             package=_PACKAGE,
             syntax="proto3",
-            dependency=[common_pb2.DESCRIPTOR.name, logs_pb2.DESCRIPTOR.name],
+            dependency=[module.DESCRIPTOR.name for module in (common_pb2, logs_pb2, trace_pb2)],
             message_type=[DescriptorProto(name=name, field=own) for name, own in views.items()],
         )
     )
@@ -110,3 +146,9 @@ ShallowRecords = _view("ShallowRecords")
 #: A `ScopeLogs` whose ``log_records`` is one message, with the fields of all records. Its ``body``
 #: has only ``string_value``, the list of all bodies that are strings.
 MergedRecords = _view("MergedRecords")
+#: A `ScopeSpans` with only the field ``spans``. The attributes of its spans, events and links stay
+#: encoded.
+ShallowSpans = _view("ShallowSpans")
+#: A `ScopeMetrics` whose ``metrics`` is one message. It has a field for each kind of metric, with
+#: the encoded ``data_points`` of all metrics of that kind.
+MergedMetrics = _view("MergedMetrics")

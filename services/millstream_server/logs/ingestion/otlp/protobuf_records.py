@@ -30,7 +30,7 @@ def record_columns(scope_logs: bytes) -> RecordColumns:
     present = {field.name for field, _ in merged.ListFields()}
     return RecordColumns(
         bodies=plain_values(list(map(_body_of, records))),
-        attributes=_attributes(records) if "attributes" in present else [],
+        attributes=decoded_attributes(records) if "attributes" in present else [],
         **scalar_columns(records, present),
     )
 
@@ -42,7 +42,8 @@ def structure_bytes(scope_logs: bytes) -> int:
     return len(scope_logs) - sum(map(len, strings))
 
 
-def _attributes(records: list[Any]) -> list[dict[str, object]]:
+def decoded_attributes(records: list[Any]) -> list[dict[str, object]]:
+    """Decode the attributes that a view has left encoded. Raises DecodeError."""
     encoded_lists = map(tuple, map(as_list, map(_attributes_of, records)))
     # Each distinct list is known by the index of the first record that has it.
     first_indexes: dict[tuple[bytes, ...], int] = {}

@@ -1,65 +1,51 @@
-"""The rows and the HTTP routes of OTLP.
+"""The rows and the HTTP routes of OTLP."""
 
-An SDK that is given only ``OTEL_EXPORTER_OTLP_ENDPOINT`` sends all its signals there. The error for
-an export that a node does not serve therefore names the variable to set.
-"""
+from collections.abc import Callable
+from typing import Any
 
 import grpc
-from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
-from millstream_protocol.errors import Reason
-from millstream_server.logs.ingestion.otlp.export import EXPORT, LogExports
-from millstream_server.logs.ingestion.otlp.http_endpoint import LOGS_PATH, routes_of
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.ingestion.otlp.export import StoredExports
+from millstream_server.logs.ingestion.otlp.http_endpoint import routes_of
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX
+from millstream_server.logs.ingestion.otlp.metric_exports import MetricExports
 from millstream_server.logs.ingestion.otlp.rejections import RejectionReports
+from millstream_server.logs.ingestion.otlp.signals import LOGS, METRICS, SIGNALS, TRACES, Signal
 from millstream_server.logs.ingestion.writer import LineStore
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, always
 from millstream_server.runtime.rpc.account import WRITING
+from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.runtime.rpc.table import ApiCounters, CallTable
 
-# The handler parses an export in small steps, and derives its topics from ``otlp.logs.topic``.
-_EXPORT_LOGS = MethodRow(
-    EXPORT.name,
-    LogExports.export,
-    Operation.WRITE,
-    always(ANY_TOPIC),
-    parse=lambda request: request,
-    api="export_logs",
-    quotas=WRITING,
-    # Every exporter retries after UNAVAILABLE, but some drop logs after THROTTLED.
-    throttled_as=Reason.UNAVAILABLE,
-    request_bytes_max=EXPORT_BYTES_MAX,
-    http_paths=(LOGS_PATH,),
-)
-OTLP_LOGS_SERVICE = ServiceRows(EXPORT.containing_service, _EXPORT_LOGS)
-LOGS_METHOD = OTLP_LOGS_SERVICE.path(EXPORT.name)
 
-
-def _other_signal(signal: str, service: str) -> tuple[str, MethodRow, str]:
-    return (
-        service,
-        replace(_EXPORT_LOGS, request_bytes_max=None, http_paths=(f"/v1/{signal}",)),
-        f"Millstream stores logs, not {signal}: set OTEL_{signal.upper()}_EXPORTER=none, or send "
-        f"{signal} elsewhere with OTEL_EXPORTER_OTLP_{signal.upper()}_ENDPOINT",
+def _service(signal: Signal, handler: Callable[..., Any]) -> ServiceRows:
+    # The handler parses an export in small steps, and derives its topics from a setting.
+    row = MethodRow(
+        signal.method.name,
+        handler,
+        Operation.WRITE,
+        always(ANY_TOPIC),
+        parse=lambda request: request,
+        api=f"export_{signal.name}",
+        quotas=WRITING,
+        # Every exporter retries after UNAVAILABLE, but some drop logs after THROTTLED.
+        throttled_as=Reason.UNAVAILABLE,
+        request_bytes_max=EXPORT_BYTES_MAX,
+        http_paths=(signal.http_path,),
     )
+    return ServiceRows(signal.service, row)
 
 
-# The service and the row of each signal, and the error of a node that does not serve it.
-_SIGNALS = (
-    (
-        OTLP_LOGS_SERVICE.name,
-        _EXPORT_LOGS,
-        "this node does not have the broker role, so it does not accept logs: set "
-        "OTEL_EXPORTER_OTLP_LOGS_ENDPOINT, or the exporter's endpoint, to a broker",
-    ),
-    _other_signal("traces", "opentelemetry.proto.collector.trace.v1.TraceService"),
-    _other_signal("metrics", "opentelemetry.proto.collector.metrics.v1.MetricsService"),
-)
-#: The gRPC method for each path of OTLP/HTTP.
-METHODS = {row.http_paths[0]: f"/{service}/{row.method}" for service, row, _ in _SIGNALS}
+OTLP_SERVICES = {
+    LOGS: _service(LOGS, StoredExports.export),
+    TRACES: _service(TRACES, StoredExports.export),
+    METRICS: _service(METRICS, MetricExports.export),
+}
+_SIGNAL_OF_METHOD = {signal.grpc_path: signal for signal in SIGNALS}
 # Exporters retry after these statuses of a node. After any other, they drop the records.
 _RETRIED_CODES = frozenset(
     {grpc.StatusCode.CANCELLED, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNAVAILABLE}
@@ -72,23 +58,39 @@ class OtlpReceiver:
     def __init__(
         self, registry: CollectorRegistry, refused: RefusedPeers, topic: str, key: str
     ) -> None:
-        """``topic`` and ``key`` are templates."""
+        """``topic`` and ``key`` are templates. ``topic`` applies to logs."""
         self._topic = topic
         self._key = key
         self._rejections = RejectionReports(registry, refused)
-        self.routes = routes_of(METHODS, self._rejections)
+        self.routes = routes_of(self._rejections)
 
     def register(self, table: CallTable) -> None:
         """Reject the exports of every signal, until ``accept`` is called."""
-        for service, row, message in _SIGNALS:
-            table.add_unserved(service, row, message)
+        for signal, service in OTLP_SERVICES.items():
+            message = (
+                f"this node does not have the broker role, so it does not accept {signal.name}: "
+                f"set OTEL_EXPORTER_OTLP_{signal.name.upper()}_ENDPOINT, or the exporter's "
+                "endpoint, to a broker"
+            )
+            table.add_unserved(service.name, service.rows[signal.method.name], message)
 
     def accept(self, table: CallTable, store: LineStore, counters: ApiCounters) -> None:
-        """Store exported logs."""
-        servicer = LogExports(store, self._rejections, self._topic, self._key)
-        table.add(OTLP_LOGS_SERVICE, servicer, counters)
+        """Store exported logs and spans, and discard metrics."""
+        rejections = self._rejections
+        for signal, topic in ((LOGS, self._logs_topic), (TRACES, store.traces_topic)):
+            servicer = StoredExports(signal, store, rejections, topic, self._key)
+            table.add(OTLP_SERVICES[signal], servicer, counters)
+        table.add(OTLP_SERVICES[METRICS], MetricExports(rejections.note_data_points), counters)
 
     def note_failure(self, peer: str, method: str, code: grpc.StatusCode, details: str) -> None:
         """Report a failed gRPC call if it is an export that will not be retried."""
-        if code not in _RETRIED_CODES and method in METHODS.values():
-            self._rejections.note_export(peer, details, of_logs=method == LOGS_METHOD)
+        if code not in _RETRIED_CODES and method in _SIGNAL_OF_METHOD:
+            self._rejections.note_export(peer, _SIGNAL_OF_METHOD[method], code, details)
+
+    def _logs_topic(self, caller: Caller) -> str:
+        if not self._topic:
+            raise ServiceError(
+                Reason.UNSUPPORTED,
+                "this broker does not accept OTLP logs: otlp.logs.topic is empty",
+            )
+        return self._topic

@@ -12,6 +12,7 @@ from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import TRACES_VERSION, highest_allowed
 from millstream_metadata.security.log_topics import DEFAULT_TRACE_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.ingestion.templates import names_tenant
 
 
 class TraceTopic(Struct, frozen=True):
@@ -23,9 +24,12 @@ class TraceTopic(Struct, frozen=True):
     logs_topic: str = "otlp-logs"
     metadata_version_max: int = 0
 
-    def template(self, image: Image) -> str:
-        """Return the template of the topic. Raises ServiceError UNSUPPORTED if spans are rejected,
-        and UNAVAILABLE until a new cluster has its metadata version."""
+    def template(self, image: Image, tenant: str) -> str:
+        """Return the template of the topic for an export whose ``X-Scope-OrgID`` is ``tenant``.
+
+        Raises ServiceError UNSUPPORTED if spans are rejected, and UNAVAILABLE until a new cluster
+        has its metadata version.
+        """
         if self.configured:
             return self.configured
         if self.configured is not None:
@@ -37,6 +41,12 @@ class TraceTopic(Struct, frozen=True):
                 f"logs are routed to {self.logs_topic}, and spans in one shared topic would escape "
                 "the masks and ACLs of those topics",
                 self.logs_topic,
+            )
+        if names_tenant(tenant):
+            raise _rejection(
+                "the header X-Scope-OrgID names a tenant, but selects no topic for spans, and "
+                "spans in one shared topic would escape the masks and ACLs of the tenant's logs",
+                "traces.{service.name}",
             )
         if image.stores_spans_by_default:
             return DEFAULT_TRACE_TOPIC

@@ -17,7 +17,7 @@ from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 from millstream.record.wire import encode_varint
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.otlp.conversion import ScopeRecords, convert
+from millstream_server.logs.ingestion.otlp.conversion import ScopeRecords, convert_logs
 from millstream_server.logs.ingestion.otlp.core_fields import ResourceFields, ScopeFields
 from millstream_server.logs.ingestion.otlp.lines import LineScope
 from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP, decode
@@ -356,7 +356,7 @@ def test_random_bytes_are_decoded_or_raise_value_error(data):
 def lines_of(records, bytes_max):
     scope = LineScope(ResourceFields(), ScopeFields(b"", b""), bytes_max)
     encoded = ScopeLogs(log_records=records).SerializeToString()
-    [(lines, _)] = convert([ScopeRecords(scope, encoded, len(records))], are_json=False).scopes
+    [(lines, _)] = convert_logs([ScopeRecords(scope, encoded, len(records))], are_json=False).scopes
     return lines
 
 

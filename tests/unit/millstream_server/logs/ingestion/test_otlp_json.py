@@ -16,9 +16,9 @@ from prometheus_client import CollectorRegistry
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.json_cursor import PARSED_BYTES_MAX, RUN_BYTES_MAX, JsonCursor
 from millstream_server.logs.ingestion.otlp import json_export
-from millstream_server.logs.ingestion.otlp.conversion import ScopeRecords, convert
+from millstream_server.logs.ingestion.otlp.conversion import ScopeRecords, convert_logs
 from millstream_server.logs.ingestion.otlp.core_fields import ResourceFields, ScopeFields
-from millstream_server.logs.ingestion.otlp.export import LogExports
+from millstream_server.logs.ingestion.otlp.export import StoredExports
 from millstream_server.logs.ingestion.otlp.json_export import JsonExport
 from millstream_server.logs.ingestion.otlp.json_messages import JsonMessages
 from millstream_server.logs.ingestion.otlp.json_records import usual_columns, usual_record
@@ -28,6 +28,7 @@ from millstream_server.logs.ingestion.otlp.lines import LineScope, line_of
 from millstream_server.logs.ingestion.otlp.log_records import plain_record
 from millstream_server.logs.ingestion.otlp.rejections import RejectionReports
 from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP
+from millstream_server.logs.ingestion.otlp.signals import LOGS
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
 
@@ -80,13 +81,13 @@ def contents_of(request: bytes, are_json: bool) -> list[Any]:
     layout, contents = ExportLayout(request), []
     list(layout.scan())
     for run in layout.runs():
-        converted = convert([ScopeRecords(SCOPE, bytes(run.encoded), run.count)], are_json)
+        converted = convert_logs([ScopeRecords(SCOPE, bytes(run.encoded), run.count)], are_json)
         contents.append((bytes(run.resource), bytes(run.scope), converted))
     return contents
 
 
 def line_in(record: bytes) -> Any:
-    [(_, _, converted)] = contents_of(JsonExport(body(record)).take_request(), True)
+    [(_, _, converted)] = contents_of(JsonExport(LOGS, body(record)).take_request(), True)
     [([line], _)] = converted.scopes
     return json.loads(line)
 
@@ -96,12 +97,11 @@ async def store(broker: Any) -> Any:
     """A function that exports a body, and returns the number of lines and the partial success."""
     await broker.lead("logs")
     registry = CollectorRegistry()
-    exports = LogExports(
-        broker.app.line_store, RejectionReports(registry, RefusedPeers(registry)), "logs", ""
-    )
+    rejections = RejectionReports(registry, RefusedPeers(registry))
+    exports = StoredExports(LOGS, broker.app.line_store, rejections, lambda _: "logs", "")
 
     async def run(text: bytes) -> tuple[int, Any]:
-        export = JsonExport(text)
+        export = JsonExport(LOGS, text)
         response = await exports.export(export.take_request(), Caller("test", "test"))
         partial = export.response(response.SerializeToString()).partial_success
         return broker.replica("logs").log.end_offset, partial
@@ -124,7 +124,7 @@ def test_json_of_the_protobuf_library_is_converted_back(
         ensure_ascii=not terse,
         indent=None if terse else 2,
     )
-    export = JsonExport(text.encode())
+    export = JsonExport(LOGS, text.encode())
     assert contents_of(export.take_request(), True) == contents_of(
         request.SerializeToString(), False
     )
@@ -248,7 +248,11 @@ async def test_a_warning_does_not_repeat_an_unusual_name(store: Any) -> None:
 def test_the_schema_urls_of_real_exporters_cause_no_warning() -> None:
     url = {"schemaUrl": "https://schemas.example/1"}
     logs = {"resource": url, "scopeLogs": [{"logRecords": [{}], **url}], **url}
-    assert not JsonExport(json.dumps({"resourceLogs": [logs]}).encode()).response(b"").ListFields()
+    assert (
+        not JsonExport(LOGS, json.dumps({"resourceLogs": [logs]}).encode())
+        .response(b"")
+        .ListFields()
+    )
 
 
 async def test_a_warning_follows_the_reason_for_a_rejected_record(store: Any) -> None:
@@ -258,12 +262,12 @@ async def test_a_warning_follows_the_reason_for_a_rejected_record(store: Any) ->
 
 def test_an_export_fails_if_an_invalid_scope_leaves_no_record() -> None:
     with pytest.raises(ServiceError, match="InstrumentationScope in JSON: name must be a string"):
-        JsonExport(body(GOOD, GOOD, scope=b'{"name": 1}'))
+        JsonExport(LOGS, body(GOOD, GOOD, scope=b'{"name": 1}'))
 
 
 @pytest.mark.parametrize("text", [b"{}", b' {"resourceLogs": null} ', b'{"resourceLogs":[]}'])
 def test_an_export_may_be_empty(text: bytes) -> None:
-    export = JsonExport(text)
+    export = JsonExport(LOGS, text)
     assert (export.take_request(), export.response(b"").ListFields()) == (b"", [])
 
 
@@ -272,14 +276,14 @@ def test_a_document_that_is_truncated_or_no_export_is_rejected() -> None:
     others = [whole + whole, b"[]", b'{"message": "a line"}', b'{"resourceLogs": {}}', b"{1: 2}"]
     for text in [*(whole[:size] for size in range(len(whole))), *others]:
         with pytest.raises(ServiceError) as caught:
-            JsonExport(text)
+            JsonExport(LOGS, text)
         assert caught.value.reason is Reason.INVALID_REQUEST
 
 
 def test_the_conversion_stops_at_too_many_records(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(json_export, "EXPORT_RECORDS_MAX", 10)
     with pytest.raises(ServiceError, match="send smaller batches"):
-        JsonExport(body(*[b"{}"] * 10))
+        JsonExport(LOGS, body(*[b"{}"] * 10))
 
 
 @pytest.mark.parametrize("value", [["a"] * 1_000, {"a": "b" * 300_000}, "\\" * 1_001, [[], {}]])
@@ -291,7 +295,7 @@ def test_the_cursor_finds_the_end_of_a_value_that_needs_several_matches(value: o
 def test_the_conversion_stops_when_its_sender_has_disconnected() -> None:
     two_runs = [GOOD] * (RUN_BYTES_MAX // len(GOOD) + 1)
     with pytest.raises(ServiceError, match="disconnected"):
-        JsonExport(body(*two_runs), iter([False, False, False, True]).__next__)
+        JsonExport(LOGS, body(*two_runs), iter([False, False, False, True]).__next__)
 
 
 @pytest.mark.parametrize("depth", [50, 70, 100, 400, 5_000])

@@ -15,7 +15,8 @@ from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsSer
 
 from millstream.record.wire import encode_varint
 from millstream_server.logs.ingestion.otlp import worker
-from millstream_server.logs.ingestion.otlp.export import LogExports
+from millstream_server.logs.ingestion.otlp.export import StoredExports
+from millstream_server.logs.ingestion.otlp.signals import LOGS
 from millstream_server.runtime.rpc.callers import Caller
 
 NOW_NS = 1_790_000_000 * 10**9
@@ -236,8 +237,9 @@ class CollectingWriter:
     async def finish(self):
         pass
 
-    async def export(self, request):
-        return await LogExports(self, Mock(), "logs", "").export(request, Caller("", ""))
+    async def export(self, request, signal=LOGS):
+        exports = StoredExports(signal, self, Mock(), lambda _: "logs", "")
+        return await exports.export(request, Caller("", ""))
 
 
 @pytest.mark.parametrize("first_seed", [0, 100, 200])
