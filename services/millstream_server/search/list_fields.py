@@ -37,6 +37,7 @@ async def list_fields(
         until=request.until,
         newest_first=request.provisional,
         count=pb.SearchCounting(),
+        failed_spans_only=request.failed_spans_only,
     )
     listed_lines = 0
     progress = pb.SearchProgress()

@@ -43,7 +43,7 @@ async def list_patterns(
                 yield pb.ListPatternsResponse(progress=progress)
         # The hits of a query do not show for how long the topics were free of them. After a
         # failure, they must suffice, because each search would wait for the same partition.
-        if request.new_since and request.query and not progress.failures:
+        if request.new_since and (request.query or progress.hides_spans) and not progress.failures:
             for newest_first in (False, True):
                 if not (newest_first or listing.depends_on_first_line()):
                     continue  # This search would have to visit every partition.

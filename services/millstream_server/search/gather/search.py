@@ -6,7 +6,7 @@ records then starts another round several times a second.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from contextlib import aclosing
 from functools import cache, partial
 
@@ -20,6 +20,7 @@ from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.runtime.transport.client_tasks import start_subtask
 from millstream_server.search.gather.context import SearchContext
 from millstream_server.search.gather.diagnosis import FieldDiagnosis
+from millstream_server.search.gather.hidden_spans import HiddenSpans
 from millstream_server.search.gather.leaders import Leaders
 from millstream_server.search.gather.memory import MergeMemory, size_factor
 from millstream_server.search.gather.merge import HitMerge, HitPage, QueuedChunk
@@ -105,7 +106,9 @@ class Search:
         # The part of a search before its cursor may have had hits.
         self._no_hits = NoHitsDiagnosis("" if request.cursor else request.query)
         self._hints = hints
-        only_sorts = not (request.query or aggregation) and self._hits_left <= _HITS_MAX
+        self._spans = HiddenSpans(request, context.log_topics)
+        has_filter = bool(request.query) or self._spans.hides_any(self._topics())
+        only_sorts = not (has_filter or aggregation) and self._hits_left <= _HITS_MAX
         self._window = ScanWindow(expects_short_scans=only_sorts)
         self._check_permissions = check_permissions
         self._permission_warnings = check_permissions(context.routing.image)
@@ -207,7 +210,8 @@ class Search:
                 for failure in self._failures()
             ]
             self._diagnosis.conclude(is_complete=False, is_following=True)
-            problems = failures, self._diagnosis.warnings, self._permission_warnings
+            hides_spans = self._spans.hides_any(self._topics())
+            problems = failures, self._diagnosis.warnings, self._permission_warnings, hides_spans
             if problems != reported or self._now_ms() - self._responded_ms >= _HEARTBEAT_MS:
                 reported = problems
                 yield self._response()
@@ -289,6 +293,9 @@ class Search:
         image = self._context.routing.image
         return cache(partial(parsers_for, image, log_topics=self._context.log_topics))
 
+    def _topics(self) -> Iterator[str]:
+        return (partition.topic for partition in self._position.ranges)
+
     def _new_page(self) -> HitPage:
         # A larger cursor is spread over more hits.
         factor = size_factor(len(self._position.ranges))
@@ -322,7 +329,7 @@ class Search:
             parsers=self._parsers_of(partition.topic).encoded,
         )
         if self._logql is None:
-            request.query = self._request.query
+            request.query = self._spans.query_for(partition.topic)
         else:
             request.logql = self._logql
         if partition.after is not None:
@@ -394,6 +401,7 @@ class Search:
         if not (is_counting or position.following):
             merge.note_progress()
         warnings = self._permission_warnings + self._diagnosis.warnings + self._result_warnings
+        warnings += self._spans.warnings(self._topics())
         progress = search_pb.SearchProgress(
             partitions_total=len(position.ranges),
             partitions_done=sum(
@@ -414,6 +422,7 @@ class Search:
             supports_statistics=True,
             supports_derived_fields=True,
             supports_duration=True,
+            hides_spans=self._spans.hides_any(self._topics()),
             negated_hints=[hint.text for hint in self._hints if hint.is_negated],
             transaction_hints=_transaction_hints(position.ranges),
         )

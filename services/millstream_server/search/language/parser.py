@@ -161,6 +161,20 @@ def required_terms(text: str) -> list[tuple[str, Term]]:
     return parser.alternatives[0] if len(parser.alternatives) == 1 else []
 
 
+def with_condition(text: str, condition: str) -> str:
+    """Return the query for the lines that match both a query and a condition without OR. Raises
+    QueryError, also if the result exceeds a limit."""
+    parser = _Parser(text)
+    parser.parse()
+    if len(parser.alternatives) > 1:
+        start = found.end() if (found := _READING.match(text)) else 0
+        # The space keeps a final backslash from escaping the parenthesis.
+        text = f"{text[:start]}({text[start:]} )"
+    combined = f"{text} {condition}"
+    parse_query(combined)
+    return combined
+
+
 def has_exact_terms(text: str) -> bool:
     """True if a query has ``@pattern`` or ``===``. Version 0.3.0 accepts both, with another
     meaning. Raises QueryError."""

@@ -11,12 +11,13 @@ _DISCORD_URL_LENGTH_MAX = 2048
 def search_link(
     console_url: str, topics: Sequence[str], query: str, since_ms: int, until_ms: int | None
 ) -> str:
-    """Return the URL that opens a search."""
+    """Return the URL that opens a search. It shows all spans, because a rule counts them all."""
     parameters = {
         "topics": ",".join(topics),
         "q": query,
         "since": iso_time(since_ms),
         "until": "" if until_ms is None else iso_time(until_ms),
+        "spans": "all",
     }
     pairs = (f"{name}={_encode(value)}" for name, value in parameters.items() if value)
     return f"{console_url.rstrip('/')}/#/logs?{'&'.join(pairs)}"

@@ -58,7 +58,11 @@ class PatternListing:
         self._now_ms = now_ms
         #: The search that scans for this listing.
         self.search = SearchRequest(
-            topics=request.topics, query=request.query, since=request.since, until=request.until
+            topics=request.topics,
+            query=request.query,
+            since=request.since,
+            until=request.until,
+            failed_spans_only=request.failed_spans_only,
         )
         self.search.count.SetInParent()
         check_query(request.query)

@@ -144,4 +144,5 @@ def test_a_link_keeps_its_query_and_has_no_markup():
     encoded = link.removeprefix("https://console.invalid/#/logs?")
     assert re.fullmatch(r"[A-Za-z0-9%=&.-]+", encoded)
     since = "2023-11-14T22:13:20.000Z"
-    assert parse_qs(encoded) == {"topics": ["logs.*,b"], "q": [query], "since": [since]}
+    expected = {"topics": ["logs.*,b"], "q": [query], "since": [since], "spans": ["all"]}
+    assert parse_qs(encoded) == expected
