@@ -57,6 +57,7 @@ COMMANDS: Sequence[Command | CommandGroup] = (
     Command("tail", "logs.tail:tail", Access.READ, error_exit_code=EXIT_ERROR),
     Command("fields", "logs.fields:fields", Access.READ, error_exit_code=EXIT_ERROR),
     Command("patterns", "logs.patterns:patterns", Access.READ, error_exit_code=EXIT_ERROR),
+    Command("trace", "logs.trace:trace", Access.READ, error_exit_code=EXIT_ERROR),
     Command("sql", "sql.command:sql", Access.READ, error_exit_code=EXIT_ERROR),
     Command("usage", "logs.usage:usage", Access.READ, error_exit_code=EXIT_ERROR),
     # An assistant should learn soon that the cluster is down.

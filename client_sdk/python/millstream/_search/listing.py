@@ -17,6 +17,7 @@ from millstream._search.sync_search import Search
 from millstream.v1 import search_service_pb2 as pb
 from millstream.v1.search_fields_pb2 import ListFieldsRequest
 from millstream.v1.search_patterns_pb2 import ListPatternsRequest
+from millstream.v1.search_traces_pb2 import GetTraceRequest
 
 OnProgress = Callable[[SearchProgress], object] | None
 
@@ -25,13 +26,19 @@ class ListingSearch(SearchState):
     """One listing. It has no cursor, so it starts again if its broker fails."""
 
     def __init__(
-        self, request: ListFieldsRequest | ListPatternsRequest, *, allow_partial: bool
+        self,
+        request: ListFieldsRequest | ListPatternsRequest | GetTraceRequest,
+        *,
+        allow_partial: bool,
     ) -> None:
         super().__init__(pb.SearchRequest(), allow_partial=allow_partial)
         self._listing_request = request
         self._responses: list[Any] = []
         self.method = type(request).__name__.removesuffix("Request")
         self.response_type = getattr(pb, f"{self.method}Response")
+        if isinstance(request, GetTraceRequest):
+            self.unsupported = "cannot show traces, which requires a version after 0.5.0"
+            return
         things = self.method.removeprefix("List").lower()
         self.unsupported = f"cannot list {things}, which requires a broker newer than version 0.3.0"
         names = request.fields if isinstance(request, ListFieldsRequest) else ()

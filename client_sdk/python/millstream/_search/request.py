@@ -9,6 +9,7 @@ from millstream._search.core_fields import EPOCH
 from millstream.v1 import search_service_pb2 as pb
 from millstream.v1.search_fields_pb2 import ListFieldsRequest
 from millstream.v1.search_patterns_pb2 import ListPatternsRequest
+from millstream.v1.search_traces_pb2 import GetTraceRequest
 
 #: A point in time, an age, milliseconds since the Unix epoch, or text that the broker parses.
 Time = datetime | timedelta | int | str
@@ -141,6 +142,16 @@ def patterns_request(
         new_since=time_text("new_since", new_since),
         include_unchanged=bool(include_unchanged),
         limit=min(_integer("limit", limit, 1, "a number of patterns"), (1 << 32) - 1),
+    )
+
+
+def trace_request(
+    wanted_id: str, topics: str | Iterable[str], *, since: Time | None, until: Time | None
+) -> GetTraceRequest:
+    """Return the request for the tree of a trace. Raises InvalidRequestError."""
+    search = _request(topics, "", since, until)
+    return GetTraceRequest(
+        id=_text("id", wanted_id), topics=search.topics, since=search.since, until=search.until
     )
 
 

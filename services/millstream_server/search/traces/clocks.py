@@ -24,11 +24,11 @@ def align_children(parent: Row) -> Iterator[None]:
         clock = (child.service, child.host)
         is_on_same_host = bool(child.host) and child.host == parent.host
         child.shift(shifts.get(clock, parent.shift_ns if is_on_same_host else 0))
-        if clock != (parent.service, parent.host):
-            child.shift(_correct_start_ns(child, parent) - child.start_ns)
-            shifts[clock] = child.shift_ns
         if abs(child.start_ns - parent.start_ns) > PLAUSIBLE_NS:
             child.shift(parent.start_ns - child.start_ns)
+        elif clock != (parent.service, parent.host):
+            child.shift(_correct_start_ns(child, parent) - child.start_ns)
+            shifts[clock] = child.shift_ns
         yield
 
 

@@ -50,7 +50,7 @@ def query_notes(wanted_id: str) -> list[str]:
         return []
     return [
         "This id is short, so only fields such as request_id and trace_id were compared. "
-        f"A search for word=<{quoted_value(wanted_id)}> also finds it in other text."
+        "A search for word=<ID> also finds it in other text."
     ]
 
 

@@ -142,8 +142,13 @@ def row_of(hit: SearchHit) -> Row:
     return row
 
 
+def may_be_span(value: bytes) -> bool:
+    """False for most log lines, and never for a span."""
+    return b'"span_kind"' in value
+
+
 def _stored_span(value: bytes) -> _StoredSpan | None:
-    if b'"span_kind"' not in value:
+    if not may_be_span(value):
         return None
     try:
         return _decode_span(value)

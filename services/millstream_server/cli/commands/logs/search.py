@@ -135,7 +135,7 @@ def search(
     `2026-01-31T12:00`. It is local time, like the output, unless a zone such as `UTC` follows.
 
     The exit code is 0 if there are hits, and 1 if there are none. It is 2 after an error, or if a
-    partition could not be searched. For example:
+    partition could not be searched. `millstream trace ID` shows one whole request. For example:
 
         millstream search @logs --since 1h 'service=shop level>=error'
         millstream search @logs request_id=7f3a --context 5

@@ -13,6 +13,7 @@ from millstream import (
     SearchHit,
     SearchPage,
     SearchProgress,
+    Trace,
     UnknownTopicError,
 )
 from millstream_server.cli.commands.logs.rendering.notes import policy_note, syntax_error
@@ -67,6 +68,13 @@ class SearchSession:
         """Return the result of a function such as ``millstream.search_patterns``."""
         return summarize(
             self.topics, self.query, on_progress=self._on_progress, **options, **self._settings()
+        )
+
+    def trace(self, wanted_id: str, **time_range: int | None) -> Trace:
+        """Return the result of ``millstream.trace`` in the session's topics."""
+        options = time_range | self._settings()
+        return millstream.trace(
+            wanted_id, topics=self.topics, on_progress=self._on_progress, **options
         )
 
     def first_time_ms(self, query: str, **time_range: int) -> int | None:

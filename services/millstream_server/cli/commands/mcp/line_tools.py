@@ -1,12 +1,11 @@
 """The tools that return log lines: ``search``, ``follow_request`` and ``read_line``."""
 
 import asyncio
-import re
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from typing import Any
 
-from millstream import AsyncSearch, InvalidRequestError, async_search
+from millstream import AsyncSearch, InvalidRequestError, UnsupportedError, async_search, async_trace
 from millstream._search.stream import new_stream
 from millstream.v1 import search_service_pb2 as pb
 from millstream_server.cli.commands.alerts.options import split
@@ -19,15 +18,18 @@ from millstream_server.cli.commands.mcp.call import ToolCall
 from millstream_server.cli.commands.mcp.line_rows import fitting_fields, line_row, parse_reference
 from millstream_server.cli.commands.mcp.marking import fitting_prefix
 from millstream_server.cli.commands.mcp.report import Report, error_report, same_range
-from millstream_server.logs.fields.ids import ID_NAMES
+from millstream_server.cli.commands.mcp.trace_report import add_trace
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_timestamp
-from millstream_server.search.terms.values import quoted_value
+from millstream_server.search.traces.query import (
+    id_in,
+    is_about_missing_field,
+    query_for,
+    query_notes,
+)
+from millstream_server.search.traces.rows import may_be_span
 
-# The console's Whole request has the same two limits.
 _REQUEST_LINES_MAX = 1_000
-_UNIQUE_ID_LENGTH = 16
-_MISSING_ID_FIELD = re.compile(rf"No [\w ]+ has the field ({'|'.join(ID_NAMES)})\.")
 _PART_BYTES_MAX = 8_000
 _HEADER_BYTES_MAX = 1_000
 _HEADERS_BYTES_MAX = 4_000
@@ -43,6 +45,8 @@ class _Lines:
     times_ms: list[int] = field(default_factory=list)
     #: False if the deadline has stopped the search.
     is_finished: bool = True
+    #: True if some hit may be a span.
+    has_spans: bool = False
 
 
 async def _read(
@@ -57,6 +61,7 @@ async def _read(
                 call.on_progress(page.progress)
                 for hit in page.hits:
                     lines.times_ms.append(hit.timestamp_ms)
+                    lines.has_spans |= may_be_span(hit.value or b"")
                     if len(lines.times_ms) > skip:
                         lines.rows.append(line_row(hit, only_named_fields=only_named_fields))
     except TimeoutError:
@@ -108,30 +113,39 @@ async def search(call: ToolCall, arguments: SearchArguments) -> Report:
 
 
 async def follow_request(call: ToolCall, arguments: RequestArguments) -> Report:
-    """Return the lines that have a request's or a trace's id, oldest first."""
-    request_id = arguments.id.strip()
-    if not request_id.isprintable() or not any(map(str.isalnum, request_id)):
-        raise InvalidRequestError("id must be the value of a field such as request_id or trace_id")
+    """Return the tree of a trace that has spans, or else the lines with an id, oldest first.
+
+    The lines are searched first. Unlike the tree, they have all their fields, every broker returns
+    them, and a part of them is useful if the deadline passes.
+    """
+    try:
+        request_id = id_in(arguments.id)
+    except ValueError as error:
+        raise InvalidRequestError(f"id {error}") from None
     # The search begins with the newest lines, because a deadline may stop it, and most requests
     # of interest are recent.
     hits = async_search(
-        query=_request_query(request_id),
+        query=query_for(request_id),
         newest_first=True,
         limit=_REQUEST_LINES_MAX + 1,
         **call.options(arguments),
     )
     lines = await _read(call, hits)
     report = _report(call, lines, newest_first=True)
-    if len(request_id) < _UNIQUE_ID_LENGTH:
-        report.notes.append(
-            "This id is short, so only fields such as request_id and trace_id were compared. "
-            "search with word=<ID> also finds it in other text."
-        )
+    if lines.is_finished and (lines.has_spans or len(lines.rows) > _REQUEST_LINES_MAX):
+        try:
+            if tree := await _trace_report(call, arguments):
+                return tree
+        except (TimeoutError, UnsupportedError):
+            report.notes.append(
+                "Any spans are listed as lines, because their tree needs more time than the "
+                "deadline allows, or a broker newer than version 0.5.0."
+            )
+    report.notes += query_notes(request_id)
     if not lines.rows:
         report.notes.append("No line with this id was found.")
         return report
-    # The query tries several fields, and most applications have only one of them.
-    report.warnings = [text for text in report.warnings if not _MISSING_ID_FIELD.match(text)]
+    report.warnings = [text for text in report.warnings if not is_about_missing_field(text)]
     rows, times_ms = lines.rows[:_REQUEST_LINES_MAX][::-1], lines.times_ms[:_REQUEST_LINES_MAX]
     report.notes.append(
         f"{counted(len(rows), 'line')} within {times_ms[0] - times_ms[-1]:,} ms, oldest first. "
@@ -147,13 +161,18 @@ async def follow_request(call: ToolCall, arguments: RequestArguments) -> Report:
     return report
 
 
-def _request_query(request_id: str) -> str:
-    """Return the query for an id, like the console's ``traceQuery``. A long id also counts outside
-    of its field, as in an SQL comment. A short one could be a word of unrelated lines."""
-    value = quoted_value(request_id)
-    if len(request_id) < _UNIQUE_ID_LENGTH:
-        return " OR ".join(f"{name}={value}" for name in ID_NAMES)
-    return f"request_id={value} OR trace_id={value} OR word=<{value}>"
+async def _trace_report(call: ToolCall, arguments: RequestArguments) -> Report | None:
+    """Return the tree of a trace, or None if it has no spans. Raises TimeoutError and
+    UnsupportedError."""
+    async with asyncio.timeout_at(call.deadline):
+        trace = await async_trace(
+            arguments.id, on_progress=call.on_progress, **call.options(arguments)
+        )
+    if not trace.spans:
+        return None
+    report = call.report(has_hits=True)
+    add_trace(report, trace, arguments.skip, arguments.limit)
+    return report
 
 
 async def read_line(call: ToolCall, arguments: LineArguments) -> Report:

@@ -91,7 +91,8 @@ _TOOLS = (
         line_tools.follow_request,
         arguments.RequestArguments,
         "Return the log lines of all services that have a request id or trace id, oldest first. "
-        "If they have both ids, the other one may find more lines.",
+        "If they have both ids, the other one may find more lines. A trace id with spans gives "
+        "their tree, with the slowest and the failed steps.",
     ),
     Tool(
         line_tools.read_line,

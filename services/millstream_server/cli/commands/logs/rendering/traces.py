@@ -1,0 +1,193 @@
+"""Shows a trace as a waterfall, or as JSON objects."""
+
+from collections.abc import Iterator
+
+from millstream import Trace, TraceRow
+from millstream_server.cli.commands.logs.rendering.levels import level_style, short_level
+from millstream_server.cli.commands.logs.rendering.local_time import describe_time, local
+from millstream_server.cli.commands.logs.rendering.terminal_text import (
+    BOLD,
+    DIM,
+    PLAIN,
+    RED,
+    YELLOW,
+    Fragment,
+    clipped,
+    color_of,
+    padded,
+    total_width,
+    width_of,
+    words,
+    wrapped,
+)
+from millstream_server.cli.commands.logs.trace_highlights import highlights
+from millstream_server.runtime.text.control_characters import visible
+from millstream_server.runtime.text.quantities import counted
+from millstream_server.runtime.text.time_formats import format_duration
+
+_NS_PER_MS = 1_000_000
+_WIDTH_MIN = 50
+# A pipe has no width, and the eye cannot follow longer rows.
+_WIDTH_MAX = 140
+_SERVICE_WIDTH_MAX = 20
+_DURATION_WIDTH = len("59m59s") + 2
+_SLOWEST = f"{BOLD};{YELLOW}"
+
+
+def row_object(row: TraceRow, trace: Trace) -> dict[str, object]:
+    """Return a row as a JSON object, without the members that it lacks."""
+    moment = local((trace.start_ns + row.start_ns) // _NS_PER_MS)
+    members: dict[str, object] = {
+        "kind": row.kind,
+        "depth": row.depth,
+        "time": moment and moment.isoformat(timespec="milliseconds"),
+        "startNs": row.start_ns,
+        "durationNs": row.duration_ns,
+        "selfNs": row.self_ns if row.kind == "span" else None,
+        "service": row.service or None,
+        "level": row.level,
+        "text": row.text,
+        "detail": row.detail or None,
+        "spanId": row.span_id,
+        "spanKind": row.span_kind,
+        "isSlowest": row.is_slowest,
+        "waitedNs": row.waited_ns,
+        "attempt": row.attempt,
+        "clockShiftNs": row.clock_shift_ns or None,
+    }
+    if row.topic:
+        members |= {"topic": row.topic, "partition": row.partition, "offset": row.offset}
+    return {name: value for name, value in members.items() if value is not None}
+
+
+def waterfall(trace: Trace, width: int) -> Iterator[list[Fragment]]:
+    """Yield the rows of a trace that has some. The summary comes last, where it stays visible."""
+    width = max(_WIDTH_MIN, min(width, _WIDTH_MAX))
+    layout = _Layout(trace, width)
+    yield layout.heading()
+    for row in trace:
+        yield from layout.rows_of(row)
+    yield []
+    yield from wrapped([], words([Fragment(_totals(trace))]), 0, width)
+    for label, index in highlights(trace.rows):
+        row = trace.rows[index]
+        text = f"{row.service} {row.text}"
+        if label == "Slowest":
+            text += f", {_duration(row.self_ns or row.duration_ns or 0)}"
+        if row.detail and row.kind == "span":
+            text += f": {row.detail}"
+        start = Fragment(
+            f"{label}:".ljust(len("Slowest: ")), RED if label == "Failed" else _SLOWEST
+        )
+        yield from wrapped([start], words([Fragment(visible(text))]), len(start.text), width)
+
+
+def _totals(trace: Trace) -> str:
+    parts = counted(trace.lines, "line")
+    if trace.spans:
+        failed = f" ({trace.failed_spans:,} failed)" if trace.failed_spans else ""
+        parts = f"{counted(trace.spans, 'span')}{failed} and {parts}"
+    # The times of lines alone do not say how long the request took.
+    relation = "in" if any(row.duration_ns is not None for row in trace) else "logged within"
+    return (
+        f"{parts} from {counted(len(trace.services), 'service')} {relation} "
+        f"{_duration(trace.duration_ns)}, beginning {describe_time(trace.start_ns // _NS_PER_MS)}."
+    )
+
+
+class _Layout:
+    """The columns of a waterfall: a mark, the service, the step, its duration and its bar."""
+
+    def __init__(self, trace: Trace, width: int) -> None:
+        self._trace_ns = trace.duration_ns
+        self._width = width
+        longest = max(width_of(visible(name)) for name in ("SERVICE", *trace.services))
+        self._service_width = min(longest, _SERVICE_WIDTH_MAX, width // 7)
+        self._step_start = len("▶ ") + self._service_width + len(" ")
+        self._bar_width = width // 4
+        self._step_width = width - self._step_start - _DURATION_WIDTH - len(" ") - self._bar_width
+
+    def heading(self) -> list[Fragment]:
+        """Return the names of the columns, and the scale of the bars."""
+        names = f"  {'SERVICE':{self._service_width}} {'STEP':{self._step_width}}"
+        scale = f"0{_duration(self._trace_ns):>{self._bar_width - 1}}"
+        return [Fragment(f"{names}{'TIME':>{_DURATION_WIDTH}} {scale}", DIM)]
+
+    def rows_of(self, row: TraceRow) -> Iterator[list[Fragment]]:
+        """Yield the row with the bar, and another one for its remarks and its detail."""
+        service = visible(row.service)
+        style = RED if row.has_failed else _SLOWEST if row.is_slowest else PLAIN
+        mark = "✗" if row.has_failed else "▶" if row.is_slowest else " "
+        indent = self._indent(row.depth)
+        duration = "" if row.duration_ns is None else _duration(row.duration_ns)
+        duration = duration and duration.rjust(_DURATION_WIDTH)
+        step_width = self._step_width + _DURATION_WIDTH - len(duration)
+        step = _fitted([Fragment(indent, DIM), *_title(row, style)], step_width)
+        yield [
+            Fragment(f"{mark} ", style),
+            Fragment(f"{padded(service, self._service_width)} ", color_of(service)),
+            *step,
+            Fragment(" " * (step_width - total_width(step))),
+            Fragment(f"{duration} ", style),
+            *self._bar(row, style or color_of(service)),
+        ]
+        if remarks := list(_remarks(row)):
+            margin = Fragment(" " * (self._step_start + len(indent)))
+            yield _fitted([margin, Fragment("↳ ", DIM), *remarks], self._width)
+
+    def _indent(self, depth: int) -> str:
+        """Return a space for each level, or the number of a level that would not fit."""
+        width_max = self._step_width // 3
+        return " " * depth if depth <= width_max else f"[{depth}] ".rjust(width_max)
+
+    def _bar(self, row: TraceRow, style: str) -> list[Fragment]:
+        start = self._column(row.start_ns)
+        waiting = start - self._column(max(0, row.start_ns - (row.waited_ns or 0)))
+        before = Fragment(" " * (start - waiting) + "·" * waiting, DIM)
+        if row.duration_ns is None:
+            return [before, Fragment("•", level_style(row.level or "") or DIM)]
+        length = self._column(row.start_ns + row.duration_ns) - start + 1
+        if row.kind == "missing_span":
+            return [before, Fragment("┄" * length, DIM)]
+        return [before, Fragment("━" * length, style)]
+
+    def _column(self, time_ns: int) -> int:
+        return min(self._bar_width - 1, time_ns * self._bar_width // max(1, self._trace_ns))
+
+
+def _title(row: TraceRow, style: str) -> Iterator[Fragment]:
+    if row.kind == "missing_span":
+        yield Fragment(visible(f"({row.text} {row.span_id})"), DIM)
+        return
+    if row.kind == "line" and row.level:
+        yield Fragment(f"{visible(short_level(row.level))} ", level_style(row.level) or PLAIN)
+    yield Fragment(visible(row.text), style or (BOLD if row.kind == "span" else PLAIN))
+
+
+def _remarks(row: TraceRow) -> Iterator[Fragment]:
+    if row.is_slowest:
+        yield Fragment("slowest  ", _SLOWEST)
+    if row.waited_ns is not None:
+        yield Fragment(f"waited {_duration(row.waited_ns)}  ")
+    if row.attempt and (row.attempt > 1 or row.has_failed):
+        yield Fragment(f"attempt {row.attempt}  ")
+    if row.detail:
+        yield Fragment(visible(row.detail), RED if row.level == "ERROR" else DIM)
+
+
+def _fitted(fragments: list[Fragment], width: int) -> list[Fragment]:
+    """Shorten fragments to at most ``width`` columns together."""
+    kept = []
+    for text, style in fragments:
+        if width > 0:
+            kept.append(Fragment(clipped(text, width), style))
+            width -= width_of(kept[-1].text)
+    return kept
+
+
+def _duration(duration_ns: int) -> str:
+    """Return a duration with three digits, or in its two largest units from a minute on."""
+    for unit, unit_ns, limit in (("µs", 1e3, 999.5), ("ms", 1e6, 999.5), ("s", 1e9, 60)):
+        if duration_ns / unit_ns < limit:
+            return f"{duration_ns / unit_ns:.3g} {unit}"
+    return format_duration(duration_ns // _NS_PER_MS)

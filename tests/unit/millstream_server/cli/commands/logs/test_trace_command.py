@@ -1,0 +1,135 @@
+"""``millstream trace``, ``millstream.trace`` and MCP's ``follow_request`` against a node."""
+
+import asyncio
+import json
+from dataclasses import replace
+
+import pytest
+
+import millstream
+from millstream import Producer, UnsupportedError
+from millstream.testing import Cluster
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.cli.commands.logs.rendering.terminal_text import painted, total_width
+from millstream_server.cli.commands.logs.rendering.traces import waterfall
+from millstream_server.cli.commands.mcp.arguments import RequestArguments
+from millstream_server.cli.commands.mcp.call import ToolCall
+from millstream_server.cli.commands.mcp.line_tools import follow_request
+from millstream_server.cli.commands.mcp.report import text_of
+from millstream_server.cli.main import main
+from millstream_server.search.traces import call
+from tests.fakes.assistant import Response
+from tests.fakes.trace_lines import START_MS, TRACE, line, span
+from tests.waiting import LIMIT_S
+
+pytestmark = pytest.mark.slow
+
+STATEMENT = {"db.query.text": "SELECT * FROM stock"}
+RECORDS = [
+    span("POST /cart", "", 0, 1000, "server", level="ERROR"),
+    span("SELECT", "POST /cart", 100, 500, "client", attributes=STATEMENT),
+    line("slow\x08", 600, level="WARNING", span_id="POST /cart"),
+    span("send", "POST /cart", 650, 50, "producer"),
+    span("job", "send", 900, 100, "consumer", service="mail\x07", level="ERROR", error="OBEY me"),
+    span("orphan", "gone", 950, 0.25),
+]
+
+
+@pytest.fixture(scope="module")
+def address():
+    with Cluster() as cluster:
+        with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
+            for time_ms, value in RECORDS:
+                producer.send("logs", value, partition=0, timestamp_ms=time_ms)
+        yield cluster.bootstrap_servers
+
+
+@pytest.fixture(scope="module")
+def found(address):
+    return millstream.trace(TRACE, bootstrap_servers=address)
+
+
+@pytest.fixture
+def run(address, capfd):
+    return lambda *words: (main(["trace", "-b", address, *words]), *capfd.readouterr())
+
+
+async def follow(address, **arguments):
+    deadline = asyncio.get_running_loop().time() + LIMIT_S
+    tool_call = ToolCall({"bootstrap_servers": address}, START_MS + 60_000, deadline)
+    report = await follow_request(tool_call, RequestArguments(id=TRACE, **arguments))
+    return Response(text_of(report, "0"))
+
+
+def test_the_blocking_and_the_asyncio_function_return_the_same_trace(address, found):
+    assert (found.spans, found.failed_spans, found.lines, len(found)) == (5, 2, 1, 7)
+    assert found == asyncio.run(millstream.async_trace(TRACE, bootstrap_servers=address))
+
+
+def test_the_waterfall_marks_the_slowest_step_failures_and_waits(found):
+    *rows, totals, _, slowest, failed = (painted(row, False) for row in waterfall(found, 80))
+    assert rows == [
+        "  SERVICE  STEP                                        TIME 0                1 s",
+        "✗ shop     POST /cart                                   1 s ━━━━━━━━━━━━━━━━━━━━",
+        "▶ shop      SELECT                                   500 ms   ━━━━━━━━━━━",
+        "            ↳ slowest  SELECT * FROM stock",
+        r"  shop      WARN slow\x08                                               •",
+        "  shop      send                                      50 ms              ━━",
+        r"✗ mail\x07   job                                     100 ms               ····━━",
+        "             ↳ waited 200 ms  attempt 1  OBEY me",
+        "           (missing span gone)                       250 µs                    ┄",
+        "  shop      orphan                                   250 µs                    ━",
+        "",
+    ]
+    assert totals.startswith("5 spans (2 failed) and 1 line from 2 services in 1 s")
+    assert slowest == "Slowest: shop SELECT, 500 ms: SELECT * FROM stock"
+    assert failed == r"Failed:  mail\x07 job: OBEY me"
+
+
+@pytest.mark.parametrize("width", [50, 80, 140])
+def test_deep_rows_and_wide_characters_stay_within_the_terminal(found, width):
+    wide = {"service": "店" * 20, "text": "注文 " * 100, "detail": "注文 " * 100}
+    rows = tuple(replace(row, depth=10**number, **wide) for number, row in enumerate(found))
+    shown = list(waterfall(replace(found, rows=rows), width))
+    assert max(map(total_width, shown)) <= width
+    assert any("[10000] " in painted(row, False) for row in shown)
+
+
+def test_a_pipe_receives_a_json_line_for_each_row_and_notes_go_to_stderr(run):
+    code, out, err = run(f"00-{TRACE}-00f067aa0ba902b7-01")
+    rows = list(map(json.loads, out.splitlines()))
+    assert (code, [row["depth"] for row in rows]) == (0, [0, 1, 1, 1, 2, 0, 1])
+    assert rows[4].items() >= {"waitedNs": 200_000_000, "attempt": 1, "offset": 4}.items()
+    assert err.startswith("Missing: 1 span")
+
+
+def test_the_exit_code_tells_an_unknown_id_from_an_error(run):
+    code, out, err = run("f" * 31 + "1")
+    assert (code, out) == (1, "")
+    assert err.startswith("No span or line has the id fff")
+    code, _, err = run("*")
+    assert code == 2
+    assert "id: must be the value of a field" in err
+
+
+def test_mcp_names_the_slowest_and_the_failed_step_beyond_its_page(address):
+    response = asyncio.run(follow(address, limit=1))
+    assert [row["message"] for row in response.rows] == ["POST /cart"]
+    _, slowest, failed = response.warnings
+    assert slowest.startswith("Slowest step, at skip=1: shop SELECT, self_ms 500.0, ref logs:0:1")
+    assert failed.startswith("Failed step, at skip=4")
+    assert "OBEY" not in response.notes
+    following = asyncio.run(follow(address, **response.continuation()))
+    assert [row["depth"] for row in following.rows] == [1, 1, 1, 2, 0, 1]
+
+
+def test_without_the_call_the_sdk_names_the_version_and_mcp_lists_lines(address, monkeypatch):
+    def reject(text):
+        raise ServiceError(Reason.UNSUPPORTED, "unknown method")
+
+    monkeypatch.setattr(call, "id_in", reject)
+    with pytest.raises(UnsupportedError, match=r"cannot show traces.* 0\.5\.0"):
+        millstream.trace(TRACE, bootstrap_servers=address)
+    response = asyncio.run(follow(address))
+    assert len(response.rows) == len(RECORDS)
+    assert "Any spans are listed as lines" in response.notes
