@@ -11,6 +11,7 @@ from celery import current_app
 from kombu.exceptions import ChannelError, OperationalError
 
 from millstream._client.clock import Real
+from millstream._client.untraced import untraced
 from millstream._errors import (
     MillstreamError,
     PermissionDeniedError,
@@ -65,7 +66,7 @@ class Broker:
     ) -> None:
         self.settings = settings
         timeout = {"default.api.timeout.ms": int(connect_timeout * 1000)}
-        self._producer = Producer({**timeout, **settings.producer})
+        self._producer = untraced(Producer({**timeout, **settings.producer}))
         self.topics = Topics(settings)
         self.bindings = Bindings(settings, self._producer, self.topics)
         self.mailboxes = mailboxes

@@ -18,6 +18,7 @@ from celery import bootsteps
 
 from millstream import Admin, Job, OffsetSpec, QueueConsumer, QueueInfo, TopicPartition
 from millstream._client.clock import Real
+from millstream._client.untraced import untraced
 from millstream._errors import UnknownGroupError
 from millstream._loggers import get_logger
 from millstream.celery._settings import BrokerSettings
@@ -155,6 +156,7 @@ class DeadLetterWatch:
                 config=self._settings.client,
             ) as member,
         ):
+            untraced(member)
             while not self._stopped.is_set() and (
                 letters := member.receive(_LETTERS_AT_ONCE, _IDLE_S)
             ):

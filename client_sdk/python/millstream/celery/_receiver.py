@@ -6,6 +6,7 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 from millstream import Job, QueueConsumer
+from millstream._client.untraced import untraced
 from millstream._errors import MillstreamError
 from millstream._loggers import get_logger
 from millstream.celery._settings import BrokerSettings
@@ -82,6 +83,7 @@ class Receiver:
             config=settings.timed_client if prefetch_count is None else settings.client,
             **settings.queue,
         )
+        untraced(self._consumer)
         self._wake = wake
         self._pid = os.getpid()
         # Its lock is reentrant, as Celery's signal handler for a cold shutdown requires.

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 from millstream import Consumer, MillstreamError, Producer, TopicPartition
 from millstream._client.clock import Real
+from millstream._client.untraced import untraced
 from millstream._errors import OffsetOutOfRangeError, PermissionDeniedError, TimedOutError
 from millstream._loggers import get_logger
 from millstream.celery._revocation_topic import ensure_revocation_topic, store_revocations
@@ -144,7 +145,7 @@ class RevocationReader:
                 for key, received_s in received
                 if not self.table.is_revoked_since(key, received_s - _SAME_COMMAND_S)
             ]:
-                with Producer(self._settings.producer) as producer:
+                with untraced(Producer(self._settings.producer)) as producer:
                     store_revocations(missing, producer, self._topics)
         except MillstreamError:
             self._unconfirmed.extend(received)

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from millstream._client.offsets import TopicPartition
+from millstream._client.untraced import untraced
 from millstream._consumer.sync_consumer import Consumer
 from millstream._fetch.records import ConsumerRecord
 from millstream.celery._backlog import size_of
@@ -32,7 +33,7 @@ def open_consumer(settings: BrokerSettings, topic: str, *, at_end: bool = False)
     except BaseException:
         consumer.close()
         raise
-    return consumer
+    return untraced(consumer)
 
 
 def read_offsets(

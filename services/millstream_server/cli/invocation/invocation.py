@@ -99,16 +99,18 @@ class Invocation:
     def producer(self, extra: Mapping[str, Any]) -> "Producer":
         """Create a producer. The settings of -X and --config override ``extra``."""
         from millstream import Producer
+        from millstream._client.untraced import untraced
 
         whole_ms = self._request_limits()["default.api.timeout.ms"]
         limits = {"default.api.timeout.ms": whole_ms, "max.block.ms": whole_ms}
-        return Producer.from_config({**limits, **extra, **self.settings})
+        return untraced(Producer.from_config({**limits, **extra, **self.settings}))
 
     def consumer(self, extra: Mapping[str, Any]) -> "Consumer":
         """Create a consumer. The settings of -X and --config override ``extra``."""
         from millstream import Consumer
+        from millstream._client.untraced import untraced
 
-        return Consumer.from_config({**self._request_limits(), **extra, **self.settings})
+        return untraced(Consumer.from_config({**self._request_limits(), **extra, **self.settings}))
 
     def consumer_config(self, extra: Mapping[str, Any]) -> "ConsumerConfig":
         """Return the settings of the consumer that ``consumer`` creates."""

@@ -7,7 +7,13 @@ from pathlib import Path
 from random import Random
 
 from millstream import Admin, MillstreamError, Producer, Receipt
-from millstream_server.cli.commands.nodes.local.sample.topics import TOPICS, SampleTopics
+from millstream._client.untraced import untraced
+from millstream_server.cli.commands.nodes.local.sample.topics import (
+    LOG_TOPICS,
+    SPAN_TOPIC,
+    TOPICS,
+    SampleTopics,
+)
 from millstream_server.cli.commands.nodes.local.sample.traffic import HISTORY_MS, sample_lines
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.output import Output
@@ -61,7 +67,7 @@ class SampleFeed:
         try:
             with ExitStack() as stack:
                 admin = stack.enter_context(Admin(self._settings))
-                producer = Producer(self._settings)
+                producer = untraced(Producer(self._settings))
                 stack.callback(producer.close, _CLOSE_TIMEOUT_S)
                 self._feed(SampleTopics(admin, self._folder), producer)
         except (CommandError, MillstreamError, OSError) as error:
@@ -78,7 +84,7 @@ class SampleFeed:
         start_ms = due_ms = now_ms()
         stored_ms = {
             topic: topics.newest_timestamp_ms(topic, start_ms - HISTORY_MS, start_ms)
-            for topic in TOPICS.values()
+            for topic in TOPICS
         }
         receipts: list[Receipt] = []
         for line in sample_lines(start_ms, Random(start_ms)):
@@ -96,6 +102,6 @@ class SampleFeed:
                 due_ms = now_ms()
             if self._stopping.is_set():
                 return
-            topic = TOPICS[line.service]
+            topic = SPAN_TOPIC if line.is_span else LOG_TOPICS[line.service]
             if line.timestamp_ms > stored_ms[topic]:
                 receipts.append(producer.send(topic, line.value, timestamp_ms=line.timestamp_ms))
