@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from datetime import UTC, datetime
 from itertools import count
 
 from msgspec.structs import replace
@@ -196,6 +197,13 @@ class StandingCluster:
     async def search(self, **fields):
         responses = Searches(self.context).search(SearchRequest(**fields), self.caller)
         return [response async for response in responses]
+
+
+def span_line(start_ms, duration_ms, level="ERROR"):
+    """Return the line of a span, as the receiver of traces stores it."""
+    time = f"{datetime.fromtimestamp(start_ms // 1000, UTC):%Y-%m-%dT%H:%M:%S}.{start_ms % 1000:03}"
+    beginning = {"time": f"{time}000000Z", "duration_ms": duration_ms, "span_kind": "consumer"}
+    return json.dumps(beginning | {"level": level, "message": "nightly report"})
 
 
 def outcome(window):

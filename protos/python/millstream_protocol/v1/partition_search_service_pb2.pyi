@@ -590,6 +590,7 @@ class RemainingSpan(_message.Message):
     BOUND_MS_FIELD_NUMBER: _builtins.int
     BOUND_HAS_NO_NANOS_FIELD_NUMBER: _builtins.int
     IS_ARCHIVED_FIELD_NUMBER: _builtins.int
+    LAST_APPEND_MS_FIELD_NUMBER: _builtins.int
     start_offset: _builtins.int
     """The first offset."""
     end_offset: _builtins.int
@@ -602,6 +603,8 @@ class RemainingSpan(_message.Message):
     """`SearchHit.nanos` is zero for all remaining hits with the timestamp `bound_ms`. False: not known."""
     is_archived: _builtins.bool
     """The chunk is only in the archive, so its scan mostly waits for downloads."""
+    last_append_ms: _builtins.int
+    """No record of the chunk was appended after this time. Unset: not known. Only `StandingCounts.has_spans` asks for it."""
     def __init__(
         self,
         *,
@@ -611,14 +614,20 @@ class RemainingSpan(_message.Message):
         bound_ms: _builtins.int | None = ...,
         bound_has_no_nanos: _builtins.bool = ...,
         is_archived: _builtins.bool = ...,
+        last_append_ms: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms", "bound_ms", b"bound_ms"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms", "_last_append_ms", b"_last_append_ms", "bound_ms", b"bound_ms", "last_append_ms", b"last_append_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms", "bound_has_no_nanos", b"bound_has_no_nanos", "bound_ms", b"bound_ms", "end_offset", b"end_offset", "is_archived", b"is_archived", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms", "_last_append_ms", b"_last_append_ms", "bound_has_no_nanos", b"bound_has_no_nanos", "bound_ms", b"bound_ms", "end_offset", b"end_offset", "is_archived", b"is_archived", "last_append_ms", b"last_append_ms", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__bound_ms: _TypeAlias = _typing.Literal["bound_ms"]  # noqa: Y015
     _WhichOneofArgType__bound_ms: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms"]  # noqa: Y015
+    _WhichOneofReturnType__last_append_ms: _TypeAlias = _typing.Literal["last_append_ms"]  # noqa: Y015
+    _WhichOneofArgType__last_append_ms: _TypeAlias = _typing.Literal["_last_append_ms", b"_last_append_ms"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__bound_ms) -> _WhichOneofReturnType__bound_ms | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__last_append_ms) -> _WhichOneofReturnType__last_append_ms | None: ...
 
 Global___RemainingSpan: _TypeAlias = RemainingSpan  # noqa: Y015
 

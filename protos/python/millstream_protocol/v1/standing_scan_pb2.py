@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n(millstream_server/v1/standing_scan.proto\x12\x14millstream_server.v1\"\xc6\x02\n\x0eStandingCounts\x12\x34\n\x07queries\x18\x01 \x03(\x0b\x32#.millstream_server.v1.StandingCount\x12\x38\n\x0cwrong_clocks\x18\x02 \x03(\x0b\x32\".millstream_server.v1.ArrivalRange\x12\x30\n\x04only\x18\x03 \x01(\x0b\x32\".millstream_server.v1.ArrivalRange\x12\x33\n\x07skipped\x18\x04 \x03(\x0b\x32\".millstream_server.v1.ArrivalRange\x12\x1c\n\x0fsurvey_since_ms\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x12\n\nis_backlog\x18\x06 \x01(\x08\x12\x17\n\x0f\x63hecks_arrivals\x18\x07 \x01(\x08\x42\x12\n\x10_survey_since_ms\"i\n\x0c\x41rrivalRange\x12\x18\n\x10\x66irst_arrival_ms\x18\x01 \x01(\x03\x12\x17\n\x0flast_arrival_ms\x18\x02 \x01(\x03\x12\x12\n\nlag_min_ms\x18\x03 \x01(\x03\x12\x12\n\nlag_max_ms\x18\x04 \x01(\x03\"\x8e\x01\n\x0bUntimelyRun\x12\x31\n\x05range\x18\x01 \x01(\x0b\x32\".millstream_server.v1.ArrivalRange\x12\r\n\x05\x63ount\x18\x02 \x01(\x04\x12\x11\n\trun_count\x18\x03 \x01(\r\x12\x17\n\x0fhas_timely_line\x18\x04 \x01(\x08\x12\x11\n\tis_stated\x18\x05 \x01(\x08\"\x88\x01\n\rStandingCount\x12\r\n\x05query\x18\x01 \x01(\t\x12\x0e\n\x06\x66ields\x18\x02 \x03(\t\x12\x11\n\tstatistic\x18\x03 \x01(\t\x12\x14\n\x0c\x62y_signature\x18\x04 \x01(\x08\x12/\n\x05tiers\x18\x05 \x03(\x0b\x32 .millstream_server.v1.BucketTier\"0\n\nBucketTier\x12\x10\n\x08start_ms\x18\x01 \x01(\x03\x12\x10\n\x08width_ms\x18\x02 \x01(\x03\"\xa8\x01\n\x0fStandingResults\x12\x35\n\x07results\x18\x01 \x03(\x0b\x32$.millstream_server.v1.StandingResult\x12/\n\x04runs\x18\x02 \x03(\x0b\x32!.millstream_server.v1.UntimelyRun\x12\x1a\n\x12is_survey_complete\x18\x03 \x01(\x08\x12\x11\n\tis_timely\x18\x04 \x01(\x08\"\xd6\x01\n\x0eStandingResult\x12\x34\n\x07tallies\x18\x01 \x03(\x0b\x32#.millstream_server.v1.StandingTally\x12\x18\n\x0bstop_offset\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0f\n\x07is_slow\x18\x03 \x01(\x08\x12\x0c\n\x04loss\x18\x04 \x01(\t\x12\x10\n\x08warnings\x18\x05 \x03(\t\x12\x33\n\x07\x63olumns\x18\x06 \x01(\x0b\x32\".millstream_server.v1.TallyColumnsB\x0e\n\x0c_stop_offset\"\x94\x01\n\x0cTallyColumns\x12\x0e\n\x06labels\x18\x01 \x03(\t\x12\x0e\n\x06\x63ounts\x18\x02 \x03(\x04\x12\x10\n\x08\x66irst_ms\x18\x03 \x03(\x03\x12\x10\n\x08partials\x18\x04 \x03(\x0c\x12\x15\n\rnewest_counts\x18\x05 \x03(\r\x12\x11\n\tnewest_ms\x18\x06 \x03(\x03\x12\x16\n\x0enewest_offsets\x18\x07 \x03(\x04\"|\n\rStandingTally\x12\x0e\n\x06labels\x18\x01 \x03(\t\x12\r\n\x05\x63ount\x18\x02 \x01(\x04\x12\x10\n\x08\x66irst_ms\x18\x03 \x01(\x03\x12\x11\n\tnewest_ms\x18\x04 \x03(\x03\x12\x16\n\x0enewest_offsets\x18\x05 \x03(\x04\x12\x0f\n\x07partial\x18\x06 \x01(\x0c\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n(millstream_server/v1/standing_scan.proto\x12\x14millstream_server.v1\"\xd9\x02\n\x0eStandingCounts\x12\x34\n\x07queries\x18\x01 \x03(\x0b\x32#.millstream_server.v1.StandingCount\x12\x38\n\x0cwrong_clocks\x18\x02 \x03(\x0b\x32\".millstream_server.v1.ArrivalRange\x12\x30\n\x04only\x18\x03 \x01(\x0b\x32\".millstream_server.v1.ArrivalRange\x12\x33\n\x07skipped\x18\x04 \x03(\x0b\x32\".millstream_server.v1.ArrivalRange\x12\x1c\n\x0fsurvey_since_ms\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x12\n\nis_backlog\x18\x06 \x01(\x08\x12\x17\n\x0f\x63hecks_arrivals\x18\x07 \x01(\x08\x12\x11\n\thas_spans\x18\x08 \x01(\x08\x42\x12\n\x10_survey_since_ms\"i\n\x0c\x41rrivalRange\x12\x18\n\x10\x66irst_arrival_ms\x18\x01 \x01(\x03\x12\x17\n\x0flast_arrival_ms\x18\x02 \x01(\x03\x12\x12\n\nlag_min_ms\x18\x03 \x01(\x03\x12\x12\n\nlag_max_ms\x18\x04 \x01(\x03\"\x8e\x01\n\x0bUntimelyRun\x12\x31\n\x05range\x18\x01 \x01(\x0b\x32\".millstream_server.v1.ArrivalRange\x12\r\n\x05\x63ount\x18\x02 \x01(\x04\x12\x11\n\trun_count\x18\x03 \x01(\r\x12\x17\n\x0fhas_timely_line\x18\x04 \x01(\x08\x12\x11\n\tis_stated\x18\x05 \x01(\x08\"\x88\x01\n\rStandingCount\x12\r\n\x05query\x18\x01 \x01(\t\x12\x0e\n\x06\x66ields\x18\x02 \x03(\t\x12\x11\n\tstatistic\x18\x03 \x01(\t\x12\x14\n\x0c\x62y_signature\x18\x04 \x01(\x08\x12/\n\x05tiers\x18\x05 \x03(\x0b\x32 .millstream_server.v1.BucketTier\"0\n\nBucketTier\x12\x10\n\x08start_ms\x18\x01 \x01(\x03\x12\x10\n\x08width_ms\x18\x02 \x01(\x03\"\xa8\x01\n\x0fStandingResults\x12\x35\n\x07results\x18\x01 \x03(\x0b\x32$.millstream_server.v1.StandingResult\x12/\n\x04runs\x18\x02 \x03(\x0b\x32!.millstream_server.v1.UntimelyRun\x12\x1a\n\x12is_survey_complete\x18\x03 \x01(\x08\x12\x11\n\tis_timely\x18\x04 \x01(\x08\"\xd6\x01\n\x0eStandingResult\x12\x34\n\x07tallies\x18\x01 \x03(\x0b\x32#.millstream_server.v1.StandingTally\x12\x18\n\x0bstop_offset\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0f\n\x07is_slow\x18\x03 \x01(\x08\x12\x0c\n\x04loss\x18\x04 \x01(\t\x12\x10\n\x08warnings\x18\x05 \x03(\t\x12\x33\n\x07\x63olumns\x18\x06 \x01(\x0b\x32\".millstream_server.v1.TallyColumnsB\x0e\n\x0c_stop_offset\"\x94\x01\n\x0cTallyColumns\x12\x0e\n\x06labels\x18\x01 \x03(\t\x12\x0e\n\x06\x63ounts\x18\x02 \x03(\x04\x12\x10\n\x08\x66irst_ms\x18\x03 \x03(\x03\x12\x10\n\x08partials\x18\x04 \x03(\x0c\x12\x15\n\rnewest_counts\x18\x05 \x03(\r\x12\x11\n\tnewest_ms\x18\x06 \x03(\x03\x12\x16\n\x0enewest_offsets\x18\x07 \x03(\x04\"|\n\rStandingTally\x12\x0e\n\x06labels\x18\x01 \x03(\t\x12\r\n\x05\x63ount\x18\x02 \x01(\x04\x12\x10\n\x08\x66irst_ms\x18\x03 \x01(\x03\x12\x11\n\tnewest_ms\x18\x04 \x03(\x03\x12\x16\n\x0enewest_offsets\x18\x05 \x03(\x04\x12\x0f\n\x07partial\x18\x06 \x01(\x0c\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,21 +32,21 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'millstream_protocol.v1.stan
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_STANDINGCOUNTS']._serialized_start=67
-  _globals['_STANDINGCOUNTS']._serialized_end=393
-  _globals['_ARRIVALRANGE']._serialized_start=395
-  _globals['_ARRIVALRANGE']._serialized_end=500
-  _globals['_UNTIMELYRUN']._serialized_start=503
-  _globals['_UNTIMELYRUN']._serialized_end=645
-  _globals['_STANDINGCOUNT']._serialized_start=648
-  _globals['_STANDINGCOUNT']._serialized_end=784
-  _globals['_BUCKETTIER']._serialized_start=786
-  _globals['_BUCKETTIER']._serialized_end=834
-  _globals['_STANDINGRESULTS']._serialized_start=837
-  _globals['_STANDINGRESULTS']._serialized_end=1005
-  _globals['_STANDINGRESULT']._serialized_start=1008
-  _globals['_STANDINGRESULT']._serialized_end=1222
-  _globals['_TALLYCOLUMNS']._serialized_start=1225
-  _globals['_TALLYCOLUMNS']._serialized_end=1373
-  _globals['_STANDINGTALLY']._serialized_start=1375
-  _globals['_STANDINGTALLY']._serialized_end=1499
+  _globals['_STANDINGCOUNTS']._serialized_end=412
+  _globals['_ARRIVALRANGE']._serialized_start=414
+  _globals['_ARRIVALRANGE']._serialized_end=519
+  _globals['_UNTIMELYRUN']._serialized_start=522
+  _globals['_UNTIMELYRUN']._serialized_end=664
+  _globals['_STANDINGCOUNT']._serialized_start=667
+  _globals['_STANDINGCOUNT']._serialized_end=803
+  _globals['_BUCKETTIER']._serialized_start=805
+  _globals['_BUCKETTIER']._serialized_end=853
+  _globals['_STANDINGRESULTS']._serialized_start=856
+  _globals['_STANDINGRESULTS']._serialized_end=1024
+  _globals['_STANDINGRESULT']._serialized_start=1027
+  _globals['_STANDINGRESULT']._serialized_end=1241
+  _globals['_TALLYCOLUMNS']._serialized_start=1244
+  _globals['_TALLYCOLUMNS']._serialized_end=1392
+  _globals['_STANDINGTALLY']._serialized_start=1394
+  _globals['_STANDINGTALLY']._serialized_end=1518
 # @@protoc_insertion_point(module_scope)

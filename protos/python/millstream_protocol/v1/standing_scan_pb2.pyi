@@ -31,12 +31,15 @@ class StandingCounts(_message.Message):
     SURVEY_SINCE_MS_FIELD_NUMBER: _builtins.int
     IS_BACKLOG_FIELD_NUMBER: _builtins.int
     CHECKS_ARRIVALS_FIELD_NUMBER: _builtins.int
+    HAS_SPANS_FIELD_NUMBER: _builtins.int
     survey_since_ms: _builtins.int
     """If set, the scan has no queries, and reports the untimely lines that arrived from this time on."""
     is_backlog: _builtins.bool
     """The scan is one of many that read stored records, instead of the new records of one tick."""
     checks_arrivals: _builtins.bool
     """Also set `StandingResults.is_timely`. Leaders before version 0.6.0 ignore this."""
+    has_spans: _builtins.bool
+    """The topic may hold spans of traces, whose ends replace their timestamps. This needs metadata version 16."""
     @_builtins.property
     def queries(self) -> _containers.RepeatedCompositeFieldContainer[Global___StandingCount]:
         """The queries."""
@@ -63,10 +66,11 @@ class StandingCounts(_message.Message):
         survey_since_ms: _builtins.int | None = ...,
         is_backlog: _builtins.bool = ...,
         checks_arrivals: _builtins.bool = ...,
+        has_spans: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_survey_since_ms", b"_survey_since_ms", "only", b"only", "survey_since_ms", b"survey_since_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_survey_since_ms", b"_survey_since_ms", "checks_arrivals", b"checks_arrivals", "is_backlog", b"is_backlog", "only", b"only", "queries", b"queries", "skipped", b"skipped", "survey_since_ms", b"survey_since_ms", "wrong_clocks", b"wrong_clocks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_survey_since_ms", b"_survey_since_ms", "checks_arrivals", b"checks_arrivals", "has_spans", b"has_spans", "is_backlog", b"is_backlog", "only", b"only", "queries", b"queries", "skipped", b"skipped", "survey_since_ms", b"survey_since_ms", "wrong_clocks", b"wrong_clocks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__survey_since_ms: _TypeAlias = _typing.Literal["survey_since_ms"]  # noqa: Y015
     _WhichOneofArgType__survey_since_ms: _TypeAlias = _typing.Literal["_survey_since_ms", b"_survey_since_ms"]  # noqa: Y015

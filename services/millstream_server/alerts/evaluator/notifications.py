@@ -15,6 +15,7 @@ from millstream_server.alerts.delivery.payloads.notification import (
     SampleParts,
 )
 from millstream_server.alerts.delivery.payloads.text import shortened
+from millstream_server.logs.fields.spans import span_duration_ms
 from millstream_server.search.standing.arrivals.ranges import LATE_MS
 
 _SAMPLE_LENGTH_MAX = 4000
@@ -58,6 +59,8 @@ def notification_of(
             # A search selects lines by their timestamps.
             since_ms = max(0, since_ms - max(lags_ms) - LATE_MS)
             until_ms = (until_ms or event.time_ms + rule.window_ms) - min(lags_ms) + LATE_MS
+        # A span counts at its end, but a search finds it by its start.
+        since_ms = min([since_ms, *(hit.record.timestamp_ms for hit in hits if _duration_ms(hit))])
         query = firing_of(rule, alert, signatures).query
         link = search_link(console_url, rule.topics, query, since_ms, until_ms)
     else:
@@ -86,12 +89,19 @@ def notification_of(
 
 
 def _clock_lags_ms(alert: Alert, hits: Sequence[SearchHit]) -> list[int]:
-    """Return how long after its timestamp each line counted. Only a wrong clock causes a lag."""
+    """Return how long after its timestamp each line counted, or each span after its end. Only a
+    wrong clock causes a lag."""
     counted_ms = {(each.topic, each.partition, each.offset): each.time_ms for each in alert.samples}
-    return [
-        counted_ms[hit.topic, hit.record.partition, hit.record.offset] - hit.record.timestamp_ms
-        for hit in hits
-    ]
+    lags_ms = []
+    for hit in hits:
+        record = hit.record
+        lag_ms = counted_ms[hit.topic, record.partition, record.offset] - record.timestamp_ms
+        lags_ms.append(lag_ms and lag_ms - _duration_ms(hit))
+    return lags_ms
+
+
+def _duration_ms(hit: SearchHit) -> int:
+    return span_duration_ms(hit.record.value_text.encode())
 
 
 def _sample_of(hit: SearchHit) -> NotificationSample:

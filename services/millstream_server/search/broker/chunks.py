@@ -22,7 +22,9 @@ def archived_chunk(
     end = min(covered.stop, wanted.stop)
     size_bytes = totals.record_bytes * (end - start) // len(covered)
     newest_ms = timestamp_by_type(config, totals.max_timestamp_ms, totals.append_timestamp_ms)
-    return StoredChunk(start, end, size_bytes, newest_ms, totals.oldest_ms)
+    return StoredChunk(
+        start, end, size_bytes, newest_ms, totals.oldest_ms, totals.append_timestamp_ms
+    )
 
 
 def evicted_chunk(log: Log, pointer: ArchivePointer | None, offsets: range) -> StoredChunk:
@@ -49,6 +51,7 @@ def in_time_range(
             end_offset=chunk.end_offset,
             size_bytes=chunk.size_bytes,
             bound_ms=chunk.newest_ms if request.newest_first else chunk.oldest_ms,
+            last_append_ms=chunk.last_append_ms if request.standing.has_spans else None,
         )
         for chunk in chunks
         if (chunk.newest_ms is None or chunk.newest_ms >= times_ms.start)

@@ -8,6 +8,7 @@ from millstream.v1.search_service_pb2 import SearchHit
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.cluster.topic_parsers import parsers_for
+from millstream_server.logs.fields.spans import span_duration_ms
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.rpc.callers import ANONYMOUS, Caller
 from millstream_server.search.gather.context import SearchContext
@@ -147,9 +148,13 @@ class StandingQueries:
     def _is_same(self, line: LineRef, hit: SearchHit) -> bool:
         """After a truncation, the offset may belong to another line."""
         lag_ms = line.time_ms - hit.record.timestamp_ms
+        duration_ms = span_duration_ms(hit.record.value_text.encode())
         arrivals = self.arrivals(line.topic_id)
         clocks = (AHEAD, *(arrivals.slow_clocks if arrivals else ()))
-        return not lag_ms or any(clock.has(line.time_ms, lag_ms) for clock in clocks)
+        return any(
+            not own_ms or any(clock.has(line.time_ms, own_ms) for clock in clocks)
+            for own_ms in (lag_ms, lag_ms - duration_ms)
+        )
 
 
 async def past_series(

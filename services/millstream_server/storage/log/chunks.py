@@ -33,6 +33,16 @@ class StoredChunk(NamedTuple):
     newest_ms: int | None
     #: A lower bound for its timestamps. Only sealed segments have one.
     oldest_ms: int | None = None
+    #: An upper bound for its append times, if one is known.
+    last_append_ms: int | None = None
+
+
+class _Border(NamedTuple):
+    """An offset, with the latest times below it if the time index has them."""
+
+    offset: int
+    newest_ms: int | None = None
+    last_append_ms: int | None = None
 
 
 class FileRange(NamedTuple):
@@ -117,7 +127,8 @@ class ChunkFinder:
         offset_count = segment.tail.next_offset - segment.base_offset
         size = segment.record_bytes * (high - low) // offset_count
         oldest_ms = segment.oldest_ms if isinstance(segment, SealedSegment) else None
-        return StoredChunk(low, high, size, self._newest_ms(segment), oldest_ms)
+        newest_ms = self._newest_ms(segment)
+        return StoredChunk(low, high, size, newest_ms, oldest_ms, _last_append_ms(segment))
 
     def _in_segment(
         self, segment: Segment, start: int, end: int, bytes_max: int
@@ -131,26 +142,32 @@ class ChunkFinder:
         if size <= bytes_max or first == last:
             return FileRange(segment.store.path, first, size)
         count = min(_PIECES_MAX, size // bytes_max + 1, end - start)
-        borders: list[tuple[int, int | None]] = [(start, None)]
+        borders = [_Border(start)]
         for number in range(1, count):
             offset = start + (end - start) * number // count
-            borders.append(self._border(segment, borders[-1][0], offset))
-        borders.append((end, self._newest_ms(segment)))
+            borders.append(self._border(segment, borders[-1].offset, offset))
+        borders.append(_Border(end, self._newest_ms(segment), _last_append_ms(segment)))
         return [
-            StoredChunk(low, high, size * (high - low) // (end - start), newest_ms)
-            for (low, _), (high, newest_ms) in pairwise(borders)
+            StoredChunk(
+                low.offset,
+                high.offset,
+                size * (high.offset - low.offset) // (end - start),
+                high.newest_ms,
+                last_append_ms=high.last_append_ms,
+            )
+            for low, high in pairwise(borders)
         ]
 
-    def _border(self, segment: Segment, previous: int, offset: int) -> tuple[int, int | None]:
-        """Return an offset above ``previous`` and at most ``offset``, with the largest timestamp
-        below it if the time index has it."""
+    def _border(self, segment: Segment, previous: int, offset: int) -> _Border:
+        """Return a border above ``previous`` and at most at ``offset``."""
         with suppress(CorruptIndexError):
             entry = segment.time_index.last_at_or_below(offset)
             if entry is not None and previous < entry.offset <= offset:
-                return entry.offset, timestamp_by_type(
+                newest_ms = timestamp_by_type(
                     self._files.config, entry.max_timestamp_ms, entry.append_timestamp_ms
                 )
-        return offset, None
+                return _Border(entry.offset, newest_ms, entry.append_timestamp_ms)
+        return _Border(offset)
 
     def _newest_ms(self, segment: Segment) -> int | None:
         # ``load_times`` finds no index if compaction replaces the segment at that moment.
@@ -159,6 +176,11 @@ class ChunkFinder:
         return timestamp_by_type(
             self._files.config, segment.max_timestamp_ms, segment.append_timestamp_ms
         )
+
+
+def _last_append_ms(segment: Segment) -> int | None:
+    appended_ms = segment.append_timestamp_ms
+    return None if appended_ms == NO_TIMESTAMP_MS else appended_ms
 
 
 def _overlapping(

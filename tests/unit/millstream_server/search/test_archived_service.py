@@ -1,25 +1,29 @@
 """Searches and standing queries on a broker whose older lines are only in the archive."""
 
 import asyncio
+import time
 from functools import partial
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from millstream.v1 import search_service_pb2_grpc as pb_grpc
 from millstream.v1.search_fields_pb2 import ListFieldsRequest
 from millstream.v1.search_patterns_pb2 import ListPatternsRequest
+from millstream_metadata.metadata_version import TRACES_VERSION
 from millstream_server.broker.replicas.writer_jobs import run_on_writer
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.gather import leaders
-from millstream_server.search.standing.service import StandingQueries
+from millstream_server.search.standing.service import StandingQueries, past_series
 from millstream_server.search.standing.windows.model import StandingQuery
 from millstream_server.search.workers import Workers
 from tests.fakes import archiving_brokers
 from tests.fakes.archiving_brokers import NEVER_MS, ArchivingBrokers
 from tests.fakes.broker_node import with_config
 from tests.fakes.kafka_batches import NOW_MS
-from tests.fakes.standing_cluster import outcome
+from tests.fakes.standing_cluster import outcome, span_line
 from tests.unit.millstream_server.search.scan.test_sealed_results import (
     random_record,
     random_request,
@@ -264,3 +268,24 @@ async def test_an_outage_delays_only_the_alert_windows_that_reach_into_the_archi
         assert [hit.record.offset for hit in await queries.read_lines(samples, LIMIT_S)] == [40]
     finally:
         await queries.close()
+
+
+async def test_alerts_find_long_spans_in_both_tiers_and_skip_them_by_their_append_times(tiers):
+    hour_ms, now_ms = 3_600_000, int(time.time()) * 1000
+    start_ms = now_ms - 3 * hour_ms
+    for _ in range(4):
+        span = span_line(start_ms, 3 * hour_ms).encode()
+        await tiers.add_segment(lines(*[span] * 10, time_ms=start_ms))
+    await tiers.evict_before(20)
+    tiers.metadata.change(replace(tiers.metadata.image, metadata_version=TRACES_VERSION))
+    log_topics = LogTopics(trace_patterns=("logs",))
+    context = replace(tiers.leader.app.search.context, log_topics=log_topics)
+    query = StandingQuery(topics=("logs",), query="level=error", window_ms=1000, step_ms=1000)
+
+    async def window_at(end_ms):
+        series = await past_series(context, query, Caller("", ""), end_ms, end_ms)
+        return outcome(series.window(end_ms))
+
+    assert await window_at(now_ms + hour_ms) == (0,)
+    assert not tiers.downloaded()
+    assert await window_at(now_ms + 1000) == (40,)

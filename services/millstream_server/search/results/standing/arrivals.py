@@ -10,7 +10,9 @@ import numpy as np
 from millstream_protocol.v1 import standing_scan_pb2 as pb
 from millstream_server.logs.columns.buffers import listed
 from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import integers_of
 from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.fields.spans import span_duration_ms
 from millstream_server.search.results.standing.old_lines import stated_age_ms
 from millstream_server.search.scan.record_block import RecordBlock
 from millstream_server.search.scan.selected_rows import SelectedRows
@@ -23,26 +25,46 @@ _PERIOD_MS = 5000
 _RUN_GAP_MS = 30_000
 # Finding the time in the text of a line takes much longer than reading its timestamp.
 _STATED_SAMPLES = 32
+# A span that arrives this soon after its start counts there, so that most lines need not be read.
+# OpenTelemetry's SDKs export every five seconds.
+_PROMPT_MS = 10_000
 
 
-def counted_times(block: RecordBlock, asked: pb.StandingCounts) -> tuple[Mask, Integers]:
-    """Return the rows of a block that count, and the time at which each row does."""
+def event_times(rows: SelectedRows, *, has_spans: bool) -> Integers:
+    """Return the timestamp of each row of a block. For a span among ``rows``, return its end."""
+    times_ms = rows.block.sort_ms
+    if not has_spans:
+        return times_ms
+    delayed = rows.take(np.abs(_lags_ms(rows.append_ms, rows.sort_ms)) > _PROMPT_MS)
+    if not len(delayed):
+        return times_ms
+    durations_ms = integers_of(map(span_duration_ms, listed(delayed.values, b"")), len(delayed))
+    times_ms = times_ms.clip(max=FAR_MS)
+    times_ms[delayed.rows] += durations_ms
+    return times_ms
+
+
+def counted_times(
+    block: RecordBlock, times_ms: Integers, asked: pb.StandingCounts
+) -> tuple[Mask, Integers]:
+    """Given a block's ``event_times``, return the rows that count, and the time at which each row
+    does."""
     is_counted = np.ones(block.row_count, bool)
     if not (asked.wrong_clocks or asked.skipped or asked.HasField("only")):
-        return is_counted, block.sort_ms
+        return is_counted, times_ms
     arrivals_ms = block.append_ms
-    lags_ms = _lags_ms(arrivals_ms, block.sort_ms)
+    lags_ms = _lags_ms(arrivals_ms, times_ms)
     is_counted &= ~_in_any(asked.skipped, arrivals_ms, lags_ms)
     if asked.HasField("only"):
         is_counted &= _in_any([asked.only], arrivals_ms, lags_ms)
     has_wrong_clock = _in_any(asked.wrong_clocks, arrivals_ms, lags_ms)
-    return is_counted, np.where(has_wrong_clock, arrivals_ms, block.sort_ms)
+    return is_counted, np.where(has_wrong_clock, arrivals_ms, times_ms)
 
 
-def untimely_runs(rows: SelectedRows) -> Iterator[pb.UntimelyRun]:
-    """Yield the runs of the rows that are not timely, by their timestamps or by their texts."""
+def untimely_runs(rows: SelectedRows, times_ms: Integers) -> Iterator[pb.UntimelyRun]:
+    """Yield the runs of the rows that are not timely, by their ``event_times`` or their texts."""
     arrivals_ms = rows.append_ms
-    lags_ms = _lags_ms(arrivals_ms, rows.sort_ms)
+    lags_ms = _lags_ms(arrivals_ms, times_ms[rows.rows])
     is_timely = np.abs(lags_ms) <= LATE_MS
     has_timely_line = np.isin(arrivals_ms, arrivals_ms[is_timely])
     for is_chosen in (lags_ms > LATE_MS, lags_ms < -LATE_MS):
@@ -50,9 +72,9 @@ def untimely_runs(rows: SelectedRows) -> Iterator[pb.UntimelyRun]:
     yield from _stated_runs(rows.take(is_timely))
 
 
-def are_timely(rows: SelectedRows) -> bool:
+def are_timely(rows: SelectedRows, times_ms: Integers) -> bool:
     """True if some rows have no ``untimely_runs``."""
-    if (np.abs(_lags_ms(rows.append_ms, rows.sort_ms)) > LATE_MS).any():
+    if (np.abs(_lags_ms(rows.append_ms, times_ms[rows.rows])) > LATE_MS).any():
         return False
     return not any(_stated_runs(rows))
 

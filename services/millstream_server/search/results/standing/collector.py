@@ -4,13 +4,14 @@ import time
 from collections.abc import Iterable
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_protocol.v1.standing_scan_pb2 import StandingResults
+from millstream_protocol.v1.standing_scan_pb2 import StandingCounts, StandingResults
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.sealing.format.cached import NotCachedError
 from millstream_server.search.results.standing.arrivals import (
     are_timely,
     counted_times,
+    event_times,
     untimely_runs,
 )
 from millstream_server.search.results.standing.query_count import QueryCount, SharedWork
@@ -18,7 +19,7 @@ from millstream_server.search.results.standing.query_plan import shared_names
 from millstream_server.search.scan.collectors import LineCollector
 from millstream_server.search.scan.selected_rows import SelectedRows, extractable
 from millstream_server.search.scan.source import UnreadableError
-from millstream_server.search.standing.arrivals.ranges import ArrivalRange
+from millstream_server.search.standing.arrivals.ranges import LATE_MS, ArrivalRange
 from millstream_server.search.terms.term import Term
 
 # After this much CPU time for one block, or with a result of this size, the remaining queries are
@@ -32,22 +33,24 @@ _SINGLE_EVALUATIONS_MAX = 200
 def standing_collector(request: pb.SearchSpanRequest, term: Term | None) -> LineCollector:
     """Return the collector for a count or for a survey."""
     if request.standing.HasField("survey_since_ms"):
-        return SurveyCollector(request.standing.survey_since_ms)
+        return SurveyCollector(request.standing)
     return StandingCollector(request)
 
 
 class SurveyCollector(LineCollector):
     """Reports the untimely lines, from the newest back to those that arrived at some time."""
 
-    def __init__(self, since_ms: int) -> None:
+    def __init__(self, asked: StandingCounts) -> None:
         super().__init__(None)
-        self._since_ms = since_ms
+        self._asked = asked
         self._results = StandingResults()
 
     def add_rows(self, rows: SelectedRows) -> int:
         """Add the runs of some rows."""
-        is_recent = rows.append_ms >= self._since_ms
-        self._results.runs.extend(untimely_runs(rows.take(is_recent)))
+        is_recent = rows.append_ms >= self._asked.survey_since_ms
+        recent = rows.take(is_recent)
+        times_ms = event_times(recent, has_spans=self._asked.has_spans)
+        self._results.runs.extend(untimely_runs(recent, times_ms))
         self._results.is_survey_complete = not is_recent[0]
         self.is_full = not is_recent[0] or self._results.ByteSize() > RESPONSE_BYTES
         return len(rows)
@@ -65,6 +68,8 @@ class StandingCollector(LineCollector):
         self._results = StandingResults(is_timely=request.standing.checks_arrivals)
         self._asked = request.standing
         self._wrong_clocks = list(map(ArrivalRange.of, request.standing.wrong_clocks))
+        # In a topic with spans, the arrival of the oldest row so far.
+        self._first_arrival_ms: int | None = None
         # The queries that have counted all blocks so far.
         self._counts: list[QueryCount] = []
         parsers = ParserSet.decode(request.parsers)
@@ -77,11 +82,17 @@ class StandingCollector(LineCollector):
 
     def add_rows(self, rows: SelectedRows) -> int:
         """Count the rows for each query, while there is time and space in the response."""
-        self._results.is_timely = self._results.is_timely and are_timely(rows)
-        is_counted, times_ms = counted_times(rows.block, self._asked)
+        events_ms = event_times(rows, has_spans=self._asked.has_spans)
+        self._results.is_timely = self._results.is_timely and are_timely(rows, events_ms)
+        is_counted, times_ms = counted_times(rows.block, events_ms, self._asked)
         if is_counted[rows.rows].any():
             shared = SharedWork(times_ms, self._wrong_clocks)
             self._count(rows.take(is_counted[rows.rows]), shared)
+        if self._asked.has_spans:
+            # No timestamp limits this scan, so it stops where all windows have probably begun.
+            self._first_arrival_ms = rows.append_ms.item(0)
+            since_ms = min(query.tiers[0].start_ms for query in self._asked.queries)
+            self.is_full |= self._first_arrival_ms + LATE_MS < since_ms
         return len(rows)
 
     def _count(self, rows: SelectedRows, shared: SharedWork) -> None:
@@ -113,6 +124,9 @@ class StandingCollector(LineCollector):
     def write(self, response: pb.SearchSpanResponse) -> None:
         """Put the result of each query into a response."""
         response.standing.CopyFrom(self._results)
+        if self._first_arrival_ms is not None:
+            for rest in response.remaining:
+                rest.last_append_ms = self._first_arrival_ms
 
 
 def read_fields(rows: SelectedRows, counts: Iterable[QueryCount]) -> None:

@@ -24,7 +24,11 @@ from millstream_server.logs.fields.parsers.parser_set import ParserSet
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.from_batches import rows_from
 from millstream_server.search.language.parser import QueryError
-from millstream_server.search.results.standing.arrivals import are_timely, counted_times
+from millstream_server.search.results.standing.arrivals import (
+    are_timely,
+    counted_times,
+    event_times,
+)
 from millstream_server.search.results.standing.collector import RESPONSE_BYTES, read_fields
 from millstream_server.search.results.standing.query_count import QueryCount, SharedWork
 from millstream_server.search.scan.batches.block import BatchBlock, BatchColumns
@@ -61,6 +65,8 @@ class SmallChunk:
         self.tallies: dict[bytes, TallyColumns | None] = {}
         #: The wanted rows of the joint block, whose offsets are not the real ones.
         self.rows: SelectedRows | None = None
+        #: ``StandingResults.is_timely`` for those rows.
+        self.is_timely = False
 
     def finish(self, is_late: Callable[[], bool]) -> pb.SearchSpanResponse:
         """Scan for whatever the joint count has left. Raises CorruptBatchError."""
@@ -93,14 +99,14 @@ class SmallChunk:
             return None
         size_bytes = self.source.size_bytes(range(self.source.part_count))
         response = pb.SearchSpanResponse(scan_version=SCAN_VERSION, searched_bytes=size_bytes)
-        response.standing.is_timely = request.standing.checks_arrivals and are_timely(rows)
+        response.standing.is_timely = self.is_timely
         probes.try_on(rows)
         probes.finish(self.source, response.probes)
         return response
 
 
 def count_jointly(chunks: Sequence[SmallChunk]) -> None:
-    """Give each chunk its ``rows`` and its ``tallies``, as far as it can share the work."""
+    """Give each chunk its ``rows`` and their results, as far as it can share the work."""
     groups: defaultdict[tuple[bytes, bool, bytes], list[SmallChunk]] = defaultdict(list)
     for chunk in chunks:
         if chunk.batches:
@@ -126,16 +132,20 @@ class _JointBlock:
         # A scan knows a line by its offset, so the numbers of the rows replace the real offsets.
         self._offsets = columns.numbers[schema.OFFSET]
         columns.numbers[schema.OFFSET] = np.arange(len(self._offsets))
-        self._block = block = BatchBlock(columns, BlockMemory())
+        block = BatchBlock(columns, BlockMemory())
         sizes = [sum(batch.header.record_count for batch in chunk.batches) for chunk in chunks]
         numbers = np.repeat(np.arange(len(chunks)), sizes)
         self._labels = Cells(numbers, list(map(str, range(len(chunks)))))
-        is_selected, self._times_ms = counted_times(block, first.request.standing)
+        asked = first.request.standing
+        self._rows = SelectedRows(block, block.all_rows(), self._context(""))
+        events_ms = event_times(self._rows, has_spans=asked.has_spans)
+        is_selected, self._times_ms = counted_times(block, events_ms, asked)
         self._is_counted = np.zeros(block.row_count, bool)
         for number, chunk in enumerate(chunks):
             is_own = (numbers == number) & within(self._offsets, chunk.offsets)
             rows = np.flatnonzero(is_own & within(block.sort_ms, searched_times(chunk.request)))
             chunk.rows = SelectedRows(block, rows, self._context(chunk.request.topic))
+            chunk.is_timely = asked.checks_arrivals and are_timely(chunk.rows, events_ms)
             self._is_counted[rows] = is_selected[rows]
 
     def count(self, deadline_s: float) -> None:
@@ -145,8 +155,7 @@ class _JointBlock:
             for query in chunk.queries:
                 askers[query].append(number)
         counts = {query: count for query in askers if (count := self._new_count(query))}
-        every_row = SelectedRows(self._block, self._block.all_rows(), self._context(""))
-        read_fields(every_row, counts.values())
+        read_fields(self._rows, counts.values())
         wrong_clocks = list(map(ArrivalRange.of, self._chunks[0].request.standing.wrong_clocks))
         # Only the queries that read the same chunks can share their hits.
         work: dict[tuple[int, ...], tuple[SelectedRows, SharedWork]] = {}
@@ -156,7 +165,7 @@ class _JointBlock:
                 return
             numbers = tuple(askers[query])
             if numbers not in work:
-                rows = every_row.take(self._is_counted & np.isin(self._labels.codes, numbers))
+                rows = self._rows.take(self._is_counted & np.isin(self._labels.codes, numbers))
                 work[numbers] = rows, SharedWork(self._times_ms, wrong_clocks)
             try:
                 count.add(*work[numbers])

@@ -16,6 +16,7 @@ from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import mask_of
 from millstream_server.logs.fields.fine_time import NANOS_PER_MS
 from millstream_server.logs.fields.line_time import line_time_ns
+from millstream_server.logs.fields.spans import span_duration_ms
 from millstream_server.logs.formats.times import DATE_LAYOUTS
 from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.search.standing.arrivals.ranges import ArrivalRange
@@ -59,7 +60,7 @@ class OldLines:
 
 def stated_age_ms(value: bytes | None, timestamp_ms: int) -> int:
     """Return how long before its record's timestamp a line's own time is. Returns 0 unless that
-    time is clearly earlier."""
+    time is clearly earlier. The time of a span is its end."""
     if (
         not value
         or not 0 <= timestamp_ms < _LAST_MS
@@ -67,7 +68,8 @@ def stated_age_ms(value: bytes | None, timestamp_ms: int) -> int:
     ):
         return 0
     text = value.decode("utf-8", "replace")
-    limit_ms = timestamp_ms - AGE_MINUTES_MAX * _MINUTE_MS
+    duration_ms = span_duration_ms(value)
+    limit_ms = timestamp_ms - duration_ms - AGE_MINUTES_MAX * _MINUTE_MS
     latest_ms = 0
     for layouts in _LAYOUT_CHOICES:
         time_ns = line_time_ns(text, _LAST_ZONE, timestamp_ms * NANOS_PER_MS, layouts)
@@ -75,7 +77,7 @@ def stated_age_ms(value: bytes | None, timestamp_ms: int) -> int:
         if time_ns is None or not _UNSET_MS < time_ns // NANOS_PER_MS < limit_ms:
             return 0
         latest_ms = max(latest_ms, time_ns // NANOS_PER_MS)
-    return timestamp_ms - latest_ms
+    return timestamp_ms - duration_ms - latest_ms
 
 
 @lru_cache(maxsize=256)

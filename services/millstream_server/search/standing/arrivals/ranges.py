@@ -3,6 +3,9 @@
 The *arrival* of a line is the append time of its batch. It is stored with the line, so every broker
 finds the same value, also after a failover. The *lag* of a line is its arrival minus its timestamp.
 A line is *timely* if its lag is at most a minute in either direction.
+
+The span of a trace has its start as its timestamp, but is sent at its end. For standing queries,
+that end therefore replaces the timestamp.
 """
 
 from msgspec import Struct
@@ -86,3 +89,9 @@ class LineSelection(Struct, frozen=True, kw_only=True):
         if self.only is None or self.only not in self.wrong_clocks:
             return 0
         return self.only.lag_max_ms
+
+    @property
+    def lead_max_ms(self) -> int:
+        """A line counts at most this long after its arrival. Only a backtest would count a line
+        from the future later than that."""
+        return LATE_MS if self.only is None else max(LATE_MS, -self.only.lag_min_ms)

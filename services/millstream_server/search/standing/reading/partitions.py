@@ -40,6 +40,8 @@ class StandingPartition:
         self.timely = range(0)
         #: The parsers with which all queries have read the partition.
         self.parsers = NO_PARSERS
+        #: True if all queries have counted the partition's spans at their ends.
+        self.has_spans = False
         self.place = PartitionRange(topic, topic_id, number)
         self.name = f"{topic}:{number}"
         #: None until the leader has been reached.

@@ -95,7 +95,7 @@ class StandingProgress:
         if self.round_ms == NEVER_MS or not (stale or self._has_removals):
             return []
         selection = TopicSelection(image, self._log_topics)
-        self._reload_for_parsers(selection)
+        self._reload_changed_topics(selection)
         self._reload_after_upgrade(image)
         for name in stale:
             series = self.series[name]
@@ -196,12 +196,15 @@ class StandingProgress:
             if series.reader is not None and partition in series.reader.coverage.cursors:
                 self._reset(name)
 
-    def _reload_for_parsers(self, selection: TopicSelection) -> None:
-        """A changed parser also applies to the lines that have already been counted."""
+    def _reload_changed_topics(self, selection: TopicSelection) -> None:
+        """A changed parser also applies to the lines that have already been counted, and so does
+        the discovery that a topic has spans."""
         for partition in self.partitions.values():
             parsers = selection.parsers_of(partition.place.topic)
-            if parsers != partition.parsers:
+            has_spans = selection.has_spans(partition.place.topic)
+            if parsers != partition.parsers or has_spans != partition.has_spans:
                 partition.parsers = parsers
+                partition.has_spans = has_spans
                 self._reset_readers_of(partition)
 
     def _reload_after_upgrade(self, image: Image) -> None:
@@ -239,4 +242,5 @@ class StandingProgress:
             arrivals = self.arrivals.setdefault(topic.topic_id, unknown)
             self.partitions[key] = StandingPartition(topic.name, *key, arrivals)
             self.partitions[key].parsers = selection.parsers_of(topic.name)
+            self.partitions[key].has_spans = selection.has_spans(topic.name)
         return self.partitions[key]

@@ -63,7 +63,10 @@ class SharedScan:
         standing.queries.extend(reader.request for reader in self.readers)
         standing.is_backlog = self.kind in ("preferred", "stored")
         standing.checks_arrivals = self.checks_arrivals
+        standing.has_spans = chunk.partition.has_spans
         since_ms = min(reader.since_ms for reader in self.readers) - chunk.selection.shift_max_ms
+        # A span may have begun at any time before the window. See ``_rests``.
+        needs_old_lines = self.checks_arrivals or standing.has_spans
         return pb.SearchSpanRequest(
             topic_id=place.topic_id,
             topic=place.topic,
@@ -71,7 +74,7 @@ class SharedScan:
             start_offset=chunk.offsets.start,
             end_offset=chunk.offsets.stop,
             is_archived=chunk.is_archived,
-            since_ms=None if self.checks_arrivals else max(chunk.times_ms.start, since_ms),
+            since_ms=None if needs_old_lines else max(chunk.times_ms.start, since_ms),
             until_ms=None if self.checks_arrivals else chunk.times_ms.stop,
             newest_first=True,
             probes=pb.ProbeRequest(
@@ -134,11 +137,7 @@ class SharedScan:
             scans += _scans(
                 replace(chunk, offsets=range(start, stop)), readers, now_ms, is_backlog=is_backlog
             )
-        for rest in reversed(response.remaining):
-            part = replace(chunk, offsets=range(rest.start_offset, rest.end_offset))
-            part.is_archived = rest.is_archived
-            if rest.HasField("bound_ms"):
-                part.bound_ms = min(part.bound_ms, rest.bound_ms + chunk.selection.shift_max_ms)
+        for part in _rests(chunk, response.remaining):
             scans += _scans(part, self.readers, now_ms, is_backlog=is_backlog)
         for reader in self.readers:
             reader.coverage.finish(self.chunk)
@@ -170,11 +169,12 @@ def whole_chunk(
     partition: StandingPartition, log: pb.LogRange, until_ms: int, selection: LineSelection
 ) -> StandingChunk:
     """Return the chunk of all stored records with a timestamp before ``until_ms``."""
+    is_bounded = log.HasField("newest_ms") and not partition.has_spans
     return StandingChunk(
         partition,
         offsets=range(log.start_offset, log.end_offset),
         times_ms=range(NEVER_MS, until_ms),
-        bound_ms=min(log.newest_ms, until_ms) if log.HasField("newest_ms") else until_ms,
+        bound_ms=min(log.newest_ms, until_ms) if is_bounded else until_ms,
         after_ms=NEVER_MS,
         is_new=False,
         selection=selection,
@@ -216,6 +216,24 @@ def regrouped(waiting: Iterable[SharedScan], now_ms: int) -> list[SharedScan]:
         for reader in scan.readers:
             reader.coverage.finish(scan.chunk)
     return [scan for shared in alike.values() for scan in _scans(*shared, now_ms, is_backlog=True)]
+
+
+def _rests(chunk: StandingChunk, remaining: Iterable[pb.RemainingSpan]) -> Iterator[StandingChunk]:
+    """Yield the parts of a chunk that a scan has left over, the newest first.
+
+    Timestamps do not limit the ends of spans, but append times do, because a span is sent after
+    its end. A part whose append times are unknown was appended before the newer parts."""
+    selection = chunk.selection
+    last_end_ms = FAR_MS if chunk.partition.has_spans else NEVER_MS
+    for rest in sorted(remaining, key=lambda each: -each.start_offset):
+        part = replace(chunk, offsets=range(rest.start_offset, rest.end_offset))
+        part.is_archived = rest.is_archived
+        if rest.last_append_ms > 0:
+            last_end_ms = min(last_end_ms, rest.last_append_ms + selection.lead_max_ms)
+        if rest.HasField("bound_ms"):
+            last_ms = max(rest.bound_ms + selection.shift_max_ms, last_end_ms)
+            part.bound_ms = min(part.bound_ms, last_ms)
+        yield part
 
 
 def _needs(reader: QueryReader, chunk: StandingChunk) -> bool:

@@ -45,7 +45,7 @@ class SurveyScan(SharedScan):
             start_offset=self.chunk.offsets.start,
             end_offset=self.chunk.offsets.stop,
             newest_first=True,
-            standing=StandingCounts(survey_since_ms=self._since_ms),
+            standing=StandingCounts(survey_since_ms=self._since_ms, has_spans=partition.has_spans),
             is_urgent=is_urgent,
         )
 

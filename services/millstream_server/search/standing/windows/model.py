@@ -46,7 +46,7 @@ class StandingQuery(Struct, frozen=True, kw_only=True):
 
 class LineRef(NamedTuple):
     """The place of a line, and the time at which it counts. With a wrong clock, that time is its
-    arrival instead of its timestamp."""
+    arrival instead of its timestamp. For a long span, it is its end."""
 
     time_ms: int
     topic: str

@@ -4,6 +4,7 @@ import json
 import subprocess
 import sys
 import time
+import urllib.request
 from contextlib import contextmanager
 from itertools import count
 from urllib.parse import parse_qsl
@@ -21,12 +22,13 @@ from millstream import (
 )
 from millstream.testing import Cluster
 from millstream_server.alerts.decisions import machine, silence
+from millstream_server.alerts.delivery.payloads.text import iso_time
 from millstream_server.alerts.evaluator import backtest, term
 from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.search.standing.arrivals import clocks
 from millstream_server.search.standing.arrivals import topic as arrivals
 from tests.fakes.webhook import Webhook
-from tests.waiting import wait_until
+from tests.waiting import LIMIT_S, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -170,6 +172,47 @@ def test_a_wrong_clock_is_named_and_its_lines_are_linked(site, monkeypatch, lag_
         period = dict(parse_qsl(link.partition("?")[2]))
         assert period["since"] < format_timestamp(time_ms) < period["until"]
     assert not site.received(rule="errors", status="resolved")["samples"]
+
+
+def export_failed_span(cluster, start_ms, end_ms):
+    span = {
+        "traceId": f"{next(NUMBERS) + 1:032x}",
+        "spanId": "ab" * 8,
+        "name": "nightly report",
+        "startTimeUnixNano": f"{start_ms}000001",
+        "endTimeUnixNano": f"{end_ms}000500",
+        "status": {"code": 2, "message": "Disk is full"},
+    }
+    body = json.dumps({"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]}).encode()
+    url = f"http://{cluster.bootstrap_servers}/v1/traces"
+    request = urllib.request.Request(url, body, {"Content-Type": "application/json"})
+    urllib.request.urlopen(request, timeout=LIMIT_S).close()
+
+
+def test_a_long_span_fires_rules_at_its_end_and_is_linked(site, monkeypatch):
+    monkeypatch.setattr(silence, "LATE_MS", 0)
+    site.topic = "otlp-traces"
+    site.admin.create_topics([NewTopic(site.topic, 2)])
+    site.create("errors", "level=error", above=0, window_ms=2000, for_ms=1000)
+    site.create("slow", statistic="p95(@duration_ms)", above=HOUR_MS, window_ms=1000)
+    site.create("unseen", kind="new_pattern", window_ms=1000)
+    site.create("quiet", kind="silence", window_ms=1000)
+    site.received(rule="quiet", status="firing")
+    start_ms = now_ms() - 3 * HOUR_MS
+    export_failed_span(site.cluster, start_ms, now_ms())
+    for name in ("errors", "slow", "unseen"):
+        firing = site.received(rule=name, status="firing")
+        assert "clock" not in firing["summary"]
+        assert "late" not in firing["summary"]
+        assert len(firing["samples"]) == 1
+        period = dict(parse_qsl(firing["link"].partition("?")[2]))
+        assert (period["since"], period["spans"]) == (iso_time(start_ms), "all")
+    for name in ("quiet", "errors"):
+        site.received(rule=name, status="resolved")
+    assert len(site.webhook.accepted(rule="errors", status="firing")) == 1
+    assert not site.admin.describe_alert("errors").warnings
+    assert not site.finding("ALERT_LINES_LATE")
+    assert len(site.admin.test_alert("errors", since="1m").firings) == 1
 
 
 def test_importing_an_old_file_pages_nobody(site, tmp_path, monkeypatch):

@@ -29,10 +29,10 @@ YEAR_MS = 365 * 24 * HOUR_MS
 class Topic:
     """One partition, a rule that counts a minute of its lines, and the backlogs so far."""
 
-    def __init__(self, leaders):
+    def __init__(self, leaders, name="logs"):
         self.leaders = leaders
-        self.log = leaders.add_partition()
-        self.series = leaders.put()
+        self.log = leaders.add_partition(name)
+        self.series = leaders.put(topics=(f"{name}*",))
         self.backlogs = []
         self.reports = []
 
@@ -60,7 +60,7 @@ class Topic:
         await self.leaders.queries.close()
         self.leaders.queries = StandingQueries(self.leaders.context)
         self.leaders.queries.restore_arrivals(states)
-        self.series = self.leaders.put()
+        self.series = self.leaders.put(topics=self.series.query.topics)
 
 
 @pytest.fixture

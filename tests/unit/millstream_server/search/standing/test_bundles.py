@@ -24,6 +24,7 @@ from millstream_server.search.workers import Workers
 from millstream_server.storage.batches.compacted_batches import placed_like
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.parsed_lines import rule
+from tests.fakes.standing_cluster import span_line
 from tests.fakes.stored_batches import covered, framed, records_in, stored_batch
 from tests.unit.millstream_server.search.scan.test_sealed_results import (
     FIELDS,
@@ -231,3 +232,14 @@ async def test_a_bundle_is_cancelled_only_with_its_last_call(submitted, cancelle
     assert all(counts(call.result()) == [1, 0] for call in calls[cancelled:])
     assert counts(await workers.run(errors(3))) == [3, 0]
     assert submitted == expected
+
+
+def test_a_bundle_counts_long_spans_at_their_ends_and_finds_them_timely():
+    start_ms = NOW_MS - 3_600_000
+    batch = stored_batch([(0, start_ms, None, span_line(start_ms, 3_600_000).encode(), [])])
+    batch = placed_like(batch, parse_header(batch)._replace(append_timestamp_ms=NOW_MS))
+    task = task_of("otlp-traces", [batch], [{"query": "level=error"}])
+    task.request.standing.has_spans = task.request.standing.checks_arrivals = True
+    for result in run_task(pb.ScanTask(bundled=[task, task])).bundled:
+        assert result.response.standing.is_timely
+        assert result.response.standing.results[0].columns.first_ms == [NOW_MS]

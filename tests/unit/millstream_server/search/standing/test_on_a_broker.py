@@ -2,15 +2,19 @@
 
 import os
 import signal
+import time
 
 import pytest
+from msgspec.structs import replace
 
 from millstream.v1 import broker_service_pb2 as broker_pb
+from millstream_metadata.metadata_version import TRACES_VERSION
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.search.standing.service import StandingQueries
+from millstream_server.runtime.text.log_topics import LogTopics
+from millstream_server.search.standing.service import StandingQueries, past_series
 from millstream_server.search.standing.windows.model import StandingQuery
 from tests.fakes.broker_node import with_config
-from tests.fakes.standing_cluster import START_MS, outcome
+from tests.fakes.standing_cluster import START_MS, outcome, span_line
 from tests.unit.millstream_server.search.test_service import (
     KEPT,
     call,
@@ -70,3 +74,16 @@ async def test_live_lines_count_amid_an_import_and_deleted_ones_are_a_gap(rule):
     deletion = {"topic": "logs", "before_offset": rule.node.replica("logs").log.end_offset - 1}
     await rule.node.stub.DeleteRecords(broker_pb.DeleteRecordsRequest(deletions=[deletion]))
     assert outcome(await rule.next_window()) == (4, "lost")
+
+
+async def test_the_time_index_does_not_rule_out_spans_that_began_before_the_window(rule):
+    hour_ms, now_ms = 3_600_000, int(time.time()) * 1000
+    span = span_line(now_ms - hour_ms, hour_ms).encode()
+    await publish(rule.node, lines(*[span] * 800, time_ms=now_ms - hour_ms))
+    metadata = rule.node.metadata
+    metadata.change(replace(metadata.image, metadata_version=TRACES_VERSION))
+    log_topics = LogTopics(trace_patterns=("logs",))
+    context = replace(rule.node.app.search.context, log_topics=log_topics)
+    query = StandingQuery(topics=("logs",), window_ms=1000, step_ms=1000)
+    series = await past_series(context, query, Caller("", ""), now_ms + 1000, now_ms + 1000)
+    assert outcome(series.window(now_ms + 1000)) == (800,)
