@@ -126,6 +126,7 @@ def keep(name: str, working: Path, provider: ScriptedProvider) -> None:
         store_dashboards(node.address, stored)
         store_revisions(node.address, stored)
         stored["remembers_retention"] = True
+        stored["stores_spans_by_default"] = True
         until_compacted(working / "data" / "log")
         store_queue(node.address)
         stored["has_queue"] = True

@@ -4,6 +4,7 @@ import json
 import pickle
 from pathlib import Path
 
+import httpx
 import pytest
 
 import millstream
@@ -34,6 +35,7 @@ from tests.compatibility.stored_security import check_security
 from tests.compatibility.stored_transactions import check_outcomes, check_transactions
 from tests.compatibility.surface import describe, missing
 from tests.suites import cases
+from tests.waiting import LIMIT_S
 
 WITH_BACKUPS = [name for name in NAMES if "has_backups" in stored_by(name)]
 CENTURY_MS = 100 * 365 * 86_400_000
@@ -45,6 +47,12 @@ PICKLED = (
     b"\x05K\x02\x87\x94\x81\x94h\x00\x8c\x0eConsumerRecord\x94\x93\x94(h\x03K\x01K\x07K\x05C\x01k\x94C"
     b"\x01v\x94)K\x02t\x94\x85\x94\x81\x94t\x94."
 )
+
+
+def check_spans(address: str, *, is_upgraded: bool) -> None:
+    response = httpx.post(f"http://{address}/v1/traces", json={}, trust_env=False, timeout=LIMIT_S)
+    assert ("upgraded from an earlier release" in response.text) is is_upgraded
+    assert response.is_success is not is_upgraded
 
 
 @pytest.mark.parametrize("name", RELEASES)
@@ -156,6 +164,7 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
             voters = {one.node_id: one.address for one in admin.describe_quorum().nodes}
             assert admin.describe_configs(["plain"])["plain"]["retention.ms"].value == "-1"
         assert voters == {1: node.address}
+        check_spans(node.address, is_upgraded="stores_spans_by_default" not in stored)
         if revisions := stored.get("revisions"):
             check_revisions(node.address, revisions)
         if security := stored.get("security"):
@@ -212,6 +221,7 @@ def test_a_stored_backup_is_restored_whole(name: str, tmp_path: Path) -> None:
         if stored.get("has_queue"):
             check_queue(node.address, is_restored=True)
         check_erased(node.address)
+        check_spans(node.address, is_upgraded="stores_spans_by_default" not in stored)
     finally:
         node.stop()
 

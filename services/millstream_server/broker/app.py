@@ -312,7 +312,7 @@ class BrokerApp:
             self._conversion_workers,
             lambda topic: rules_for(cluster.image, topic, config.log_topics),
             self.policies,
-            lambda: config.trace_topic.template(cluster.image),
+            lambda caller: config.trace_topic.template(cluster.image, caller.tenant),
         )
         streams = OpenStreams(self.counters)
         self._servicer = BrokerServicer(

@@ -39,6 +39,11 @@ def test_a_stored_snapshot_keeps_its_downtime_and_the_confirmation_of_a_policy()
     assert confirmed == {"confirmed": True, "unconfirmed": False}
 
 
+def test_a_stored_snapshot_keeps_whether_the_cluster_was_upgraded():
+    assert golden_image("version-16-initial-version.hex").initial_metadata_version == 16
+    assert not golden_image("version-16.hex").stores_spans_by_default
+
+
 def test_a_stored_snapshot_keeps_the_revisions_of_the_catalogs_items():
     catalog = golden_image("version-16-item-revisions.hex").catalog
     collections = ("rules", "destinations", "searches", "parsers", "policies")

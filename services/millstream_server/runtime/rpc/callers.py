@@ -102,6 +102,8 @@ class Caller(NamedTuple):
     #: True if a broker has applied the policies to the long lines whose pieces the call writes.
     #: None if a forwarded call does not say so, like those of version 0.5.0.
     has_checked_lines: bool | None = False
+    #: The header ``X-Scope-OrgID``, with which senders name a tenant of Loki. It grants no access.
+    tenant: str = ""
 
     def logged_in(self, login: Login) -> "Caller":
         """Return the caller with the identity that its credentials have proved."""
@@ -242,6 +244,7 @@ class Callers:
             groups=groups,
             proxy=proxy,
             has_checked_lines=None if checked is None else checked == "1",
+            tenant=metadata.get("x-scope-orgid", ""),
         )
 
 
