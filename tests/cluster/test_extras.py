@@ -148,6 +148,7 @@ def test_every_extra_for_users_is_tested_here():
         "compression",
         "arrow",
         "celery",
+        "opentelemetry",
         "cli",
         "server",
         "mcp",
@@ -180,6 +181,12 @@ def test_arrow(install, servers):
 @pytest.mark.full
 def test_celery(install, servers):
     install("celery")(SEND_TASK, servers)
+
+
+@pytest.mark.full
+def test_opentelemetry(install, servers):
+    instrument = "import millstream.opentelemetry as it; it.MillstreamInstrumentor().instrument()"
+    assert install("opentelemetry")(f"{instrument}\n{READ}", servers, "traced", "none") == ""
 
 
 @pytest.mark.full

@@ -79,6 +79,7 @@ class AsyncConsumer(UnsupportedConsumerNames):
             settings, clock=clock, random=chance, open_channel=open_channel, standby_watch=True
         )
         self._config = settings
+        self._group_id = settings.group_id
         self._core = ConsumerCore(settings, client.cluster, from_reason)
         self._client = client
         self._now_ms = client.now_ms

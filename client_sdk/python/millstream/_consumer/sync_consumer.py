@@ -20,6 +20,7 @@ from millstream._client.offsets import TopicPartition
 from millstream._client.options import ConsumerOptions
 from millstream._client.retry import Random
 from millstream._client.unsupported_names import UnsupportedConsumerNames
+from millstream._client.untraced import untraced
 from millstream._consumer.arguments import milliseconds
 from millstream._consumer.async_consumer import YIELD_INTERVAL_S, AsyncConsumer
 from millstream._consumer.delivery import Records
@@ -106,9 +107,10 @@ class Consumer(UnsupportedConsumerNames):
         chance: Random | None = None,
         **options: Unpack[ConsumerOptions],
     ) -> None:
-        self._client = _LoopThreadConsumer(
-            *topics, config=config, clock=clock, chance=chance, **options
+        self._client = untraced(
+            _LoopThreadConsumer(*topics, config=config, clock=clock, chance=chance, **options)
         )
+        self._group_id = self._client._group_id
         self._transaction_offsets = self._client._core.transaction_offsets
         self._thread = LoopThread()
         self._thread.end_with(self)

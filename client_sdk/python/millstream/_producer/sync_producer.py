@@ -206,14 +206,8 @@ class Producer(UnsupportedProducerNames):
         """
         on_delivery = on_delivery or callback
         append = self._core.append
-        place = append(topic, value, key, headers, partition, timestamp, on_delivery)
-        if place is None:
-            self._dispatcher.check()
-            if topic in self._accumulator.topics:
-                self._thread.call_soon(self._dispatcher.schedule)
-                raise self._core.buffer_full()
-            self.partitions_for(topic)
-            self.produce(topic, value, key, partition, on_delivery, timestamp, headers)
+        if append(topic, value, key, headers, partition, timestamp, on_delivery) is None:
+            self._produce_later(topic, value, key, headers, partition, timestamp, on_delivery)
 
     def send_many(
         self,
@@ -484,6 +478,15 @@ class Producer(UnsupportedProducerNames):
             if place is not None:
                 return place
             self._thread.run(self._dispatcher.make_ready(topic, deadline_ms, returned))
+
+    def _produce_later(self, topic: str, *record: Any) -> Place:
+        """Append a record once its topic is known, but do not wait for buffer.memory."""
+        self._dispatcher.check()
+        if topic in self._accumulator.topics:
+            self._thread.call_soon(self._dispatcher.schedule)
+            raise self._core.buffer_full()
+        self.partitions_for(topic)
+        return self._core.append(topic, *record) or self._produce_later(topic, *record)
 
     def _run_callbacks(self) -> int:
         """Call all pending callbacks in this thread, and return how many were called."""

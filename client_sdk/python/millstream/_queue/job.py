@@ -92,6 +92,7 @@ class Job:
         "_outbox",
         "_outcome",
         "_started_ms",
+        "_traced_attempt",  # Only the OpenTelemetry instrumentor sets this.
         "attempt",
         "headers",
         "key",

@@ -1,0 +1,199 @@
+"""Gives a span to each record of a loop over a consumer, and to each poll that returns records."""
+
+import time
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
+from functools import partial
+from itertools import chain, islice
+from typing import Any, NamedTuple, Self
+
+from opentelemetry import trace
+
+from millstream._fetch.records import ConsumerBatch, ConsumerRecord, Headers
+from millstream.opentelemetry import _spans
+from millstream.opentelemetry._headers import producer_of
+from millstream.opentelemetry._processing import LoopContext, start_processing
+from millstream.opentelemetry._spans import Function, Wrappers, is_traced
+
+# OpenTelemetry's SDK keeps this many links of a span by default.
+_LINKS_MAX = 128
+
+
+class _RecordLoop:
+    """The span of the record that a loop is handling. It ends when the loop advances or is left."""
+
+    _current: LoopContext | None = None
+
+    def __init__(self, consumer: Any) -> None:
+        self._consumer = consumer
+
+    def begin(self, record: ConsumerRecord) -> None:
+        if is_traced(self._consumer):
+            self._current = LoopContext(start_processing(record, self._consumer._group_id))
+
+    def end(self) -> None:
+        current, self._current = self._current, None
+        if current is not None:
+            current.leave()
+            trace.get_current_span(current.inner).end()
+
+
+def _iterate(iterate: Function) -> Function:
+    def wrapper(self: Any) -> Iterator[ConsumerRecord]:
+        loop = _RecordLoop(self)
+        for record in iterate(self):
+            loop.begin(record)
+            try:
+                yield record
+            finally:
+                loop.end()
+
+    return wrapper
+
+
+class _AsyncRecords:
+    """An asynchronous generator would be closed too late after a ``break``, and in another task."""
+
+    def __init__(self, consumer: Any, records: AsyncGenerator[ConsumerRecord, None]) -> None:
+        self._loop, self._records = _RecordLoop(consumer), records
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> ConsumerRecord:
+        self._loop.end()
+        record = await anext(self._records)
+        self._loop.begin(record)
+        return record
+
+    async def aclose(self) -> None:
+        self._loop.end()
+        await self._records.aclose()
+
+    def __del__(self) -> None:
+        self._loop.end()
+
+
+def _async_iterate(iterate: Function) -> Function:
+    return lambda self: _AsyncRecords(self, iterate(self))
+
+
+class _Polled(NamedTuple):
+    """The records of a poll that belong to one partition."""
+
+    topic: str
+    partition: int
+    size: int
+    headers: Iterable[Headers]
+
+
+def _of_record(record: ConsumerRecord) -> list[_Polled]:
+    return [_Polled(record.topic, record.partition, 1, (record.headers,))]
+
+
+def _of_records(records: list[ConsumerRecord]) -> list[_Polled]:
+    headers: dict[tuple[str, int], list[Headers]] = {}
+    # A transaction would take a loop over the list itself for the application's progress.
+    for record in list.__iter__(records):
+        headers.setdefault(record[:2], []).append(record.headers)
+    return [_Polled(*place, len(found), found) for place, found in headers.items()]
+
+
+def _of_partitions(records: dict[Any, list[ConsumerRecord]]) -> list[_Polled]:
+    return list(chain.from_iterable(map(_of_records, records.values())))
+
+
+def _of_batch(batch: ConsumerBatch) -> list[_Polled]:
+    return [_Polled(batch.topic, batch.partition, len(batch), batch.headers or ())]
+
+
+def _of_batches(batches: list[ConsumerBatch]) -> list[_Polled]:
+    return list(chain.from_iterable(map(_of_batch, list.__iter__(batches))))
+
+
+def _of_arrow(batch: Any) -> list[_Polled]:
+    rows = batch["headers"][:_LINKS_MAX].to_pylist()
+    headers = [tuple((one["name"], one["value"]) for one in row or ()) for row in rows]
+    return [_Polled(batch["topic"][0].as_py(), batch["partition"][0].as_py(), len(batch), headers)]
+
+
+_Describe = Callable[[Any], list[_Polled]]
+
+
+def _report(consumer: Any, start_ns: int, parts: list[_Polled], *, is_batch: bool) -> None:
+    """Create the span of a poll that has returned records."""
+    topics, places = {part.topic for part in parts}, {part[:2] for part in parts}
+    attributes = {
+        _spans.GROUP: consumer._group_id or None,
+        _spans.PARTITION: str(parts[0].partition) if len(places) == 1 else None,
+        _spans.RECORD_COUNT: sum(part.size for part in parts) if is_batch else None,
+    }
+    distinct = dict.fromkeys(chain.from_iterable(part.headers for part in parts))
+    producers = map(producer_of, islice(distinct, _LINKS_MAX))
+    links = {producer.span_id: producer for producer in producers}.values()
+    topic = topics.pop() if len(topics) == 1 else None
+    _spans.start_span(_spans.POLL, topic, attributes, None, links, start_ns).end()
+
+
+def _report_error(consumer: Any, start_ns: int, error: Exception) -> None:
+    attributes = {_spans.GROUP: consumer._group_id or None}
+    span = _spans.start_span(_spans.POLL, None, attributes, start_ns=start_ns)
+    _spans.set_raised(span, error)
+    span.end()
+
+
+def _poll(poll: Function, describe: _Describe) -> Function:
+    def wrapper(self: Any, *arguments: Any, **options: Any) -> Any:
+        if not is_traced(self):
+            return poll(self, *arguments, **options)
+        start_ns = time.time_ns()
+        try:
+            result = poll(self, *arguments, **options)
+        except Exception as error:
+            _report_error(self, start_ns, error)
+            raise
+        if result:
+            _report(self, start_ns, describe(result), is_batch=describe is not _of_record)
+        return result
+
+    return wrapper
+
+
+def _async_poll(poll: Function, describe: _Describe) -> Function:
+    async def wrapper(self: Any, *arguments: Any, **options: Any) -> Any:
+        if not is_traced(self):
+            return await poll(self, *arguments, **options)
+        start_ns = time.time_ns()
+        try:
+            result = await poll(self, *arguments, **options)
+        except Exception as error:
+            _report_error(self, start_ns, error)
+            raise
+        if result:
+            _report(self, start_ns, describe(result), is_batch=describe is not _of_record)
+        return result
+
+    return wrapper
+
+
+_POLLS: dict[str, _Describe] = {
+    "poll": _of_record,
+    "getmany": _of_partitions,
+    "consume": _of_records,
+    "consume_batch": _of_batch,
+    "consume_batches": _of_batches,
+    "consume_arrow": _of_arrow,
+}
+
+WRAPPERS: Wrappers = {
+    "millstream._consumer.sync_consumer": {
+        "Consumer.__iter__": _iterate,
+        **{f"Consumer.{name}": partial(_poll, describe=one) for name, one in _POLLS.items()},
+    },
+    "millstream._consumer.async_consumer": {
+        "AsyncConsumer.__aiter__": _async_iterate,
+        **{
+            f"AsyncConsumer.{name}": partial(_async_poll, describe=one)
+            for name, one in _POLLS.items()
+        },
+    },
+}
