@@ -47,7 +47,7 @@ imagePullSecrets: []
 
 # Node settings by their dotted names, such as `log.retention.ms: 1d`. A change starts a rolling update.
 # With --set, escape the dots: 'settings.log\.retention\.ms=1d'.
-# Recommended: `log.retention.disk.percent: 80` deletes the oldest records of the largest log topics before a volume is full.
+# Recommended: `log.retention.disk.percent: 80` deletes spans, and then the oldest records of the largest log topics, before a volume is full.
 settings: {}
 extraEnv: []
 extraVolumes: []

@@ -60,6 +60,7 @@ class FindingCode(StrEnum):
     CLOCK_CORRECTED = "CLOCK_CORRECTED"
     POLICIES_UNCONFIRMED = "POLICIES_UNCONFIRMED"
     POLICY_DROPS_ERRORS = "POLICY_DROPS_ERRORS"
+    SPANS_UNMASKED = "SPANS_UNMASKED"
     NODE_CLOCK_WRONG = "NODE_CLOCK_WRONG"
     NOT_A_VOTER = "NOT_A_VOTER"
     TWO_VOTERS = "TWO_VOTERS"
@@ -407,8 +408,8 @@ def _note_deletions(disks: Iterable[DiskFacts]) -> list[Finding]:
     if not node_ids:
         return []
     text = (
-        f"{nodes_are(node_ids, 'broker')} enforcing the disk limit, which deleted the oldest "
-        "records of the largest log topics within the last hour"
+        f"{nodes_are(node_ids, 'broker')} enforcing the disk limit, which deleted spans or the "
+        "oldest records of the largest log topics within the last hour"
     )
     return [Finding(FindingCode.LIMIT_DELETED_RECORDS, Severity.OK, text, node_ids)]
 

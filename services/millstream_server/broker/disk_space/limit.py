@@ -106,7 +106,15 @@ class DiskLimit:
         counted_bytes = sum(sizes.values()) + shared_bytes
         excess_bytes = min(used_bytes, counted_bytes) - limit
         deletable = limit_plan.deletable_bytes(by_topic.total(), limit)
-        requests = await self._plan(limited, by_topic, min(excess_bytes, deletable), limit)
+        span_topic_ids = {
+            replica.state.topic_id
+            for replica in limited
+            if context.config.log_topics.receives_only_traces(replica.state.topic)
+        }
+        shares = limit_plan.divide_excess(by_topic, span_topic_ids, min(excess_bytes, deletable))
+        requests = []
+        for topic_sizes, share_bytes in shares:
+            requests += await self._plan(limited, topic_sizes, share_bytes, limit)
         topic_ids = {request.topic_id for request in requests}
         if any(
             replica.log.start_offset != starts[replica.log.key]

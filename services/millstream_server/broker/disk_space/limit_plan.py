@@ -1,6 +1,6 @@
 """Decides which records to evict or delete when a broker's logs exceed its disk limit. No I/O."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from heapq import heapify, heappop, heappush, merge
 from itertools import repeat
 
@@ -28,6 +28,16 @@ def step_bytes(limit: int) -> int:
 def deletable_bytes(log_topic_bytes: int, limit: int) -> int:
     """Return the most that may be deleted from log topics of this total size."""
     return max(0, log_topic_bytes - limit // _KEPT_PARTS)
+
+
+def divide_excess(
+    sizes: Mapping[bytes, int], span_topic_ids: Container[bytes], excess_bytes: int
+) -> list[tuple[dict[bytes, int], int]]:
+    """Return the sizes of the topics of spans, then those of the other topics, each with the bytes
+    that they must free. Logs are deleted only as far as deleting all spans is not enough."""
+    spans = {topic_id: size for topic_id, size in sizes.items() if topic_id in span_topic_ids}
+    logs = {topic_id: size for topic_id, size in sizes.items() if topic_id not in spans}
+    return [(spans, excess_bytes), (logs, excess_bytes - sum(spans.values()))]
 
 
 def largest_topics(sizes: Mapping[bytes, int], excess_bytes: int) -> dict[bytes, int]:

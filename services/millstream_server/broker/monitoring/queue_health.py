@@ -52,7 +52,9 @@ def brokers_near_limit(usage: Mapping[int, GetBrokerUsageResponse]) -> set[int]:
 
 
 def limiting_brokers(
-    log_topics: Iterable[monitoring_pb.TopicUsage], broker_ids: Collection[int]
+    log_topics: Iterable[monitoring_pb.TopicUsage],
+    broker_ids: Collection[int],
+    has_only_spans: Callable[[str], bool],
 ) -> dict[str, list[int]]:
     """Return, for each topic, the brokers on which it is among the first to be deleted from."""
     sizes: dict[int, Counter[str]] = {node_id: Counter() for node_id in sorted(broker_ids)}
@@ -65,7 +67,7 @@ def limiting_brokers(
     for node_id, by_topic in sizes.items():
         large_bytes = _LARGE_TOPIC_SHARE * max(by_topic.values(), default=0)
         for name, size_bytes in by_topic.items():
-            if size_bytes >= large_bytes:
+            if size_bytes >= large_bytes or has_only_spans(name):
                 found.setdefault(name, []).append(node_id)
     return found
 

@@ -35,6 +35,8 @@ from millstream_server.cluster.health_rules import Finding
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import topic_by_name
 from millstream_server.cluster.unconfirmed_policies import policy_findings
+from millstream_server.cluster.unmasked_spans import span_mask_findings
+from millstream_server.logs.ingestion.templates import all_patterns_of
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
     CLUSTER,
@@ -109,6 +111,9 @@ class MonitoringServicer:
             )
         further = [*of_clocks, *of_archive, *backups.findings, *of_alerts, *of_queues]
         further += [*of_policies, *policy_findings(image)]
+        config = self._context.config
+        otlp_logs_patterns = all_patterns_of(config.trace_topic.logs_topic)
+        further += span_mask_findings(image, config.log_topics, otlp_logs_patterns, may_name)
         response = health_response(cluster_facts(image, reports), caller.access, further)
         if backups.at_risk_ms is not None:
             response.backup_age_ms = backups.at_risk_ms
@@ -250,7 +255,9 @@ class MonitoringServicer:
         if selected := [topic_by_name(image, name) for name in measured | limited]:
             replicas = await self._all_replicas.get()
             usage = {one.name: replicas.usage_of(one, with_partitions=True) for one in selected}
-        limiting = queue_health.limiting_brokers((usage[name] for name in limited), full_ids)
+        limiting = queue_health.limiting_brokers(
+            (usage[name] for name in limited), full_ids, log_topics.receives_only_traces
+        )
         facts = {
             name: queue_health.TopicFacts(
                 one,

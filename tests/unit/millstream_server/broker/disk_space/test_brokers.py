@@ -116,6 +116,19 @@ async def test_the_limit_deletes_from_the_largest_log_topic_on_all_replicas(
     )
 
 
+@pytest.mark.parametrize(("span_count", "are_logs_kept"), [(8, True), (2, False)])
+async def test_the_limit_deletes_logs_only_after_all_spans(start_broker, span_count, are_logs_kept):
+    node = await start_broker(config=config(disk_bytes_max=2 * MB))
+    await create(node, "logs", "otlp-traces", configs={"seal.enable": "false"})
+    assert not await write(node, "otlp-traces", span_count)
+    assert not await write(node, "logs", 24 - span_count)
+    await until(lambda: used(node) <= 2 * MB)
+    spans = node.replica("otlp-traces").log
+    assert used(node) >= 1_800_000
+    assert (node.replica("logs").log.start_offset == 0) is are_logs_kept
+    assert (spans.start_offset < spans.end_offset) is are_logs_kept
+
+
 async def test_a_limit_that_other_topics_fill_is_reported_and_spares_the_newest_lines(start_broker):
     node = await start_broker(config=config(disk_bytes_max=MB))
     await create(node, "logs")

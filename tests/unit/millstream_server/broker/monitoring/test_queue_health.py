@@ -96,8 +96,13 @@ def test_the_disk_limit_endangers_only_a_queue_that_needs_the_oldest_records():
 
 def test_the_disk_limit_spares_small_topics_and_other_brokers():
     topics = [usage_of("large", 100), usage_of("similar", 60), usage_of("small", 10)]
-    assert limiting_brokers(topics, [2]) == {"large": [2], "similar": [2]}
-    assert limiting_brokers(topics, [3]) == {}
+    assert limiting_brokers(topics, [2], lambda _: False) == {"large": [2], "similar": [2]}
+    assert limiting_brokers(topics, [3], lambda _: False) == {}
+
+
+def test_the_disk_limit_does_not_spare_a_small_topic_of_spans():
+    topics = [usage_of("large", 100), usage_of("spans", 10)]
+    assert limiting_brokers(topics, [2], lambda name: name == "spans")["spans"] == [2]
 
 
 def test_a_hidden_queue_is_reported_without_names():
