@@ -92,6 +92,11 @@ def messages(scope):
     return lines(scope).locator(".message")
 
 
+def steps(scope):
+    """Return the rows of a trace that are in the document."""
+    return scope.get_by_role("list", name="Spans and lines").locator(".step-button")
+
+
 def numbered(*numbers):
     """Return patterns for the messages ``line 1``, ``line 2`` and so on."""
     return [re.compile(rf"^line {number}\b") for number in numbers]

@@ -1,6 +1,7 @@
 """Every page and dialog of the console is accessible in both themes, and fits on a phone."""
 
 import json
+import time
 
 import pytest
 from playwright.sync_api import expect
@@ -26,7 +27,15 @@ GROUP = "a-group-with-a-name-that-is-wider-than-a-phone"
 QUEUE = "a-queue-with-a-name-that-is-wider-than-a-phone"
 RULE = "a-rule-with-a-name-that-is-wider-than-a-phone"
 DASHBOARD = "a-dashboard-with-a-name-that-is-wider-than-a-phone"
+TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
 DESKTOP = {"width": 1280, "height": 900}
+# The spans are older than the hour that the other pages show.
+SPANS_MS = int(time.time() - 7200) * 1000
+_SPAN = {"duration_ms": 9, "span_kind": "server", "message": "word " * 40, "trace_id": TRACE}
+SPANS = [
+    _SPAN | {"level": "ERROR", "error": "timed out", "span_id": "1" * 16},
+    _SPAN | {"level": "INFO", "span_id": "2" * 16, "parent_span_id": "3" * 16},
+]
 # The path of each page, a text that appears once it has loaded, and the buttons of its dialogs.
 PAGES = {
     "logs": (
@@ -41,6 +50,7 @@ PAGES = {
         "Traceback",
         ["Surrounding lines", "Whole trace", "Extract fields"],
     ),
+    "trace": (f"logs?trace={TRACE}", "Slowest step", []),
     "no hits": ("logs?q=unheard", "No lines match", []),
     "dashboards": ("dashboards", "2 dashboards", []),
     "overview": ("dashboards/Overview", "Firing alerts", ["Copy"]),
@@ -105,6 +115,8 @@ def secured(tmp_path_factory):
                 line = {"level": level, "service": "shop", "message": "word " * 40, "trace_id": "7"}
                 producer.send(TOPIC, json.dumps(line | {"exception": "Error: " + "x" * 200}), "key")
             producer.send_and_wait(TOPIC, "plain text")
+            for line in SPANS:
+                producer.send_and_wait(TOPIC, json.dumps(line), timestamp_ms=SPANS_MS)
             admin.apply_policies(
                 [
                     Policy("secrets", [TOPIC], mask_regexes=["plain"]),

@@ -10,6 +10,7 @@ import pytest
 from millstream_server.logs.fields.members import NESTED
 from millstream_server.logs.formats.level_names import LEVELS
 from millstream_server.logs.formats.text import COLOUR
+from millstream_server.search.gather.hidden_spans import SPAN_FILTER
 from tests.console.pages import ROOT, SOURCE
 
 BUILT = ROOT / "services/millstream_server/runtime/web/console_files"
@@ -28,8 +29,9 @@ def test_the_rules_of_the_wheel_include_the_built_files():
     subprocess.run(["git", "ls-files", "--error-unmatch", *FILES], cwd=ROOT, check=True)
 
 
-def test_the_console_has_the_colour_codes_field_names_and_levels_of_the_broker():
+def test_the_console_has_the_colour_codes_field_names_levels_and_span_filter_of_the_broker():
     tables = {"colour": COLOUR.pattern, "nested": NESTED, "levels": [names[0] for names in LEVELS]}
+    tables["spanFilter"] = SPAN_FILTER
     copy = json.loads((SOURCE / "src/logs/model/schema.json").read_text())
     assert copy == json.loads(json.dumps(tables))
 

@@ -21,6 +21,7 @@ from tests.console.pages import (
     open_dialog,
     run_copied_command,
     search,
+    steps,
     submit,
     visit,
 )
@@ -273,8 +274,8 @@ def test_the_whole_trace_has_the_lines_of_all_services(page):
     visit(page, "logs", topics="logs.shop")
     expand(page, "checkout failed")
     dialog = open_dialog(page, "Whole trace")
-    expect(messages(dialog)).to_have_text(NEWEST_FIRST[1:-1][::-1])
-    expect(dialog).to_contain_text("4 lines from 2 services logged within 300 ms")
+    expect(steps(dialog).locator(".text")).to_have_text(NEWEST_FIRST[1:-1][::-1])
+    expect(dialog).to_contain_text("4 lines from 2 services within 300 ms")
     page.keyboard.press("Escape")
     expect(dialog).to_have_count(0)
     expect(page).not_to_have_url(re.compile("trace="))
@@ -292,8 +293,8 @@ def test_the_whole_request_covers_the_retention_and_ids_outside_of_fields(page, 
     visit(page, "logs", topics="refunds", since="7d")
     expand(page, "refund sent")
     dialog = open_dialog(page, "Whole request")
-    expect(messages(dialog)).to_have_text(starting("refund queued", "refund sent"))
-    expect(dialog).to_contain_text("from the whole retention")
+    expect(steps(dialog).locator(".text")).to_have_text(starting("refund queued", "refund sent"))
+    expect(dialog).to_contain_text("over the whole retention")
 
 
 @pytest.mark.full
@@ -307,19 +308,20 @@ def test_the_whole_request_lasts_as_long_as_its_access_line_says(page, producer)
     expand(page, "GET /slow")
     expect(definition(page, "request_time")).to_have_text("1.693")
     dialog = open_dialog(page, "Whole request")
-    expect(dialog).to_contain_text("2 lines from 1 service in 1.7 s")
-    expect(dialog.locator(".notice")).to_have_count(0)
-    expect(messages(dialog)).to_have_text(starting("waited", "GET /slow"))
+    expect(dialog).to_contain_text("2 lines from 1 service within 1.7 s")
+    expect(dialog.locator(".notice")).to_have_text(starting("This id is short"))
+    expect(steps(dialog).locator(".text")).to_have_text(starting("waited", "GET /slow"))
 
 
 @pytest.mark.full
-def test_the_whole_request_says_that_it_has_more_lines(page, producer):
+def test_a_link_of_version_0_5_finds_a_request_far_from_its_time(page, producer):
     old_ms = int(time.time() * 1000) - 30 * 86_400_000
     for _ in range(1001):
         producer.send("refunds", "request_id=endless", timestamp_ms=old_ms)
     producer.flush()
-    visit(page, "logs", topics="logs.shop", trace="request_id=endless", at=old_ms + 86_400_000)
-    expect(page.get_by_role("dialog")).to_contain_text("only the first 1,000 lines")
+    query = "request_id=endless OR requestId=endless"
+    visit(page, "logs", topics="logs.shop", trace=query, at=old_ms + 86_400_000)
+    expect(page.get_by_role("dialog", name="Request endless")).to_contain_text("1,001 lines")
 
 
 @pytest.mark.full

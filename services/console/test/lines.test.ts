@@ -2,7 +2,6 @@ import { expect, test } from "vitest";
 import { Buckets } from "../src/logs/model/buckets";
 import { hexDump, jsonLine } from "../src/logs/model/formats";
 import { parsePlace } from "../src/logs/model/line";
-import { traceQuery } from "../src/logs/model/query";
 import { jsonLineOf, lineOf, utf8 } from "./records";
 
 test("a line shows the fields that the broker found", () => {
@@ -72,12 +71,4 @@ test("a prefix is hidden wherever a query does not need it", () => {
   );
   const names = ["http.route", "attributes.level", "extra.a", "b", "extra.c"];
   expect(fields.map(({ name }) => name)).toEqual(names);
-});
-
-test("only a long id is also searched outside of its field", () => {
-  const id = "5b2d4816a7f3c9e0";
-  expect(traceQuery({ name: "request_id", value: "4711" })).toMatch(
-    /^request_id=4711 OR .* OR requestId=4711 OR [^<]*$/,
-  );
-  expect(traceQuery({ name: "trace_id", value: id })).toBe(`trace_id=${id} OR word=<"${id}">`);
 });

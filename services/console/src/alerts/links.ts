@@ -1,5 +1,6 @@
 /** Links from an alert to its lines. */
 
+import { ALL_SPANS } from "../logs/model/spans";
 import { href, type Params } from "../route";
 import { iso } from "../text/times";
 
@@ -25,6 +26,7 @@ export function linesHref(
     q: search.query,
     since: iso(Number(firstMs - search.windowMs - (search.isSilence ? BEFORE_SILENCE_MS : 0n))),
     until: lastMs ? iso(Number(lastMs)) : "",
+    ...ALL_SPANS,
     ...more,
   });
 }

@@ -49,7 +49,10 @@ export const queues = createClient(QueueService, limited);
 export const savedSearches = createClient(SavedSearchService, limited);
 export const security = createClient(SecurityService, limited);
 // A search may run for any length of time.
-export const { search, listFields, listPatterns } = createClient(SearchService, transport());
+export const { search, listFields, listPatterns, getTrace } = createClient(
+  SearchService,
+  transport(),
+);
 export const { testAlertRule } = createClient(AlertService, transport());
 export const { testParser } = createClient(ParserService, transport());
 export const { testPolicy } = createClient(PolicyService, transport());

@@ -14,6 +14,7 @@ const SHORTCUTS = [
   ["j or ↓", "Go to the next line"],
   ["k or ↑", "Go to the previous line"],
   ["Enter", "Expand or collapse the line"],
+  ["← or →", "In a trace: hide or show the rows under a span"],
   ["Esc", "Close a dialog, or leave a text box"],
   ["?", "Show this list"],
 ];

@@ -13,10 +13,12 @@ import { changeSearch, NO_DIALOG } from "./navigation";
 import { type LineActions, LineActionsContext } from "./record/actions";
 import { LinkedLine } from "./record/linked_line";
 import { SurroundingsDialog } from "./record/surroundings_dialog";
-import { TraceDialog } from "./record/trace_dialog";
 import { Results } from "./results/results";
 import { Problems } from "./results/summary";
 import { useSearch } from "./search/use_search";
+import { ExampleSearch } from "./trace/example";
+import { traceIdIn } from "./trace/model";
+import { TraceDialog } from "./trace/trace_dialog";
 
 export function LogsPage() {
   const { params } = useRoute();
@@ -33,8 +35,8 @@ export function LogsPage() {
       filter: (term) => changeSearch({ q: narrowed(spec.query, term) }),
       extractFields: setExample,
       showSurroundings: (line) => navigate(hrefWith({ ...NO_DIALOG, around: line.id })),
-      showTrace: (term, line) =>
-        navigate(hrefWith({ ...NO_DIALOG, trace: term, at: String(line.timestampMs) })),
+      showTrace: (id, line) =>
+        navigate(hrefWith({ ...NO_DIALOG, trace: id, at: String(line.timestampMs) })),
     }),
     [spec.query],
   );
@@ -44,6 +46,7 @@ export function LogsPage() {
     hits.activity !== "searching" && !hits.lines.some((line) => line.id === open);
   const around = parsePlace(params.get("around"));
   const trace = params.get("trace");
+  const traceCondition = params.get("example");
   const closeDialog = () => setParams(NO_DIALOG);
 
   return (
@@ -52,6 +55,9 @@ export function LogsPage() {
         <h1 className="visually-hidden">Logs</h1>
         <SearchBar spec={spec} isLive={isLive} search={search} onChange={changeSearch} />
         <Problems search={search} />
+        {traceCondition && !trace && !open && (
+          <ExampleSearch spec={spec} condition={traceCondition} />
+        )}
         {linked && isLinkedMissing && (
           <LinkedLine place={linked} onClose={() => setParams({ open: "" })} />
         )}
@@ -61,7 +67,13 @@ export function LogsPage() {
         <SurroundingsDialog key={params.get("around")} place={around} onClose={closeDialog} />
       )}
       {trace && (
-        <TraceDialog term={trace} timeMs={Number(params.get("at"))} onClose={closeDialog} />
+        <TraceDialog
+          key={trace}
+          id={traceIdIn(trace)}
+          timeMs={Number(params.get("at")) || 0}
+          isExample={Boolean(traceCondition)}
+          onClose={closeDialog}
+        />
       )}
       {example && (
         <ExtractDialog

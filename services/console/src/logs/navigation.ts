@@ -5,7 +5,7 @@ import { DEFAULT_COLUMNS } from "./model/columns";
 import { narrowed } from "./model/query";
 import { namesParam } from "./model/view";
 
-export const NO_DIALOG = { around: "", trace: "", at: "" };
+export const NO_DIALOG = { around: "", trace: "", at: "", example: "" };
 
 /** Returns the address of another search, without the state that belongs to the current hits. */
 export function searchHref(changes: Params): string {

@@ -6,6 +6,7 @@ import { Pencil, Plus, Trash2 } from "lucide-react";
 import { type ReactNode, useState } from "react";
 import { UserName } from "../access/user_name";
 import { useMay } from "../api/permissions";
+import { ALL_SPANS } from "../logs/model/spans";
 import { href } from "../route";
 import { escaped, oneLine } from "../text/escapes";
 import { bytes, count, counted } from "../text/numbers";
@@ -28,7 +29,10 @@ const COLUMNS: Column<Row>[] = [
     title: "Name",
     cell: ({ policy: { name, topics, where }, risks }) => (
       <span className="described">
-        <a className="name" href={href("logs", "", { topics: topics.join(","), q: where })}>
+        <a
+          className="name"
+          href={href("logs", "", { topics: topics.join(","), q: where, ...ALL_SPANS })}
+        >
           {name}
         </a>
         <small>

@@ -3,6 +3,7 @@
 import type { Policy, TestPolicyResponse } from "@millstream/v1/policy_service_pb";
 import { Copy } from "lucide-react";
 import { command } from "../logs/model/command";
+import { ALL_SPANS } from "../logs/model/spans";
 import { ALL_TIME } from "../logs/model/spec";
 import { href } from "../route";
 import { escaped } from "../text/escapes";
@@ -58,7 +59,12 @@ function Findings({ policy, result, onLeave }: SecretsProps & { result: TestPoli
   const { affectedLines, testedLines, query, warnings, failures } = result;
   const spec = { topics: policy.topics, query, since: "", until: "" };
   const erase = command(["erase"], spec, new URL(location.href));
-  const search = href("logs", "", { topics: policy.topics.join(","), q: query, since: ALL_TIME });
+  const search = href("logs", "", {
+    topics: policy.topics.join(","),
+    q: query,
+    since: ALL_TIME,
+    ...ALL_SPANS,
+  });
   return (
     <>
       <UnreadPartitions failures={failures} />

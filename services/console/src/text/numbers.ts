@@ -81,6 +81,11 @@ export function duration(value: Quantity): string {
   return parts.slice(0, 2).join(" ").trim();
 }
 
+/** As `duration`, with three significant digits for the short durations of spans. */
+export function fineDuration(ms: number): string {
+  return ms > 0 && ms < 100 ? `${SIGNIFICANT.format(ms)} ms` : duration(ms);
+}
+
 /** Joins names as in a sentence: `a, b and 3 more`. */
 export function listed(names: readonly (string | number)[], limit = 5): string {
   const shown =

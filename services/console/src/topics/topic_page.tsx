@@ -9,6 +9,7 @@ import { metadata, monitoring } from "../api/clients";
 import { useMay, useMayOn } from "../api/permissions";
 import { useFailure, useLag } from "../api/queries";
 import { LagTable, MissingCoordinators } from "../groups/lag";
+import { ALL_SPANS } from "../logs/model/spans";
 import { ALL_TIME } from "../logs/model/spec";
 import { href, useRoute } from "../route";
 import { byteRate, bytes, count, counted, rate } from "../text/numbers";
@@ -68,6 +69,7 @@ export function TopicPage({ name }: { name: string }) {
           href={href("logs", "", {
             topics: name,
             since: usage.traffic?.recordsInPerS ? "" : ALL_TIME,
+            ...ALL_SPANS,
           })}
         >
           <ScrollText aria-hidden />

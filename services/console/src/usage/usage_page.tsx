@@ -3,6 +3,7 @@
 import { useState } from "react";
 import { valueName } from "../logs/chart/series";
 import { LOG_TOPICS, topicList } from "../logs/model/query";
+import { ALL_SPANS } from "../logs/model/spans";
 import { ScanNotices, ScanProgress, Unfinished } from "../logs/results/scan_states";
 import { DropButton } from "../policies/drop_button";
 import { type Draft, dropDraft } from "../policies/model/definition";
@@ -139,7 +140,7 @@ function columnsFor(grouping: Grouping, total: Volume, search: Params): Column<G
     {
       title: TITLES[grouping],
       cell: ({ value, condition }) => (
-        <a className="name" href={href("logs", "", { ...search, q: condition })}>
+        <a className="name" href={href("logs", "", { ...search, q: condition, ...ALL_SPANS })}>
           {grouping === "pattern" ? <code>{valueName(value)}</code> : valueName(value)}
         </a>
       ),

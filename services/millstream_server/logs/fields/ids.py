@@ -1,7 +1,7 @@
 """The IDs that link the lines of one trace or request.
 
-``id_names.json`` has the usual names of their fields, the most reliable first. The console's build
-reads the same file. The name ``trace_id`` also stands for its aliases in the table of formats.
+``id_names.json`` has the usual names of their fields, the most reliable first. The name
+``trace_id`` also stands for its aliases in the table of formats.
 """
 
 import json

@@ -6,6 +6,7 @@ import { type ReactNode, useState } from "react";
 import { UserName } from "../../access/user_name";
 import { sentence } from "../../api/failure";
 import { useFailure } from "../../api/queries";
+import { ALL_SPANS } from "../../logs/model/spans";
 import { href } from "../../route";
 import { escaped } from "../../text/escapes";
 import { duration } from "../../text/numbers";
@@ -143,7 +144,7 @@ function Definition({ alert, edit }: { alert: StoredAlert; edit: (rule: AlertRul
     Owner: owner && <UserName user={owner} />,
     Source: source && `${escaped(source)} (applying it again replaces edits made here)`,
   };
-  const search = href("logs", "", { topics: rule.topics.join(","), q: rule.query });
+  const search = href("logs", "", { topics: rule.topics.join(","), q: rule.query, ...ALL_SPANS });
   return (
     <Card title="Rule" aside={<a href={search}>Open the search</a>}>
       <dl className="rule-facts">

@@ -7,6 +7,7 @@ import {
   DashboardPanelKind as Kind,
 } from "@millstream/v1/dashboard_service_pb";
 import { DEFAULT_COLUMNS } from "../../logs/model/columns";
+import { ROUTE } from "../../logs/model/line";
 import { ageMs, type Spec } from "../../logs/model/spec";
 import { GRAPH_TOP_MAX, joinNames, namesParam, type View, viewOf } from "../../logs/model/view";
 import type { Params } from "../../route";
@@ -27,7 +28,7 @@ export function formParams(panel: DashboardPanel): Record<string, string> {
     tab,
     as: tab === "chart" && panel.kind !== Kind.GRAPH ? "table" : "",
     stat: panel.statistic,
-    by: panel.kind === Kind.ROUTES ? "@route" : joinNames(panel.groupBy),
+    by: panel.kind === Kind.ROUTES ? ROUTE : joinNames(panel.groupBy),
     top: panel.top ? String(panel.top) : "",
     columns: panel.columns.length ? namesParam(panel.columns, DEFAULT_COLUMNS) : "",
     only: panel.onlyNew ? "new" : "",

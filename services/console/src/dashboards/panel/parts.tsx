@@ -31,8 +31,8 @@ export function logsHref(spec: Spec, changes: Params = {}): string {
   return href("logs", "", { ...searchParams(spec), ...rangeParams(spec), ...changes });
 }
 
-function groupHref(spec: Spec, condition: string, range?: Params): string {
-  return logsHref(spec, { q: narrowed(spec.query, condition), ...range });
+function groupHref(spec: Spec, condition: string, more?: Params): string {
+  return logsHref(spec, { q: narrowed(spec.query, condition), ...more });
 }
 
 interface Search {
@@ -50,7 +50,7 @@ export function PartView({ part, name }: { part: Part; name: string }) {
       <div className="patterns">
         <Table
           name={name}
-          columns={patternColumns(summary, (q) => logsHref(spec, { q }))}
+          columns={patternColumns(summary, (params) => logsHref(spec, params))}
           rows={patterns}
           rowKey={({ query }) => query}
           empty=""
@@ -70,7 +70,7 @@ export function PartView({ part, name }: { part: Part; name: string }) {
         name={name}
         groups={part.groups}
         view={view}
-        hrefOf={(condition) => groupHref(spec, condition)}
+        hrefOf={(condition, more) => groupHref(spec, condition, more)}
       />
     </div>
   );

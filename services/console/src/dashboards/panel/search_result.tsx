@@ -54,6 +54,7 @@ export function SearchResult(props: { panel: DashboardPanel; result?: Result; na
           These are the busiest routes, because their lines have no duration. {NEEDS_DURATION}
         </p>
       )}
+      {progress?.hidesSpans && <p className="remark">Spans are left out unless they failed.</p>}
       {part && <Cut {...result} />}
       <RemovalNote policies={progress?.removingPolicies ?? []} />
     </>

@@ -13,14 +13,16 @@ import { type Failure, failureOf } from "../../api/failure";
 import { statisticText } from "../../logs/chart/statistics";
 import { groupResponses } from "../../logs/chart/use_groups";
 import type { Axis } from "../../logs/model/buckets";
-import { DURATION, type Line } from "../../logs/model/line";
+import { DURATION, type Line, ROUTE } from "../../logs/model/line";
 import { narrowed } from "../../logs/model/query";
+import { leavesOutSpans } from "../../logs/model/spans";
 import type { Spec } from "../../logs/model/spec";
 import type { View } from "../../logs/model/view";
 import { recentPeriod } from "../../logs/patterns/use_patterns";
 import { linesOf, retrying } from "../../logs/search/responses";
 import { iso } from "../../text/times";
 import { viewOfPanel } from "../model/panel";
+import { requestFilter, SOURCE_FIELDS } from "../model/routes";
 import { Slots } from "../model/slots";
 import { PANEL_KEY, type Round } from "../use_round";
 
@@ -46,9 +48,11 @@ export interface Result {
   failure?: Failure;
 }
 
-export function specIn({ topics, query }: DashboardPanel, round: Round): Spec {
+export function specIn(panel: DashboardPanel, round: Round): Spec {
   const since = round.fromMs === undefined ? "" : iso(round.fromMs);
-  return { topics, query: narrowed(query, round.filter), since, until: iso(round.toMs) };
+  const query = narrowed(panel.query, round.filter);
+  const failedSpansOnly = panel.kind !== Kind.ROUTES && leavesOutSpans(query);
+  return { topics: panel.topics, query, since, until: iso(round.toMs), failedSpansOnly };
 }
 
 type OnProgress = (progress?: SearchProgress) => void;
@@ -90,7 +94,8 @@ class Loader {
 
   /** Without any duration, the routes are ranked by their lines. */
   async routes(spec: Spec, view: View): Promise<void> {
-    const requests = narrowed(spec.query, "@route=*");
+    const routed = narrowed(spec.query, `${ROUTE}=*`);
+    const requests = narrowed(routed, await this.#requestFilter({ ...spec, query: routed }));
     const statistic = statisticText("p95", DURATION);
     await this.groups(
       { ...spec, query: narrowed(requests, `${DURATION}=*`) },
@@ -98,6 +103,16 @@ class Loader {
     );
     if (this.result.part || this.result.progress?.partitionsTotal === 0) return;
     await this.groups({ ...spec, query: requests }, { ...view, statistic: "" });
+  }
+
+  /** The first search is cheap, and spares a cluster without spans the count. */
+  async #requestFilter(spec: Spec): Promise<string> {
+    const anySpan = { ...spec, query: narrowed(spec.query, "span_kind=*"), limit: 1n };
+    const spans = await this.#read((options) => search(anySpan, options));
+    if (!spans.some(({ hits }) => hits.length)) return "";
+    const count = { fields: SOURCE_FIELDS };
+    const sources = await this.#read((options) => search({ ...spec, count }, options));
+    return requestFilter(sources.flatMap(({ counts }) => counts));
   }
 
   /** Unlike the logs page, a panel stops retrying, so that the other panels get its slot. */

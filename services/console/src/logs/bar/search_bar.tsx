@@ -1,16 +1,18 @@
 /** The controls that describe a search. */
 
 import { useQuery } from "@tanstack/react-query";
-import { Bookmark, CircleHelp, Layers, Pause, Play, Search } from "lucide-react";
+import { Bookmark, CircleHelp, Layers, Pause, Play, Search, Waypoints } from "lucide-react";
 import { useEffect, useRef, useState } from "react";
 import { allTopics } from "../../api/queries";
-import { type Params, setParams } from "../../route";
+import { hrefWith, type Params, setParams } from "../../route";
 import { Button } from "../../ui/button";
 import { CompletingInput, useDraft } from "../../ui/completing_input";
 import { completeTopics } from "../model/completion";
 import { topicList } from "../model/query";
 import { ageMs, DEFAULT_SINCE, type Spec } from "../model/spec";
+import { NO_DIALOG } from "../navigation";
 import type { RunningSearch } from "../search/use_search";
+import { pastedTraceId } from "../trace/model";
 import { RangePicker } from "./range_picker";
 import { SavedDialog } from "./saved_dialog";
 import { SyntaxDialog } from "./syntax_dialog";
@@ -32,6 +34,7 @@ export function SearchBar({ spec, isLive, search, onChange }: Props) {
   const known = useQuery({ ...allTopics, enabled: wantsTopics, refetchInterval: false });
   const names = known.data?.topics.filter((topic) => !topic.internal).map((topic) => topic.name);
   const { hits } = search;
+  const trace = pastedTraceId(query);
 
   const scope = topicList(topics);
   const completions = useCompletions(search.id, {
@@ -100,6 +103,12 @@ export function SearchBar({ spec, isLive, search, onChange }: Props) {
             onChange={setQuery}
             {...completions}
           />
+          {trace && (
+            <a className="button plain trace-offer" href={hrefWith({ ...NO_DIALOG, trace })}>
+              <Waypoints aria-hidden />
+              <span>Whole trace</span>
+            </a>
+          )}
           <Button
             kind="quiet"
             icon={CircleHelp}

@@ -17,6 +17,8 @@ export function useCompletions(searchId: string, draft: Spec) {
   const request = {
     ...draft,
     query: extractTerms(draft.query).join(" "),
+    // A term about spans shows them all, so their fields and values are offered too.
+    failedSpansOnly: false,
     fields: field ? [field] : [],
     top: field ? VALUES_MAX : 0,
   };

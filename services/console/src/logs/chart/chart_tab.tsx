@@ -60,7 +60,9 @@ function Result({ scan, search, query, view }: Props) {
         <GroupTable
           groups={groups}
           name="groups"
-          hrefOf={(condition) => linesHref(query, condition, rangeParams(search.pinned()))}
+          hrefOf={(condition, more) =>
+            linesHref(query, condition, { ...rangeParams(search.pinned()), ...more })
+          }
           actions={[exclusionColumn("group")]}
           view={view}
         />

@@ -1,11 +1,13 @@
 /** The figure of each group over the whole time range. */
 
 import type { SearchCount } from "@millstream/v1/search_service_pb";
+import type { Params } from "../../route";
 import { escaped } from "../../text/escapes";
 import { count, decimal, percent } from "../../text/numbers";
 import { Meter } from "../../ui/layout";
 import { type Column, Table } from "../../ui/table";
 import type { View } from "../model/view";
+import { routeExample } from "../trace/model";
 import { figureOf, valueName } from "./series";
 
 interface Props {
@@ -13,7 +15,7 @@ interface Props {
   /** As for `Table`. */
   name: string;
   /** Returns the address of the lines of a group. */
-  hrefOf: (condition: string) => string;
+  hrefOf: (condition: string, more: Params) => string;
   actions?: Column<SearchCount>[];
   view: View;
 }
@@ -31,9 +33,13 @@ export function GroupTable({ groups, name, hrefOf, actions = [], view }: Props) 
     (field, index) => ({
       title: escaped(field),
       sortKey: ({ values }) => values[index],
-      cell({ values, condition }) {
-        const text = <code>{valueName(values[index] ?? "All lines")}</code>;
-        return index ? text : <a href={hrefOf(condition)}>{text}</a>;
+      cell(group) {
+        const text = <code>{valueName(group.values[index] ?? "All lines")}</code>;
+        return index ? (
+          text
+        ) : (
+          <a href={hrefOf(group.condition, routeExample(group, view))}>{text}</a>
+        );
       },
     }),
   );

@@ -41,6 +41,13 @@ export const REQUEST_FIELDS = ["method", "path", "query", "protocol"];
 const SPECIAL_NAME = /^(level|message|@topic|@pattern|@route|@duration_ms|@bytes|)$/;
 // A row shows the exception itself instead of these fields.
 const EXCEPTION_FIELDS = ["exception", "exception.type", "exception.message"];
+const SPAN_START = /^\{"time": "[^"]*", "duration_ms": ([^,]+), "span_kind": /;
+const SPAN_START_BYTES = 128;
+// A span's row begins with these fields.
+const SPAN_FIRST = ["status", "error", "db.query.text", "db.statement", "url.full", "http.url"];
+// It shows these only if they match the query.
+const SPAN_BOOKKEEPING =
+  /^(time|duration_ms|logger|pid|trace_\w+|(parent_)?span_id|scope_version|(events|links)\..*)$/;
 const TRACEBACK_HEADING = /(\+ Exception Group )?Traceback \(most recent call last\):$/;
 const DEPTH_MAX = 16;
 const SHALLOW_LENGTH_MAX = 2_000;
@@ -111,6 +118,7 @@ function thrown(type?: string, message = "", frame = ""): Thrown | undefined {
 }
 
 export const DURATION = "@duration_ms";
+export const ROUTE = "@route";
 
 export function placeId({ topic, partition, offset }: Place): string {
   return `${topic}:${partition}:${offset}`;
@@ -183,6 +191,12 @@ export class Line implements Place {
 
   get isStructured(): boolean {
     return this.core?.structured ?? false;
+  }
+
+  /** The duration, if the line is a stored span. */
+  get spanMs(): number | undefined {
+    const start = this.value && SPAN_START.exec(decode(this.value.subarray(0, SPAN_START_BYTES)));
+    return start ? Number(start[1]) : undefined;
   }
 
   /** The core fields under their usual names, and the other fields. */
@@ -262,16 +276,21 @@ export class Line implements Place {
     // A match of the service or the level is already visible in its own column.
     const shown = columns.map(({ value }) => value?.toLowerCase());
     const hidden = this.matches.filter((match) => !shown.includes(match.toLowerCase()));
+    const isMatch = ({ value }: Field) => hidden.some((match) => value?.includes(match));
+    const isSpan = this.spanMs !== undefined;
+    const first = isSpan ? SPAN_FIRST : ["status"];
     const rank = (field: Field) => {
-      if (hidden.some((match) => field.value?.includes(match))) return 0;
-      if (field.name === "status") return 1;
-      return MINOR.includes(field.name) ? 3 : 2;
+      if (isMatch(field)) return -1;
+      if (first.includes(field.name)) return first.indexOf(field.name);
+      return first.length + Number(MINOR.includes(field.name));
     };
     const repeatsMessage = ({ name, value }: Field) =>
       REQUEST_FIELDS.includes(name) && value && this.message.includes(value);
     const hasException = this.exception !== undefined;
     return [...other, ...origin]
       .filter((field) => !repeatsMessage(field))
+      .filter((field) => !(isSpan && SPAN_BOOKKEEPING.test(field.name)) || isMatch(field))
+      .filter(({ name }) => !(isSpan && hasException && name === "error"))
       .filter(({ name }) => !(hasException && EXCEPTION_FIELDS.includes(name)))
       .sort((a, b) => rank(a) - rank(b));
   }

@@ -1,6 +1,5 @@
 /** Builds queries in the syntax of `millstream search`. */
 
-import ID_NAMES from "../../../../millstream_server/logs/fields/id_names.json";
 import type { Field } from "./line";
 
 /** The name by which a search selects all log topics. */
@@ -9,8 +8,6 @@ const KEYWORD = /^(AND|OR|NOT)$/;
 // A quote within a word, as in don't, is an ordinary character.
 const QUOTED = /(?<=^|[\s(),=<>~]|\b(?:AND|OR|NOT))(?:"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')/g;
 const VALUE_LENGTH_MAX = 1_000;
-// A shorter id, such as 4711, could be a word of unrelated lines.
-const UNIQUE_ID_LENGTH = 16;
 
 export function quoted(text: string): string {
   return `"${text.replace(/["\\]/g, "\\$&")}"`;
@@ -56,21 +53,24 @@ export function termFor({ name, value }: Pick<Field, "name" | "value">, wanted =
   return `${nameInQuery(name)}${wanted ? "=" : "!="}${valueInQuery(value)}`;
 }
 
-/** Returns the query for all lines of a trace or a request. A long id also counts outside of its
- * field, as in the last column of an access log, or in the `traceparent` of an SQL comment. */
-export function traceQuery(id: { name: string; value: string }): string {
-  if (id.value.length >= UNIQUE_ID_LENGTH) return `${termFor(id)} OR word=<${quoted(id.value)}>`;
-  const names = new Set([id.name, ...Object.values(ID_NAMES).flat()]);
-  return [...names].map((name) => termFor({ ...id, name })).join(" OR ");
-}
-
-function hasOuterOr(query: string): boolean {
+/** Returns the words of a query, with a placeholder for each quoted text and parenthesis. */
+function outerWords(query: string): string[] {
   let outer = query.replace(QUOTED, " x ");
   for (let before = ""; before !== outer; ) {
     before = outer;
     outer = outer.replace(/\([^()]*\)/g, " x ");
   }
-  return /(^|\s)OR(\s|$)/.test(outer);
+  return outer.split(/\s+/);
+}
+
+function hasOuterOr(query: string): boolean {
+  return outerWords(query).includes("OR");
+}
+
+/** Returns the simple terms, such as `level>=error`, that every hit of a query matches. */
+export function requiredTerms(query: string): string[] {
+  const words = outerWords(query);
+  return words.includes("OR") ? [] : words.filter((_, index) => words[index - 1] !== "NOT");
 }
 
 /** Returns the query for the lines that match all of some queries. An extraction defines its

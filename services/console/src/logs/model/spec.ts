@@ -4,6 +4,7 @@ import type { SearchProgress } from "@millstream/v1/search_service_pb";
 import type { Params } from "../../route";
 import { iso } from "../../text/times";
 import { topicList } from "./query";
+import { leavesOutSpans } from "./spans";
 
 export interface Spec {
   topics: string[];
@@ -11,6 +12,7 @@ export interface Spec {
   /** An age such as `1h`, or a time. Empty: no limit. */
   since: string;
   until: string;
+  failedSpansOnly?: boolean;
 }
 
 /** The searched time. Without `fromMs`, it begins at the oldest record. */
@@ -26,11 +28,13 @@ export const DEFAULT_SINCE = "1h";
 export function specOf(params: URLSearchParams): Spec {
   const topics = topicList(params.get("topics") ?? "");
   const since = params.get("since") ?? DEFAULT_SINCE;
+  const query = params.get("q") ?? "";
   return {
     topics: topics.length ? topics : ["*"],
-    query: params.get("q") ?? "",
+    query,
     since: since === ALL_TIME ? "" : since,
     until: params.get("until") ?? "",
+    failedSpansOnly: leavesOutSpans(query, params.get("spans")),
   };
 }
 

@@ -6,7 +6,7 @@ export const TABS = { lines: "Lines", patterns: "Patterns", chart: "Chart" };
 export const GRAPH_TOP_MAX = 50;
 const TABLE_TOP_MAX = 1_000;
 const DEFAULT_TOP = 10;
-const PARAMETER = /^(tab|columns|wrap|order|new|only|stat|by|top|as|fields|\w+\.sort)$/;
+const PARAMETER = /^(tab|columns|wrap|order|new|only|stat|by|top|as|fields|spans|\w+\.sort)$/;
 
 export interface View {
   tab: keyof typeof TABS;

@@ -5,11 +5,13 @@ import {
   PatternChange,
   type PatternSummary,
 } from "@millstream/v1/search_patterns_pb";
+import type { Params } from "../../route";
 import { escaped } from "../../text/escapes";
 import { compact, count, percent } from "../../text/numbers";
 import { Badge } from "../../ui/layout";
 import type { Column } from "../../ui/table";
 import { classOf } from "../model/levels";
+import { patternExample } from "../trace/model";
 import { Trend } from "./trend";
 
 function Description({ pattern, href }: { pattern: LogPattern; href: string }) {
@@ -37,16 +39,21 @@ function Description({ pattern, href }: { pattern: LogPattern; href: string }) {
   );
 }
 
-/** `hrefOf` returns the address of the lines of a query. */
+/** `hrefOf` returns the address of a search with these parameters. */
 export function patternColumns(
   summary: PatternSummary,
-  hrefOf: (query: string) => string,
+  hrefOf: (params: Params) => string,
 ): Column<LogPattern>[] {
   return [
     {
       title: "Pattern",
       sortKey: ({ template }) => template,
-      cell: (pattern) => <Description href={hrefOf(pattern.query)} pattern={pattern} />,
+      cell: (pattern) => (
+        <Description
+          href={hrefOf({ q: pattern.query, ...patternExample(pattern) })}
+          pattern={pattern}
+        />
+      ),
     },
     { title: "Trend", cell: (pattern) => <Trend pattern={pattern} summary={summary} /> },
     {

@@ -27,7 +27,7 @@ function shortTime(ms: bigint): string {
 
 function columnsFor(summary: PatternSummary, range: Params): Column<LogPattern>[] {
   return [
-    ...patternColumns(summary, (q) => searchHref({ tab: "", q, ...range })),
+    ...patternColumns(summary, (params) => searchHref({ tab: "", ...params, ...range })),
     {
       title: "First",
       minor: true,

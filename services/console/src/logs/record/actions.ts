@@ -8,8 +8,8 @@ export interface LineActions {
   filter: (term: string) => void;
   extractFields: (line: Line) => void;
   showSurroundings: (line: Line) => void;
-  /** `term` is the query for all lines of the trace. */
-  showTrace: (term: string, line: Line) => void;
+  /** `id` is the line's trace id or request id. */
+  showTrace: (id: string, line: Line) => void;
 }
 
 // The logs page always provides the value.

@@ -19,8 +19,9 @@ import { Button } from "../../ui/button";
 import { copy, saveFile } from "../../ui/export";
 import { Choice } from "../../ui/fields";
 import { decode, type Field, type Line } from "../model/line";
-import { canFilter, termFor, traceQuery } from "../model/query";
+import { canFilter, termFor } from "../model/query";
 import { periodParams } from "../model/spec";
+import { NO_DIALOG } from "../navigation";
 import { LineActionsContext } from "./actions";
 import { Cause } from "./exception";
 import { Highlighted } from "./highlighted";
@@ -39,10 +40,7 @@ export function Details({ line }: { line: Line }) {
 
   function copyLink() {
     const period = periodParams(timestampMs - LINK_MARGIN_MS, timestampMs + LINK_MARGIN_MS);
-    void copy(
-      absolute(hrefWith({ ...period, open: line.id, around: "", trace: "", at: "" })),
-      "the link",
-    );
+    void copy(absolute(hrefWith({ ...period, ...NO_DIALOG, open: line.id })), "the link");
   }
 
   return (
@@ -61,7 +59,7 @@ export function Details({ line }: { line: Line }) {
           <Button
             key={trace.name}
             icon={Waypoints}
-            onClick={() => actions.showTrace(traceQuery(trace), line)}
+            onClick={() => actions.showTrace(trace.value, line)}
           >
             Whole {trace.name === "trace_id" ? "trace" : "request"}
           </Button>

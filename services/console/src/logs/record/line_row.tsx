@@ -2,6 +2,7 @@
 
 import { ChevronRight } from "lucide-react";
 import { oneLine } from "../../text/escapes";
+import { fineDuration } from "../../text/numbers";
 import { day, preciseClock } from "../../text/times";
 import { DEFAULT_COLUMNS, hasName, shownCell } from "../model/columns";
 import type { Line } from "../model/line";
@@ -16,6 +17,8 @@ const VALUE_LENGTH_MAX = 80;
 const EXTRAS_MAX = 8;
 // A wrapped row shows this many times as much.
 const WRAP_FACTOR = 10;
+/** The keys that move the focus through a list, and their directions. */
+export const STEPS: Record<string, number> = { ArrowDown: 1, j: 1, ArrowUp: -1, k: -1 };
 const CELL_CLASSES = new Map([
   ["level", "level"],
   ["service", "source"],
@@ -46,7 +49,7 @@ function Pair({ name, value, matches }: { name: string; value: string; matches: 
 export function LineRow({ line, isOpen, onToggle, showsDay, isTabStop, ...layout }: Props) {
   const { columns = DEFAULT_COLUMNS, wraps } = layout;
   const factor = wraps ? WRAP_FACTOR : 1;
-  const { matches, headline } = line;
+  const { matches, headline, spanMs } = line;
   const hasText = Boolean(headline || line.exception);
   const extras = line.extras.filter((field) => !columns.some((name) => hasName(field, name)));
   return (
@@ -78,6 +81,7 @@ export function LineRow({ line, isOpen, onToggle, showsDay, isTabStop, ...layout
         ))}
         <span className={hasText ? "message" : "message only-fields"}>
           <Highlighted text={oneLine(headline, MESSAGE_LENGTH_MAX * factor)} matches={matches} />
+          {spanMs !== undefined && <b> {fineDuration(spanMs)}</b>}
           <ExceptionInRow line={line} lengthMax={EXCEPTION_LENGTH_MAX * factor} />
           {!hasText && !line.extras.length && (
             <i>{line.value ? oneLine(line.text, VALUE_LENGTH_MAX) || "empty" : "null"}</i>

@@ -1,14 +1,16 @@
-/** The line that a link names, if it is not among the loaded hits. */
+/** A line that is read by its position, such as one that a link names. */
 
 import { useQuery } from "@tanstack/react-query";
 import { X } from "lucide-react";
+import type { ReactNode } from "react";
 import { Button } from "../../ui/button";
 import { Loaded, Notice } from "../../ui/states";
-import { type Place, placeId } from "../model/line";
+import { type Line, type Place, placeId } from "../model/line";
 import { readAround } from "../search/reading";
 import { LineRow } from "./line_row";
 
-export function LinkedLine({ place, onClose }: { place: Place; onClose: () => void }) {
+export function StoredLine(props: { place: Place; children: (line: Line) => ReactNode }) {
+  const { place } = props;
   const query = useQuery({
     queryKey: ["line", placeId(place)],
     queryFn: ({ signal }) => readAround(place, 0, 0, signal),
@@ -16,22 +18,33 @@ export function LinkedLine({ place, onClose }: { place: Place; onClose: () => vo
     gcTime: 0,
   });
   return (
+    <Loaded query={query}>
+      {({ lines: [line] }) =>
+        line ? (
+          props.children(line)
+        ) : (
+          <Notice tone="warning">The partition no longer has the record {placeId(place)}.</Notice>
+        )
+      }
+    </Loaded>
+  );
+}
+
+/** Shows the line of a link if it is not among the loaded hits. */
+export function LinkedLine({ place, onClose }: { place: Place; onClose: () => void }) {
+  return (
     <section className="card linked" aria-label="Linked line">
       <header>
         <h2>Linked line</h2>
         <Button kind="quiet" icon={X} label="Close the linked line" onClick={onClose} />
       </header>
-      <Loaded query={query}>
-        {({ lines: [line] }) =>
-          line ? (
-            <div className="scrolling">
-              <LineRow line={line} showsDay isOpen onToggle={onClose} />
-            </div>
-          ) : (
-            <Notice tone="warning">The partition no longer has the record {placeId(place)}.</Notice>
-          )
-        }
-      </Loaded>
+      <StoredLine place={place}>
+        {(line) => (
+          <div className="scrolling">
+            <LineRow line={line} showsDay isOpen onToggle={onClose} />
+          </div>
+        )}
+      </StoredLine>
     </section>
   );
 }

@@ -7,7 +7,7 @@ import { day } from "../../text/times";
 import { Button } from "../../ui/button";
 import { columnWidth } from "../model/columns";
 import type { View } from "../model/view";
-import { LineRow } from "../record/line_row";
+import { LineRow, STEPS } from "../record/line_row";
 import type { RunningSearch } from "../search/use_search";
 import { ColumnTitles } from "./column_titles";
 
@@ -17,7 +17,6 @@ const LOAD_AHEAD_LINES = 60;
 const MEASURED_LINES = 50;
 const CHARACTER_PIXELS = 7.5;
 const CLOCK_WIDTH = 12;
-const STEPS: Record<string, number> = { ArrowDown: 1, j: 1, ArrowUp: -1, k: -1 };
 
 interface Props {
   search: RunningSearch;

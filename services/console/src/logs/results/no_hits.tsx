@@ -5,6 +5,7 @@ import type { Failure } from "../../api/failure";
 import type { Params } from "../../route";
 import { Button } from "../../ui/button";
 import { Empty, Skeleton } from "../../ui/states";
+import { ALL_SPANS } from "../model/spans";
 import { ALL_TIME, type Spec } from "../model/spec";
 import type { RunningSearch } from "../search/use_search";
 
@@ -91,6 +92,9 @@ export function NoHits({ spec, search, onChange }: Props) {
       title={spec.query ? "No lines match" : "There are no lines in this time range"}
     >
       <div className="actions">
+        {search.spans === "failed" && (
+          <Button onClick={() => onChange(ALL_SPANS)}>Search all spans</Button>
+        )}
         {(spec.since || spec.until) && (
           <Button onClick={() => onChange({ since: ALL_TIME, until: "" })}>Search all time</Button>
         )}

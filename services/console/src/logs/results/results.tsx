@@ -9,6 +9,7 @@ import { useGroups } from "../chart/use_groups";
 import { FieldList } from "../fields/field_list";
 import { useFields } from "../fields/use_fields";
 import { command, tabWords } from "../model/command";
+import { queryForCommand } from "../model/spans";
 import type { Spec } from "../model/spec";
 import type { View } from "../model/view";
 import { changeSearch } from "../navigation";
@@ -19,6 +20,7 @@ import { groupFigures, patternFigures } from "./figures";
 import { Histogram } from "./histogram";
 import { LineList } from "./line_list";
 import { NoHits } from "./no_hits";
+import { SpanSwitch } from "./span_switch";
 import { Summary } from "./summary";
 import { Toolbar } from "./toolbar";
 
@@ -68,16 +70,18 @@ export function Results(props: Props) {
   const words = isLive
     ? ["tail"]
     : tabWords(view, patterns.newSince, groups.responses?.[0]?.axis.intervalMs);
+  const query = queryForCommand(spec.query, search.spans);
   return (
     <div className="explorer">
       <section className="card results" aria-label="Results">
         <Toolbar
           {...props}
-          command={command(words, spec, new URL(location.href))}
+          command={command(words, { ...spec, query }, new URL(location.href))}
           figures={scan.activity === "idle" ? figures : undefined}
           showsFields={showsFields}
           onToggleFields={toggleFields}
         />
+        <SpanSwitch shown={search.spans} />
         {!tab && <NoHits spec={spec} search={search} onChange={changeSearch} />}
         {tab && tab !== "chart" && <Histogram search={search} onZoom={changeSearch} />}
         {tab === "lines" && (

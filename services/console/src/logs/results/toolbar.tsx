@@ -20,6 +20,7 @@ import { escaped } from "../../text/escapes";
 import { Button } from "../../ui/button";
 import { copy, saveFile } from "../../ui/export";
 import { toast } from "../../ui/toasts";
+import { queryForCommand, queryForPanel } from "../model/spans";
 import { periodParams, type Spec } from "../model/spec";
 import { TABS, type View } from "../model/view";
 import { changeSearch } from "../navigation";
@@ -56,7 +57,7 @@ export function Toolbar({ spec, view, isLive, search, command, figures, ...props
     isLive || period.fromMs === undefined ? {} : periodParams(period.fromMs, period.toMs);
   const watched = {
     topics: spec.topics,
-    query: spec.query,
+    query: queryForCommand(spec.query, search.spans),
     newPatterns: view.tab === "patterns",
     ...(view.tab === "chart" ? { statistic: view.statistic, groupBy: view.groupBy } : {}),
   };
@@ -147,7 +148,13 @@ export function Toolbar({ spec, view, isLive, search, command, figures, ...props
         )}
       </div>
       {dialog === "rule" && <RuleDialog search={watched} onClose={close} />}
-      {dialog === "panel" && <AddDialog spec={spec} view={view} onClose={close} />}
+      {dialog === "panel" && (
+        <AddDialog
+          spec={{ ...spec, query: queryForPanel(spec.query, search.spans) }}
+          view={view}
+          onClose={close}
+        />
+      )}
       {dialog === "download" && (
         <DownloadDialog spec={spec} sinceMs={period.fromMs} onClose={close} />
       )}

@@ -102,9 +102,9 @@ export class Feed {
         const reported = progress?.failures ?? [];
         if (progress?.following) {
           this.#arrive(linesOf(response));
-          const { hints, warnings, removingPolicies } = progress;
+          const { hints, warnings, removingPolicies, hidesSpans } = progress;
           if (!earlier || remarksOf(earlier) !== remarksOf(progress)) {
-            const remarks = { hints, warnings, removingPolicies };
+            const remarks = { hints, warnings, removingPolicies, hidesSpans };
             this.#update({ progress: { ...(earlier ?? progress), ...remarks } });
           }
           // A tail reports a permanent failure once, and any other for as long as it lasts.
@@ -181,8 +181,8 @@ export class Feed {
 const DATE_MS_MAX = Date.UTC(9999, 0);
 
 /** Returns a text that changes whenever the notes above the lines must change. */
-function remarksOf({ hints, removingPolicies }: SearchProgress): string {
-  return JSON.stringify([hints, removingPolicies]);
+function remarksOf({ hints, removingPolicies, hidesSpans }: SearchProgress): string {
+  return JSON.stringify([hints, removingPolicies, hidesSpans]);
 }
 
 function isComplete(progress: SearchProgress | undefined): boolean {

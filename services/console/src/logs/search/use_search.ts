@@ -5,6 +5,7 @@ import { search } from "../../api/clients";
 import { useStore } from "../../store";
 import { iso } from "../../text/times";
 import { useIsVisible } from "../../ui/screen";
+import { findsOnlyErrors, type ShownSpans } from "../model/spans";
 import { brokerNowMs, type Spec } from "../model/spec";
 import { Counter } from "./counter";
 import { Feed } from "./feed";
@@ -40,6 +41,19 @@ export function useSearch(spec: Spec, wantsLive: boolean, oldestFirst: boolean) 
   const repeat = () => setRepeats(repeats + 1);
   const period = counter.period(hits.progress);
 
+  // The broker reports the topics with spans only while it hides some, so the page remembers them.
+  const topics = spec.topics.join();
+  const [topicsWithSpans, setTopicsWithSpans] = useState<string>();
+  const hasSpans = () =>
+    hits.progress?.hidesSpans || hits.lines.some((line) => line.spanMs !== undefined);
+  if (topicsWithSpans !== topics && hasSpans()) setTopicsWithSpans(topics);
+
+  function shownSpans(): ShownSpans {
+    if (topicsWithSpans !== topics || findsOnlyErrors(spec.query)) return undefined;
+    if (!spec.failedSpansOnly) return "all";
+    return !hits.progress || hits.progress.hidesSpans ? "failed" : undefined;
+  }
+
   /** Returns the search with a fixed time range, so that later scans describe the same lines. The
    * end stays open if there may be hits after it, as in a tail or from a wrong clock. */
   function pinned(): Spec {
@@ -55,6 +69,7 @@ export function useSearch(spec: Spec, wantsLive: boolean, oldestFirst: boolean) 
   return {
     id,
     pinned,
+    spans: shownSpans(),
     hits,
     counts: useStore(counter.state),
     period,

@@ -1,0 +1,73 @@
+/** Arranges the rows of a trace, and recognizes ids and examples. The broker builds the tree. */
+
+import type { LogPattern } from "@millstream/v1/search_patterns_pb";
+import type { SearchCount } from "@millstream/v1/search_service_pb";
+import type { TraceRow } from "@millstream/v1/search_traces_pb";
+import type { Params } from "../../route";
+import { classOf } from "../model/levels";
+import { DURATION, placeId, ROUTE } from "../model/line";
+import { unquoted } from "../model/query";
+import type { View } from "../model/view";
+
+const PASTED_ID = /^(?:trace_id=)?"?(?:00-)?([0-9a-f]{32})(?:-[0-9a-f]{16}-[0-9a-f]{2})?"?$/i;
+const ID_TERM = /^(?:trace_id|request_id)=("(?:\\.|[^"\\])*"|\S+)/;
+const TYPICAL_DURATION = /^(?:p[\d.]+|median|avg|max)\(@duration_ms\)$/;
+const HAS_TRACE = "trace_id=*";
+
+export interface Entry {
+  /** Stays the same when a wider search adds rows. */
+  key: string;
+  row: TraceRow;
+  descendants: number;
+}
+
+export function entriesOf(rows: readonly TraceRow[]): Entry[] {
+  const entries = rows.map((row, index) => ({
+    key: row.topic ? placeId(row) : row.spanId,
+    row,
+    descendants: rows.length - index - 1,
+  }));
+  const ancestors: Entry[] = [];
+  entries.forEach((entry, index) => {
+    while ((ancestors.at(-1)?.row.depth ?? -1) >= entry.row.depth) {
+      (ancestors.pop() as Entry).descendants -= rows.length - index;
+    }
+    ancestors.push(entry);
+  });
+  return entries;
+}
+
+/** Leaves out the descendants of the collapsed entries. */
+export function visibleEntries(entries: readonly Entry[], collapsed: ReadonlySet<string>): Entry[] {
+  const visible: Entry[] = [];
+  for (let index = 0; index < entries.length; index++) {
+    const entry = entries[index] as Entry;
+    visible.push(entry);
+    if (collapsed.has(entry.key)) index += entry.descendants;
+  }
+  return visible;
+}
+
+/** Returns the trace id if a query consists of one, or of a `traceparent` header. */
+export function pastedTraceId(query: string): string | undefined {
+  return PASTED_ID.exec(query.trim())?.[1]?.toLowerCase();
+}
+
+/** In the links of version 0.5.0, the parameter `trace` is a query that begins with the id. */
+export function traceIdIn(parameter: string): string {
+  const value = ID_TERM.exec(parameter)?.[1];
+  return value ? unquoted(value) : parameter;
+}
+
+/** Returns the parameter with which the lines of an error pattern open one of their traces. */
+export function patternExample({ level, isException }: LogPattern): Params {
+  return { example: isException || classOf(level) === "error" ? HAS_TRACE : "" };
+}
+
+/** As `patternExample`, for a request that is at least as slow as its route's statistic. */
+export function routeExample({ statistics: [measured] }: SearchCount, view: View): Params {
+  const isRouteDuration = view.groupBy.includes(ROUTE) && TYPICAL_DURATION.test(view.statistic);
+  if (!isRouteDuration || measured?.value === undefined) return {};
+  const lowestMs = Math.floor(measured.value * (1 - measured.relativeError) * 1000) / 1000;
+  return { example: `${HAS_TRACE} ${DURATION}>=${lowestMs}` };
+}
