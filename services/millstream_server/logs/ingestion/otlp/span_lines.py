@@ -63,7 +63,7 @@ def span_lines(
         early_ends_ns = [end * (ns < 0) for end, ns in zip(ends_ns, durations_ns, strict=True)]
         durations_ns = list(map(max, durations_ns, repeat(0)))
     statuses = field("status")
-    codes = list(map(attrgetter("code"), statuses))
+    codes = _status_codes(statuses, decoded.attributes)
     status_messages = list(map(attrgetter("message"), statuses))
     trace_states = field("trace_state")
     attributes, core = columns.attributes_and_core(
@@ -104,6 +104,14 @@ def _durations(durations_ns: list[int]) -> list[bytes]:
     texts = map(mod, repeat(b"%d.%06d"), map(divmod, durations_ns, repeat(_NS_PER_MS)))
     shortest = map(bytes.rstrip, map(bytes.rstrip, texts, repeat(b"0")), repeat(b"."))
     return list(map(mod, repeat(b'"duration_ms": %b, '), shortest))
+
+
+def _status_codes(statuses: list[Status], objects: list[Attributes]) -> list[int]:
+    """Envoy and the users of OpenTracing report a failure only with the attribute ``error``."""
+    return [
+        status.code or (Status.STATUS_CODE_ERROR if error is True or error == "true" else 0)
+        for status, error in zip(statuses, map(dict.get, objects, repeat("error")), strict=True)
+    ]
 
 
 def _kind_and_level(kind: Span.SpanKind.ValueType, status_code: int) -> bytes:
@@ -149,6 +157,7 @@ def _request(route: str, status: int | str) -> bytes:
         route = ""
     elif route and not route.startswith("/") and " /" not in route:  # Go's may have a method.
         route = f"/{route}"
+    route = route.replace("?}", "}")  # ASP.NET's optional parameter {id?} does not begin a query.
     if isinstance(status, str):
         status = int(status) if status.isascii() and status.isdigit() and len(status) == 3 else 0
     return present_members(path=route, status=status)

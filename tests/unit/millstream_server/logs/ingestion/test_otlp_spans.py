@@ -195,7 +195,7 @@ async def test_random_spans_keep_every_field_in_both_encodings(first_seed):
 
 
 def pairs(attributes):
-    kinds = {str: "string_value", int: "int_value"}
+    kinds = {str: "string_value", int: "int_value", bool: "bool_value"}
     return [{"key": key, "value": {kinds[type(one)]: one}} for key, one in attributes.items()]
 
 
@@ -235,6 +235,7 @@ def value_of(line, name):
         ("GET c/<slug:n>/", {"http.route": "c/<slug:n>/", "url.path": "/c/tea/"}, "/c/<slug:n>/"),
         ("GET", {"http.route": "GET /cart/{item}", "url.path": "/cart/tea"}, "/cart/{item}"),
         ("GET", {"http.route": r"^c/(?P<id>\d+)/$", "http.target": "/c/17/"}, "/c/<*>/"),
+        ("GET", {"http.route": "{action=Index}/{id?}"}, "/{action=Index}/{id}"),
         ("GET", {"url.path": "/orders/17"}, "/orders/<*>"),
         ("HTTP GET", {"http.target": "/orders/17?page=2"}, "/orders/<*>"),
         ("GET", {"url.full": "https://stock/items/17"}, "/items/<*>"),
@@ -253,6 +254,15 @@ async def test_an_http_status_does_not_decide_whether_a_span_has_failed(name, st
     attributes = {name: status, "http.route": "/cart", "http.method": "GET", "method": "GET"}
     line = await line_of(name="GET /cart", kind=2, attributes=pairs(attributes))
     assert (value_of(line, "status"), value_of(line, "level")) == (str(status), "INFO")
+
+
+@pytest.mark.parametrize(
+    ("error", "status_code", "level"),
+    [(True, 0, "ERROR"), ("true", 0, "ERROR"), (True, 1, "INFO"), (False, 0, "INFO")],
+)
+async def test_the_attribute_error_fails_a_span_that_has_no_status(error, status_code, level):
+    line = await line_of(attributes=pairs({"error": error}), status={"code": status_code})
+    assert value_of(line, "level") == level
 
 
 async def failed_span(**more):
