@@ -1,4 +1,4 @@
-"""OpenTelemetry's own SDKs ship logs to a broker, which responds as OTLP requires."""
+"""OpenTelemetry's own SDKs ship logs and spans to a broker, which responds as OTLP requires."""
 
 import json
 import os
@@ -139,6 +139,41 @@ def test_an_sdk_ships_bodies_of_every_kind(sdk, endpoint_cluster):
         "trace_id": "ab" * 16,
         "span_id": "cd" * 8,
         "trace_flags": 1,
+    }
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("protocol", ["grpc", "http/json", "http/protobuf"])
+def test_the_node_sdk_ships_a_whole_span_and_logs_no_error(protocol, endpoint_cluster, monkeypatch):
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_PROTOCOL", protocol)
+    command = [node_with("@opentelemetry/sdk-node"), ROOT / "tests/conformance/otel_spans.js"]
+    [diagnostic] = subprocess.check_output(command, text=True).splitlines()
+    assert diagnostic.startswith("warning")
+    assert "does not store metrics" in diagnostic
+    [record] = read(endpoint_cluster, 1, "otlp-traces")
+    values = {"text": '\0\n"😀', "empty": "", "big": -(2**53), "tiny": 5e-324, "list": [True, None]}
+    raised = {"exception.type": "TypeError", "exception.message": "no price"}
+    shared = {"trace_id": "0a" * 16, "trace_state": "a=1,b=2", "trace_flags": 257}
+    assert json.loads(record.value) == {
+        "time": "2026-09-21T14:13:20.000000001Z",
+        "duration_ms": 12.345678,
+        "span_kind": "server",
+        "level": "ERROR",
+        "logger": "cart",
+        "message": "größe",
+        "service": "shop",
+        "exception": "TypeError: no price",
+        "error": "failed",
+        "attributes": values,
+        **shared,
+        "span_id": "0e" * 8,
+        "parent_span_id": "0c" * 8,
+        "events": [
+            {"time": "2026-09-21T14:13:20.000000002Z", "name": "retry", "attributes": values},
+            {"time": "2026-09-21T14:13:20.000000003Z", "name": "exception", "attributes": raised},
+        ],
+        "links": [{**shared, "span_id": "0c" * 8, "attributes": values}],
+        "scope_version": "1.2",
     }
 
 
