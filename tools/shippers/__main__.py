@@ -40,7 +40,7 @@ _SCENARIOS = {
     "ship-stack": (missing_programs, stack_scenario.passes),
     "loki": (loki_senders.missing_programs, loki_scenario.passes),
 }
-_TOPICS = ["otlp-logs", "syslog"]
+_TOPICS = ["otlp-logs", "otlp-traces", "syslog"]
 _ARRIVAL_TIMEOUT_S = 60.0
 # Long enough for each shipper to read its lines and to fail to send them several times.
 _OUTAGE_S = 10.0

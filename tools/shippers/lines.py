@@ -93,6 +93,44 @@ def program_output(tag: str, service: str, host: str, count: int) -> list[Line]:
     ]
 
 
+def spans(tag: str, service: str, host: str, count: int) -> list[Line]:
+    """Return ``count`` failed spans in OTLP/JSON. Each name contains ``tag``."""
+    time = _past(123)
+    start_ns = round(time.timestamp() * 1000) * 10**6
+    values = {"order": 2**53 + 1, "note": _AWKWARD, "ratio": 5e-324}
+    kinds = {int: "intValue", str: "stringValue", float: "doubleValue"}
+    pairs = [{"key": key, "value": {kinds[type(one)]: one}} for key, one in values.items()]
+    ids = {"traceId": _TRACE["trace_id"], "spanId": _TRACE["span_id"], "traceState": "a=1"}
+    span = {
+        **ids,
+        "parentSpanId": "0c" * 8,
+        "kind": 2,
+        "startTimeUnixNano": start_ns,
+        "endTimeUnixNano": start_ns + 12_345_678,
+        "status": {"code": 2, "message": "declined"},
+        "attributes": pairs,
+        "events": [{"timeUnixNano": start_ns + 1, "name": "retry", "attributes": pairs}],
+        "links": [{**ids, "attributes": pairs}],
+    }
+    fields = {
+        **_TRACE,
+        **values,
+        "service": service,
+        "host": host,
+        "trace_state": "a=1",
+        "parent_span_id": "0c" * 8,
+        "span_kind": "server",
+        "time": time,
+        "duration_ms": 12.345678,
+        "level": "ERROR",
+        "error": "declined",
+        "events": [{"time": f"{time:%FT%T.%f}001Z", "name": "retry", "attributes": values}],
+        "links": [{**_TRACE, "trace_state": "a=1", "attributes": values}],
+    }
+    names = (f"{tag} {number}" for number in range(count))
+    return [Line(json.dumps({**span, "name": name}), {**fields, "message": name}) for name in names]
+
+
 def syslog_messages(tag: str, service: str, host: str, count: int) -> list[Line]:
     """Return ``count`` messages in the format of RFC 5424. Each contains ``tag``."""
     lines = []

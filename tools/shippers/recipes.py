@@ -9,7 +9,15 @@ from pathlib import Path
 import yaml
 
 from tests.repository import ROOT
-from tools.shippers.sources import AccessLog, DockerFile, LogFile, PodFiles, Source, SyslogPort
+from tools.shippers.sources import (
+    AccessLog,
+    DockerFile,
+    LogFile,
+    OtlpPort,
+    PodFiles,
+    Source,
+    SyslogPort,
+)
 
 COLLECTOR, FLUENT_BIT, RSYSLOG, SYSLOG_NG = "otelcol-contrib", "fluent-bit", "rsyslogd", "syslog-ng"
 _FILES = ROOT / "deploy" / "shippers"
@@ -46,6 +54,11 @@ def _collector_files(
 
 def _collector_syslog(_folder: Path, port: int) -> tuple[list[str], Source]:
     return _collector_arguments("syslog.yaml"), SyslogPort(port)
+
+
+def _collector_spans(encoding: str, _folder: Path, port: int) -> tuple[list[str], Source]:
+    change = {"exporters": {"otlp_http": {"encoding": encoding}}}
+    return _collector_arguments("otlp.yaml", change), OtlpPort(port)
 
 
 def _collector_http(
@@ -107,6 +120,8 @@ RECIPES = {
     "collector-docker": Recipe(COLLECTOR, partial(_collector_files, DockerFile), count=100),
     "collector-access-log": Recipe(COLLECTOR, partial(_collector_files, AccessLog), count=100),
     "collector-syslog": Recipe(COLLECTOR, _collector_syslog),
+    "collector-spans-proto": Recipe(COLLECTOR, partial(_collector_spans, "proto"), count=100),
+    "collector-spans-json": Recipe(COLLECTOR, partial(_collector_spans, "json"), count=100),
     **{
         f"collector-http-{encoding}-{compression}": Recipe(
             COLLECTOR, partial(_collector_http, encoding, compression), count=100

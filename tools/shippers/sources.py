@@ -1,14 +1,16 @@
-"""The places from which shippers read: log files, the files of containers, and a syslog port."""
+"""The places from which shippers read: log files, the files of containers, and ports."""
 
 import json
 import socket
 import time
+from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Protocol
 
-from tools.shippers.lines import Line, program_output, syslog_messages
+from tools.shippers.lines import Line, program_output, spans, syslog_messages
 
 # The name of the service whose lines do not name one.
 SERVICE = "billing"
@@ -101,7 +103,7 @@ class SyslogPort:
 
     def write(self, tag: str, host: str, count: int) -> list[Line]:
         lines = syslog_messages(tag, SERVICE, host, count)
-        with self._connect() as connection:
+        with _connect(self._address) as connection:
             connection.sendall("".join(f"{line.text}\n" for line in lines).encode())
             # Syslog has no acknowledgements, but the shipper closes once it has read everything.
             connection.shutdown(socket.SHUT_WR)
@@ -111,12 +113,38 @@ class SyslogPort:
     def rotate(self) -> None:
         pass
 
-    def _connect(self) -> socket.socket:
-        deadline_s = time.monotonic() + _CONNECT_TIMEOUT_S
-        while True:
-            try:
-                return socket.create_connection(self._address, _CONNECT_TIMEOUT_S)
-            except ConnectionRefusedError:
-                if time.monotonic() > deadline_s:
-                    raise
-                time.sleep(0.1)
+
+class OtlpPort:
+    """Receives spans with OTLP over HTTP."""
+
+    def __init__(self, port: int) -> None:
+        self._address = ("127.0.0.1", port)
+        self.variables = {"OTLP_ADDRESS": f"127.0.0.1:{port}"}
+
+    def write(self, tag: str, host: str, count: int) -> list[Line]:
+        lines = spans(tag, SERVICE, host, count)
+        origin = {"service.name": SERVICE, "host.name": host}
+        pairs = [{"key": key, "value": {"stringValue": value}} for key, value in origin.items()]
+        scope = {"spans": [json.loads(line.text) for line in lines]}
+        export = {"resourceSpans": [{"resource": {"attributes": pairs}, "scopeSpans": [scope]}]}
+        with closing(HTTPConnection(*self._address)) as client:
+            client.sock = _connect(self._address)
+            headers = {"content-type": "application/json"}
+            client.request("POST", "/v1/traces", json.dumps(export), headers)
+            if (status := client.getresponse().status) != 200:
+                raise OSError(f"the response has the status {status}")
+        return lines
+
+    def rotate(self) -> None:
+        pass
+
+
+def _connect(address: tuple[str, int]) -> socket.socket:
+    deadline_s = time.monotonic() + _CONNECT_TIMEOUT_S
+    while True:
+        try:
+            return socket.create_connection(address, _CONNECT_TIMEOUT_S)
+        except ConnectionRefusedError:
+            if time.monotonic() > deadline_s:
+                raise
+            time.sleep(0.1)

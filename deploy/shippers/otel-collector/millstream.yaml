@@ -1,4 +1,4 @@
-# Sends logs to Millstream with OTLP over HTTP. Combine this file with files.yaml, syslog.yaml or both:
+# Sends logs and spans to Millstream with OTLP over HTTP. Combine this file with any of files.yaml, syslog.yaml and otlp.yaml:
 #   otelcol-contrib --config millstream.yaml --config files.yaml
 # docs/logs/shippers.md describes the environment variables.
 extensions:
