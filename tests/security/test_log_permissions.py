@@ -91,7 +91,7 @@ def test_the_acl_commands_explain_list_and_delete_rules_for_logs(run, narrow):
     assert run("acl check carol read --topic @logs")[0] == 0
     code, out, _ = run("acl check narrow read --topic @logs")
     assert code == 1
-    assert "these log topics: logs, logs.*, otlp-logs, syslog" in out
+    assert "these log topics: logs, logs.*, otlp-logs, otlp-traces, syslog" in out
 
     run("acl deny carol read --topic logs.secret")
     assert (
