@@ -57,7 +57,7 @@ def produce(address, topic, lines, **options):
 def test_the_tools_alone_explain_the_sample_incident(ask):
     services = {row["service"]: row for row in ask("list_services").rows}
     assert services["payments"]["errors"] >= 24
-    assert services["payments"]["topics"] == ["logs.payments"]
+    assert services["payments"]["topics"] == ["logs.payments", "otlp-traces"]
 
     changes = ask("patterns", new_since="40m").rows
     (error,) = (row for row in changes if "PoolTimeout" in row["example"])
@@ -81,7 +81,12 @@ def test_the_tools_alone_explain_the_sample_incident(ask):
     assert len(request.rows) == 7
     assert request.rows[0]["message"].endswith("started")
     assert request.rows[-1]["message"] == "POST /checkout 502"
-    assert ask("follow_request", id=line["fields"]["trace_id"]).rows == request.rows
+
+    trace = ask("follow_request", id=line["fields"]["trace_id"])
+    lines = [row["ref"] for row in trace.rows if row["kind"] == "line"]
+    assert lines == [row["ref"] for row in request.rows]
+    assert [row["message"] for row in trace.rows if "slowest" in row] == ["wait for a connection"]
+    assert "PoolTimeout" in trace.warnings[-1]
 
 
 def test_every_tool_is_read_only_and_the_list_is_small(ask):

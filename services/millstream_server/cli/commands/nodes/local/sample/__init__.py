@@ -1,1 +1,1 @@
-"""The logs of a made-up web shop, for ``millstream up --sample``."""
+"""The logs and spans of a made-up web shop, for ``millstream up --sample``."""

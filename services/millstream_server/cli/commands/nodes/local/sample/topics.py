@@ -4,10 +4,13 @@ from bisect import bisect_left
 from pathlib import Path
 
 from millstream import Admin, NewTopic, OffsetSpec, TopicPartition
+from millstream_metadata.security.log_topics import DEFAULT_TRACE_TOPIC
 from millstream_server.cli.commands.nodes.local.sample.requests import SERVICES
 from millstream_server.cli.invocation.failures import CommandError
 
-TOPICS = {service: f"logs.{service}" for service in SERVICES}
+LOG_TOPICS = {service: f"logs.{service}" for service in SERVICES}
+SPAN_TOPIC = DEFAULT_TRACE_TOPIC
+TOPICS = (*LOG_TOPICS.values(), SPAN_TOPIC)
 # A file in the data folder. Each line has the ID of a topic that was created for the sample.
 _IDS_FILE = "sample-topics.txt"
 
@@ -50,10 +53,10 @@ class SampleTopics:
 
     def _missing(self) -> list[str]:
         ids = {topic.name: topic.topic_id.hex() for topic in self._admin.list_topics()}
-        for name in TOPICS.values():
+        for name in TOPICS:
             if name in ids and ids[name] not in self._ids:
                 raise CommandError(
                     f"the topic {name} was not created by --sample; "
                     "choose another folder with --data"
                 )
-        return [name for name in TOPICS.values() if name not in ids]
+        return [name for name in TOPICS if name not in ids]

@@ -1,8 +1,9 @@
-"""Generates the sample logs: a day of history with one incident, and then live lines. No I/O."""
+"""Generates the sample: a day of history with one incident, and then live requests. No I/O."""
 
 import heapq
 import math
 from collections.abc import Iterator
+from itertools import islice
 from random import Random
 from typing import NamedTuple
 
@@ -13,6 +14,7 @@ from millstream_server.cli.commands.nodes.local.sample.requests import (
     SampleRequest,
     deployment,
 )
+from millstream_server.cli.commands.nodes.local.sample.spans import SampleSpan, lines_of_spans
 from millstream_server.runtime.text.time_formats import format_timestamp
 
 # The manual searches for this request, which fails during the incident.
@@ -31,28 +33,39 @@ _ERROR_GAP_MS = 12 * _MINUTE_MS
 # The mean time between requests. With much faster live traffic, every pattern would be rising.
 _HISTORY_GAP_MS = 8000
 _LIVE_GAP_MS = 3500
+# The spans among this many events are converted together.
+_EVENTS_PER_BATCH = 1000
+
+_Event = SampleEvent | SampleSpan
 
 
 class SampleLine(NamedTuple):
-    """A log line in JSON, with the time of its event."""
+    """A log line or a span in JSON, with the time of its event."""
 
     timestamp_ms: int
     service: str
     value: bytes
+    is_span: bool = False
 
 
 def sample_lines(now_ms: int, chance: Random) -> Iterator[SampleLine]:
     """Yield lines without end, sorted by time and beginning a day before ``now_ms``."""
     events = heapq.merge(_incident(now_ms, chance), _usual(now_ms, chance), key=_timestamp_ms)
-    for timestamp_ms, service, fields in events:
-        value = msgspec.json.encode({"time": format_timestamp(timestamp_ms), **fields})
-        yield SampleLine(timestamp_ms, service, value)
+    while True:
+        batch = list(islice(events, _EVENTS_PER_BATCH))
+        span_lines = iter(lines_of_spans([event for event in batch if type(event) is SampleSpan]))
+        for event in batch:
+            if isinstance(event, SampleSpan):
+                yield SampleLine(event.timestamp_ms, event.service, next(span_lines), is_span=True)
+            else:
+                fields = {"time": format_timestamp(event.timestamp_ms), **event.fields}
+                yield SampleLine(event.timestamp_ms, event.service, msgspec.json.encode(fields))
 
 
-def _incident(now_ms: int, chance: Random) -> list[SampleEvent]:
+def _incident(now_ms: int, chance: Random) -> list[_Event]:
     """Return the events of a faulty release, during which checkouts fail."""
     begin_ms, end_ms = (now_ms - age_ms for age_ms in _INCIDENT_AGES_MS)
-    events = [*deployment(begin_ms, faulty=True), *deployment(end_ms, faulty=False)]
+    events: list[_Event] = [*deployment(begin_ms, faulty=True), *deployment(end_ms, faulty=False)]
     for number in range(_FAILED_CHECKOUTS):
         start_ms = chance.randrange(begin_ms + 5000, end_ms - _CHECKOUT_MS_MAX)
         request = SampleRequest(
@@ -63,9 +76,9 @@ def _incident(now_ms: int, chance: Random) -> list[SampleEvent]:
     return sorted(events, key=_timestamp_ms)
 
 
-def _usual(now_ms: int, chance: Random) -> Iterator[SampleEvent]:
+def _usual(now_ms: int, chance: Random) -> Iterator[_Event]:
     """Yield the events of ordinary requests, which may overlap in time."""
-    pending: list[SampleEvent] = []
+    pending: list[_Event] = []
     start_ms = now_ms - HISTORY_MS
     incident_ms = range(*(now_ms - age_ms for age_ms in _INCIDENT_AGES_MS))
     next_errors_ms = dict.fromkeys(_KINDS, start_ms)
@@ -94,5 +107,5 @@ def _next_start_ms(start_ms: int, now_ms: int, chance: Random) -> int:
     return min(now_ms, start_ms + round(chance.expovariate(load / _HISTORY_GAP_MS)))
 
 
-def _timestamp_ms(event: SampleEvent) -> int:
+def _timestamp_ms(event: _Event) -> int:
     return event.timestamp_ms

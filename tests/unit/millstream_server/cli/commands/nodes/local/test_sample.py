@@ -28,10 +28,16 @@ HOUR_MS = 3_600_000
 
 
 @pytest.fixture(scope="module")
-def lines():
-    """The history and one minute of live lines, each with its age."""
+def generated():
+    """The history and one minute of live lines and spans."""
     made = sample_lines(NOW_MS, Random(1))
-    wanted = takewhile(lambda line: line.timestamp_ms < NOW_MS + 60_000, made)
+    return list(takewhile(lambda line: line.timestamp_ms < NOW_MS + 60_000, made))
+
+
+@pytest.fixture(scope="module")
+def lines(generated):
+    """The log lines, each with its age."""
+    wanted = (line for line in generated if not line.is_span)
     return [(NOW_MS - line.timestamp_ms, json.loads(line.value)) for line in wanted]
 
 
@@ -55,6 +61,18 @@ def test_the_example_request_fails_across_services_in_one_trace(lines):
     assert {line["service"] for line in found} == {"gateway", "shop", "inventory", "payments"}
     assert len({line["trace_id"] for line in found}) == 1
     assert any(line.get("exception", "").startswith("Traceback") for line in found)
+
+
+def test_each_line_of_a_request_lies_within_a_span_of_its_process(generated, lines):
+    stored = [(line.timestamp_ms, json.loads(line.value)) for line in generated if line.is_span]
+    spans = {span["span_id"]: (start_ms, span) for start_ms, span in stored}
+    assert {span.get("parent_span_id") for _, span in stored} <= {None, *spans}
+    for age, line in lines:
+        if "span_id" in line:
+            start_ms, span = spans[line["span_id"]]
+            assert all(line[name] == span[name] for name in ("trace_id", "service", "host", "pid"))
+            assert 0 <= NOW_MS - age - start_ms <= span["duration_ms"]
+            assert line["level"] != "ERROR" or span["level"] == "ERROR"
 
 
 def test_the_incident_stands_out_in_the_errors_per_hour(lines):
