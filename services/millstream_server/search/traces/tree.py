@@ -167,7 +167,9 @@ class TraceTree:
         while pending:
             row = pending.pop()
             self.rows.append(row)
-            for child in sorted(row.children, key=_start_of)[::-1]:
+            # A line that has the same time as a span usually announces it.
+            row.children.sort(key=lambda child: (child.start_ns, child.kind != LINE))
+            for child in reversed(row.children):
                 child.depth = row.depth + 1
                 pending.append(child)
             row.children.clear()

@@ -21,6 +21,7 @@ from millstream_server.cli.commands.logs.rendering.terminal_text import (
     wrapped,
 )
 from millstream_server.cli.commands.logs.trace_highlights import highlights
+from millstream_server.logs.formats.level_names import RANKS
 from millstream_server.runtime.text.control_characters import visible
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_duration
@@ -106,6 +107,8 @@ class _Layout:
         self._step_start = len("▶ ") + self._service_width + len(" ")
         self._bar_width = width // 4
         self._step_width = width - self._step_start - _DURATION_WIDTH - len(" ") - self._bar_width
+        self._indent_max = self._step_width // 3
+        self._level_width = 2 if all(2 * row.depth <= self._indent_max for row in trace) else 1
 
     def heading(self) -> list[Fragment]:
         """Return the names of the columns, and the scale of the bars."""
@@ -136,9 +139,10 @@ class _Layout:
             yield _fitted([margin, Fragment("↳ ", DIM), *remarks], self._width)
 
     def _indent(self, depth: int) -> str:
-        """Return a space for each level, or the number of a level that would not fit."""
-        width_max = self._step_width // 3
-        return " " * depth if depth <= width_max else f"[{depth}] ".rjust(width_max)
+        """Return the spaces for a level, or its number if they would not fit."""
+        if depth > self._indent_max:
+            return f"[{depth}] ".rjust(self._indent_max)
+        return " " * (depth * self._level_width)
 
     def _bar(self, row: TraceRow, style: str) -> list[Fragment]:
         start = self._column(row.start_ns)
@@ -162,17 +166,29 @@ def _title(row: TraceRow, style: str) -> Iterator[Fragment]:
     if row.kind == "line" and row.level:
         yield Fragment(f"{visible(short_level(row.level))} ", level_style(row.level) or PLAIN)
     yield Fragment(visible(row.text), style or (BOLD if row.kind == "span" else PLAIN))
+    if not _has_detail_below(row):
+        yield Fragment(visible(f"  {row.detail}").rstrip(), DIM)
+
+
+def _has_detail_below(row: TraceRow) -> bool:
+    """False for an ordinary line, whose fields only fill the rest of its row."""
+    return row.kind != "line" or _is_error(row)
 
 
 def _remarks(row: TraceRow) -> Iterator[Fragment]:
     if row.is_slowest:
-        yield Fragment("slowest  ", _SLOWEST)
+        yield Fragment("slowest", _SLOWEST)
+        yield Fragment("  ")
     if row.waited_ns is not None:
         yield Fragment(f"waited {_duration(row.waited_ns)}  ")
     if row.attempt and (row.attempt > 1 or row.has_failed):
         yield Fragment(f"attempt {row.attempt}  ")
-    if row.detail:
-        yield Fragment(visible(row.detail), RED if row.level == "ERROR" else DIM)
+    if row.detail and _has_detail_below(row):
+        yield Fragment(visible(row.detail), RED if _is_error(row) else DIM)
+
+
+def _is_error(row: TraceRow) -> bool:
+    return RANKS.get((row.level or "").lower(), 0) >= RANKS["error"]
 
 
 def _fitted(fragments: list[Fragment], width: int) -> list[Fragment]:

@@ -71,14 +71,14 @@ def test_the_waterfall_marks_the_slowest_step_failures_and_waits(found):
     assert rows == [
         "  SERVICE  STEP                                        TIME 0                1 s",
         "✗ shop     POST /cart                                   1 s ━━━━━━━━━━━━━━━━━━━━",
-        "▶ shop      SELECT                                   500 ms   ━━━━━━━━━━━",
-        "            ↳ slowest  SELECT * FROM stock",
-        r"  shop      WARN slow\x08                                               •",
-        "  shop      send                                      50 ms              ━━",
-        r"✗ mail\x07   job                                     100 ms               ····━━",
-        "             ↳ waited 200 ms  attempt 1  OBEY me",
+        "▶ shop       SELECT                                  500 ms   ━━━━━━━━━━━",
+        "             ↳ slowest  SELECT * FROM stock",
+        r"  shop       WARN slow\x08                                              •",
+        "  shop       send                                     50 ms              ━━",
+        r"✗ mail\x07     job                                   100 ms               ····━━",
+        "               ↳ waited 200 ms  attempt 1  OBEY me",
         "           (missing span gone)                       250 µs                    ┄",
-        "  shop      orphan                                   250 µs                    ━",
+        "  shop       orphan                                  250 µs                    ━",
         "",
     ]
     assert totals.startswith("5 spans (2 failed) and 1 line from 2 services in 1 s")
