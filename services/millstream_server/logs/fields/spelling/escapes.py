@@ -114,7 +114,8 @@ class _EscapeKind(NamedTuple):
             yield from self.at(data, places)
             return
         may_hide = cache(self.may_hide)
-        first = {found.groups(b"") for found in islice(self.pattern.finditer(data), _PLACES_MAX)}
+        sample = islice(self.pattern.finditer(data), _PLACES_MAX + 1)
+        first = {found.groups(b"") for found in sample}
         # If the first escapes are harmless, usually all are, which ``findall`` shows much faster.
         if any(starmap(may_hide, first)) or (
             first and any(starmap(may_hide, set(self.pattern.findall(data))))
