@@ -160,7 +160,7 @@ if TYPE_CHECKING:
         SearchProgress,
     )
     from millstream._search.sync_search import Search, search, search_counts
-    from millstream._search.traces import Trace, TraceRow, async_trace, trace
+    from millstream._search.traces import Trace, TraceRow, async_search_trace, search_trace
 
 __version__ = "0.6.0.dev0"
 
@@ -298,7 +298,7 @@ _MODULES = {
         "SearchProgress",
     ),
     "_search.sync_search": ("Search", "search", "search_counts"),
-    "_search.traces": ("Trace", "TraceRow", "async_trace", "trace"),
+    "_search.traces": ("Trace", "TraceRow", "async_search_trace", "search_trace"),
 }
 _MODULE_OF = {name: module for module, names in _MODULES.items() for name in names}
 
@@ -436,12 +436,12 @@ __all__ = [
     "async_search_counts",
     "async_search_fields",
     "async_search_patterns",
-    "async_trace",
+    "async_search_trace",
     "search",
     "search_counts",
     "search_fields",
     "search_patterns",
-    "trace",
+    "search_trace",
 ]
 __all__ += _errors.__all__
 

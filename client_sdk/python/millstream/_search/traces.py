@@ -62,7 +62,7 @@ class TraceRow:
 
 @dataclass(frozen=True, slots=True)
 class Trace:
-    """The result of ``trace``. Iterating yields its rows."""
+    """The result of ``search_trace``. Iterating yields its rows."""
 
     #: Each row follows its parent, and the children of a row are sorted by time.
     rows: tuple[TraceRow, ...]
@@ -90,7 +90,7 @@ class Trace:
         return len(self.rows)
 
 
-def trace(
+def search_trace(
     id: str,
     *,
     topics: str | Iterable[str] = "@logs",
@@ -113,7 +113,7 @@ def trace(
     return _trace_from_proto(listing.run(on_progress, settings))
 
 
-async def async_trace(
+async def async_search_trace(
     id: str,
     *,
     topics: str | Iterable[str] = "@logs",
@@ -123,7 +123,7 @@ async def async_trace(
     allow_partial: bool = False,
     **settings: Unpack[ClientOptions],
 ) -> Trace:
-    """Like ``trace``, but for asyncio."""
+    """Like ``search_trace``, but for asyncio."""
     request = trace_request(id, topics, since=since, until=until)
     listing = ListingSearch(request, allow_partial=allow_partial)
     return _trace_from_proto(await listing.run_async(on_progress, settings))

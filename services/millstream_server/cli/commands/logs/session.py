@@ -71,9 +71,9 @@ class SearchSession:
         )
 
     def trace(self, wanted_id: str, **time_range: int | None) -> Trace:
-        """Return the result of ``millstream.trace`` in the session's topics."""
+        """Return the result of ``millstream.search_trace`` in the session's topics."""
         options = time_range | self._settings()
-        return millstream.trace(
+        return millstream.search_trace(
             wanted_id, topics=self.topics, on_progress=self._on_progress, **options
         )
 

@@ -5,7 +5,13 @@ from contextlib import aclosing
 from dataclasses import dataclass, field
 from typing import Any
 
-from millstream import AsyncSearch, InvalidRequestError, UnsupportedError, async_search, async_trace
+from millstream import (
+    AsyncSearch,
+    InvalidRequestError,
+    UnsupportedError,
+    async_search,
+    async_search_trace,
+)
 from millstream._search.stream import new_stream
 from millstream.v1 import search_service_pb2 as pb
 from millstream_server.cli.commands.alerts.options import split
@@ -165,7 +171,7 @@ async def _trace_report(call: ToolCall, arguments: RequestArguments) -> Report |
     """Return the tree of a trace, or None if it has no spans. Raises TimeoutError and
     UnsupportedError."""
     async with asyncio.timeout_at(call.deadline):
-        trace = await async_trace(
+        trace = await async_search_trace(
             arguments.id, on_progress=call.on_progress, **call.options(arguments)
         )
     if not trace.spans:

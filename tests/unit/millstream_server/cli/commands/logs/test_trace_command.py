@@ -1,4 +1,4 @@
-"""``millstream trace``, ``millstream.trace`` and MCP's ``follow_request`` against a node."""
+"""``millstream trace``, ``millstream.search_trace`` and MCP's ``follow_request`` against a node."""
 
 import asyncio
 import json
@@ -46,7 +46,7 @@ def address():
 
 @pytest.fixture(scope="module")
 def found(address):
-    return millstream.trace(TRACE, bootstrap_servers=address)
+    return millstream.search_trace(TRACE, bootstrap_servers=address)
 
 
 @pytest.fixture
@@ -63,7 +63,7 @@ async def follow(address, **arguments):
 
 def test_the_blocking_and_the_asyncio_function_return_the_same_trace(address, found):
     assert (found.spans, found.failed_spans, found.lines, len(found)) == (5, 2, 1, 7)
-    assert found == asyncio.run(millstream.async_trace(TRACE, bootstrap_servers=address))
+    assert found == asyncio.run(millstream.async_search_trace(TRACE, bootstrap_servers=address))
 
 
 def test_the_waterfall_marks_the_slowest_step_failures_and_waits(found):
@@ -129,7 +129,7 @@ def test_without_the_call_the_sdk_names_the_version_and_mcp_lists_lines(address,
 
     monkeypatch.setattr(call, "id_in", reject)
     with pytest.raises(UnsupportedError, match=r"cannot show traces.* 0\.5\.0"):
-        millstream.trace(TRACE, bootstrap_servers=address)
+        millstream.search_trace(TRACE, bootstrap_servers=address)
     response = asyncio.run(follow(address))
     assert len(response.rows) == len(RECORDS)
     assert "Any spans are listed as lines" in response.notes
