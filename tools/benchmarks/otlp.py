@@ -58,7 +58,8 @@ _FIRST_TIME_NS = 1_234_567_890_123_456_789
 _KINDS = {str: "string_value", int: "int_value", float: "double_value", bool: "bool_value"}
 
 
-def _export(lines: list[bytes], encoding: str) -> bytes:
+def log_export(lines: list[bytes], encoding: str) -> bytes:
+    """Encode sample lines as one export, with their fields as attributes."""
     request = ExportLogsServiceRequest()
     logs = request.resource_logs.add()
     for key, name in _RESOURCE.items():
@@ -129,14 +130,13 @@ def _compare(stack: ExitStack) -> None:
     clusters = {version.name: stack.enter_context(version.cluster(1)) for version in versions}
     for cluster in clusters.values():
         create_topic(cluster, "otlp-logs", "fsync")
-    lines = [
-        line.value for line in islice(sample_lines(time.time_ns() // 10**6, Random(1)), _LINES)
-    ]
+    sample = sample_lines(time.time_ns() // 10**6, Random(1))
+    lines = list(islice((line.value for line in sample if not line.is_span), _LINES))
     report, seconds = Report(), integer("SECONDS", 2)
     for encoding, size in product(_CONTENT_TYPES, _SIZES):
         title = f"{encoding}, exports of {size} lines"
         progress(f"measuring {title}")
-        bodies = [_export(lines[at : at + size], encoding) for at in range(0, _LINES, size)]
+        bodies = [log_export(lines[at : at + size], encoding) for at in range(0, _LINES, size)]
         runs_us: dict[str, list[float]] = {name: [] for name in clusters}
         native_us = []
         for cluster in clusters.values():  # This warms the broker up, and starts its worker.

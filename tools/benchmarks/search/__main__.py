@@ -28,6 +28,9 @@ counts and for sealing. Of the variables, only REPEAT applies to it.
 The part ``panels`` compares the CPU time of LogQL's ``json``, ``pattern`` and ``regexp`` with that
 of the same native searches, on an hour of the fleet's lines, which is MEGABYTES / 24.
 
+The part ``traces`` loads and seals 1,000 spans for each of MEGABYTES, compares their cost with that
+of as many bytes of OTLP logs, and opens a usual trace and one of 10,000 spans.
+
 The other parts always use uniform JSON lines:
 
 - ``explore``: the first screen of Grafana's Explore, for produced and for pushed lines.
@@ -64,6 +67,7 @@ from tools.benchmarks.search.sealing import measure_sealing, measure_trickle
 from tools.benchmarks.search.speed import measure_speed
 from tools.benchmarks.search.sql import measure_sql
 from tools.benchmarks.search.timing import WrongHitsError
+from tools.benchmarks.search.traces import measure_traces
 from tools.figures import integer, selection
 
 _COMPARING_PARTS = ("store", "rate", "policies")
@@ -88,6 +92,7 @@ def _measure(megabytes: int, repeat: int, seconds: int, folder: Path) -> None:
         "speed": partial(measure_speed, megabytes, repeat, seconds, report),
         "scaling": partial(measure_scaling, report),
         "sql": partial(measure_sql, megabytes, report),
+        "traces": partial(measure_traces, megabytes, repeat, folder, report),
     }
     if os.environ.get("ONLY"):
         chosen = selection("ONLY", parts)
