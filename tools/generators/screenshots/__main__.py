@@ -70,12 +70,14 @@ class Shot(NamedTuple):
 HEALTHY = (
     Shot("logs", _PATTERNS, in_docs="light"),
     Shot("lines", "logs?topics=@logs&columns=level,service,duration_ms"),
-    Shot("line", _PATTERNS, _click("PoolTimeout", "ERROR"), "dark"),
+    Shot("line", _PATTERNS, _click("PoolTimeout", "Show all matching lines", "ERROR"), "dark"),
     Shot("chart", _CHART, in_docs="dark"),
     Shot("table", f"{_CHART}&as=table"),
     Shot("fields", f"{_ERRORS}&sidebar=1&wrap=1"),
     Shot("saved", _ERRORS, _click("Saved searches")),
     Shot("trace", "logs?q=request_id=7f3a", _click("ERROR", "Whole trace"), "light"),
+    Shot("slow-route", "dashboards/Overview", _click("products", "Go to the step")),
+    Shot("spans", "logs?topics=@logs&spans=all"),
     Shot("surroundings", f"{_ERRORS}&view=json", _click("ERROR", "Surrounding lines")),
     Shot("json", f"{_ERRORS}&view=json", _click("ERROR")),
     Shot("live", "logs?live=1&since=5m"),
@@ -129,6 +131,7 @@ def _take(page: Page, shot: Shot, path: Path) -> None:
     page.mouse.move(0, 0)
     page.wait_for_timeout(_SETTLE_MS)
     page.wait_for_function("() => !document.querySelector('.skeleton, progress')")
+    page.get_by_text("Searching the whole retention").wait_for(state="hidden")
     page.screenshot(path=path)
 
 

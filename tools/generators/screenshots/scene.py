@@ -13,6 +13,7 @@ from typing import Any
 
 from millstream import Acl, Admin, Consumer, Dashboard, DashboardPanel, NewTopic, Producer
 from millstream_server.cli.commands.nodes.local.sample.requests import SERVICES
+from millstream_server.cli.commands.nodes.local.sample.topics import SPAN_TOPIC
 from millstream_server.cli.commands.nodes.local.sample.traffic import sample_lines
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.local_cluster import LocalCluster
@@ -87,7 +88,8 @@ def running_scene(folder: Path) -> Iterator[Scene]:
 def _create_topics_and_users(client: dict[str, Any]) -> str:
     with Admin(**client) as admin:
         orders = NewTopic("orders", partitions=6, configs={"retention.ms": "2592000000"})
-        admin.create_topics([orders, *(NewTopic(name, partitions=2) for name in _LOG_TOPICS)])
+        logs = [NewTopic(name, partitions=2) for name in (*_LOG_TOPICS, SPAN_TOPIC)]
+        admin.create_topics([orders, *logs])
         admin.apply_dashboards([_DASHBOARD])
         admin.create_acls(
             [
@@ -112,7 +114,7 @@ def _produce(client: dict[str, Any], stop: threading.Event) -> None:
         while not stop.wait(_TICK_S):
             while line.timestamp_ms <= now_ms():
                 key = str(chance.random())[-1]
-                topic = f"logs.{line.service}"
+                topic = SPAN_TOPIC if line.is_span else f"logs.{line.service}"
                 producer.send(topic, line.value, key=f"host-{key}", timestamp_ms=line.timestamp_ms)
                 line = next(lines)
             for _ in range(chance.randint(*_ORDERS_PER_TICK)):
