@@ -22,6 +22,7 @@ pytestmark = pytest.mark.slow
 NOT_RUN = {
     "python3 -m venv": "the tests have an environment; test_extras.py tries each extra alone",
     "pip install": "needs a package registry",
+    "opentelemetry-instrument ": "needs an application; the instrumentor's tests run one",
     "kubectl ": "needs a Kubernetes cluster; test_kubernetes.py plays one",
     "make ": "takes minutes to hours; test_tidy.py checks that the targets exist",
     "millstream tail ": "runs until it is stopped; test_search_commands.py stops it",
