@@ -73,6 +73,7 @@ from millstream_server.search.results.patterns import merge as listing
 from millstream_server.search.results.patterns.loki_listing import PATTERNS_MAX
 from millstream_server.search.results.samples.merge import _POINTS_MAX
 from millstream_server.search.results.streams.merge import ITEMS_MAX
+from millstream_server.search.traces import tree
 from millstream_server.security.authentication.jwt import claims, verification
 from millstream_server.security.serving.changes import PASSWORD_BYTES_MAX
 from millstream_server.security.single_sign_on import sessions
@@ -126,6 +127,7 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | Top values of a count | {request._TOP_MAX:,} |
 | Fields in a listing | {pruning.FIELDS_MAX:,}, with {call._TOP_MAX:,} values each and {_size(_LISTED_BYTES_MAX)} of values in total |
 | Patterns in a result | {listing._LIMIT_MAX:,} |
+| The view of a trace | its first {tree.SPANS_MAX:,} spans and {tree.LINES_MAX:,} lines |
 
 ## Loki's queries
 

@@ -166,7 +166,7 @@ type TraceRow struct {
 	Service string `protobuf:"bytes,4,opt,name=service,proto3" json:"service,omitempty"`
 	// The name of a span, or the first line of a message. A long text is shortened.
 	Text string `protobuf:"bytes,5,opt,name=text,proto3" json:"text,omitempty"`
-	// A short text that adds to `text`: the exception or the error, or else a span's SQL statement or URL.
+	// A short text that adds to `text`: the exception or the error, or else a span's SQL statement or URL, or a line's other fields.
 	Detail string `protobuf:"bytes,6,opt,name=detail,proto3" json:"detail,omitempty"`
 	// The `LogLine.standard_level`, which is ERROR for a failed span. Empty if a line has none.
 	Level string `protobuf:"bytes,7,opt,name=level,proto3" json:"level,omitempty"`

@@ -118,7 +118,7 @@ class TraceRow(_message.Message):
     text: _builtins.str
     """The name of a span, or the first line of a message. A long text is shortened."""
     detail: _builtins.str
-    """A short text that adds to `text`: the exception or the error, or else a span's SQL statement or URL."""
+    """A short text that adds to `text`: the exception or the error, or else a span's SQL statement or URL, or a line's other fields."""
     level: _builtins.str
     """The `LogLine.standard_level`, which is ERROR for a failed span. Empty if a line has none."""
     span_kind: _builtins.str

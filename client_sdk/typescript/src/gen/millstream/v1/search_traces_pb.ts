@@ -98,7 +98,7 @@ export type TraceRow = Message<"millstream.v1.TraceRow"> & {
   text: string;
 
   /**
-   * A short text that adds to `text`: the exception or the error, or else a span's SQL statement or URL.
+   * A short text that adds to `text`: the exception or the error, or else a span's SQL statement or URL, or a line's other fields.
    *
    * @generated from field: string detail = 6;
    */
