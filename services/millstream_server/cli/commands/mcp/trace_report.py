@@ -3,7 +3,7 @@
 from typing import Any
 
 from millstream import Trace, TraceRow
-from millstream_server.cli.commands.logs.trace_highlights import highlights
+from millstream_server.cli.commands.logs.rendering.trace_highlights import highlights
 from millstream_server.cli.commands.mcp.line_rows import reference
 from millstream_server.cli.commands.mcp.marking import shortened
 from millstream_server.cli.commands.mcp.report import Report

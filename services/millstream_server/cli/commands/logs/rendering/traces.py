@@ -20,7 +20,7 @@ from millstream_server.cli.commands.logs.rendering.terminal_text import (
     words,
     wrapped,
 )
-from millstream_server.cli.commands.logs.trace_highlights import highlights
+from millstream_server.cli.commands.logs.rendering.trace_highlights import highlights
 from millstream_server.logs.formats.level_names import RANKS
 from millstream_server.runtime.text.control_characters import visible
 from millstream_server.runtime.text.quantities import counted
