@@ -26,6 +26,7 @@ from millstream import (
 from millstream._client.untraced import untraced
 from millstream.logging import MillstreamHandler
 from millstream.opentelemetry import MillstreamInstrumentor, processing
+from millstream_metadata.security.log_topics import DEFAULT_TRACE_TOPIC
 from millstream_server.cli.main import main
 from tests.cluster.instrumentor.traced import current_id, ids, parent_ids, traceparent
 from tests.waiting import LIMIT_S
@@ -248,8 +249,9 @@ def test_processing_continues_the_trace_and_the_baggage_of_a_polled_record(trace
 
 def test_reading_stored_spans_creates_no_further_ones(traced):
     with untraced(traced.producer()) as producer:
-        producer.send("otlp-traces", "{}")
-    with traced.consumer(topic="otlp-traces") as consumer:
+        producer.send_many(DEFAULT_TRACE_TOPIC, ["{}", "{}"])
+    with traced.consumer(topic=DEFAULT_TRACE_TOPIC) as consumer:
+        assert consumer.poll(LIMIT_S) is not None
         next(iter(consumer))
     assert traced.spans() == []
 

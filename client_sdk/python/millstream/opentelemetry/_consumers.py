@@ -122,6 +122,8 @@ _Describe = Callable[[Any], list[_Polled]]
 def _report(consumer: Any, start_ns: int, parts: list[_Polled], *, is_batch: bool) -> None:
     """Create the span of a poll that has returned records."""
     topics, places = {part.topic for part in parts}, {part[:2] for part in parts}
+    if topics == {_spans.SPANS_TOPIC}:
+        return
     attributes = {
         _spans.GROUP: consumer._group_id or None,
         _spans.PARTITION: str(parts[0].partition) if len(places) == 1 else None,

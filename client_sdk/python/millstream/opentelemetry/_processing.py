@@ -15,9 +15,6 @@ if TYPE_CHECKING:
     from millstream._fetch.records import ConsumerRecord
     from millstream._queue.job import Job
 
-# If a reader of the stored spans created a span for each, it would read its own output forever.
-_SPANS_TOPIC = "otlp-traces"
-
 
 def start_processing(
     record: "ConsumerRecord | Job",
@@ -29,7 +26,7 @@ def start_processing(
     Its parent is the producer's span, or the current span if the record names none.
     """
     ambient = context.get_current()
-    if record.topic == _SPANS_TOPIC:
+    if record.topic == _spans.SPANS_TOPIC:
         return trace.set_span_in_context(trace.INVALID_SPAN, ambient)
     parent = extract(record.headers, ambient)
     producer, caller = span_in(parent), span_in(ambient)

@@ -23,6 +23,8 @@ PARTITION = "messaging.destination.partition.id"
 OFFSET = "messaging.millstream.offset"
 RECORD_COUNT = "messaging.batch.message_count"
 GROUP = "messaging.consumer.group.name"
+#: If a reader of the stored spans created a span for each, it would read its own output forever.
+SPANS_TOPIC = "otlp-traces"
 
 
 class Operation(NamedTuple):
