@@ -8,9 +8,9 @@ import tomllib
 import pytest
 
 from millstream_server.logs.fields.members import NESTED
+from millstream_server.logs.fields.spans import SPAN_FILTER
 from millstream_server.logs.formats.level_names import LEVELS
 from millstream_server.logs.formats.text import COLOUR
-from millstream_server.search.gather.hidden_spans import SPAN_FILTER
 from tests.console.pages import ROOT, SOURCE
 
 BUILT = ROOT / "services/millstream_server/runtime/web/console_files"

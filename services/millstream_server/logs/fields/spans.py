@@ -1,10 +1,24 @@
-"""Reads the duration of a span from the fixed beginning of its line, without parsing the line."""
+"""Tells the spans of traces from log lines.
+
+A span is a line with the fields ``span_kind`` and ``duration_ms``. The OTLP receiver writes them at
+a fixed position, so that standing queries and the console can read the duration without parsing the
+line. They treat a span in any other layout as a log line.
+"""
 
 import re
+
+#: A query that matches failed spans and log lines. The console's build has a copy.
+SPAN_FILTER = "NOT (span_kind=* duration_ms=* level<error)"
+SPAN_FILTER_FIELDS = frozenset({"span_kind", "duration_ms", "level"})
 
 _BEGINNING = re.compile(
     rb'\{"time": "[^"]{30}", "duration_ms": (\d{1,14}+)(?:\.\d++)?, "span_kind": "'
 )
+
+
+def may_be_span(line: bytes) -> bool:
+    """False for most log lines, and never for a span in JSON."""
+    return b'"span_kind"' in line
 
 
 def span_duration_ms(line: bytes) -> int:

@@ -10,12 +10,9 @@ from functools import cache
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream_server.logs.derived_fields.extractions import extracted_names
+from millstream_server.logs.fields.spans import SPAN_FILTER, SPAN_FILTER_FIELDS
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.language.parser import QueryError, extractions_in, with_condition
-
-#: Matches failed spans and log lines. A line with both of these fields counts as a span.
-SPAN_FILTER = "NOT (span_kind=* duration_ms=* level<error)"
-_FILTER_FIELDS = frozenset({"span_kind", "duration_ms", "level"})
 
 
 class HiddenSpans:
@@ -32,7 +29,7 @@ class HiddenSpans:
             self._narrow()
 
     def _narrow(self) -> None:
-        extracted = _FILTER_FIELDS.intersection(extracted_names(extractions_in(self._query)))
+        extracted = SPAN_FILTER_FIELDS.intersection(extracted_names(extractions_in(self._query)))
         if extracted:
             self._obstacle = f"an extraction redefines the field {min(extracted)}"
             return

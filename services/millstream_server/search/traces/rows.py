@@ -10,6 +10,7 @@ from millstream.v1.search_service_pb2 import LogLine, SearchHit
 from millstream_server.logs.derived_fields.fields import DURATION
 from millstream_server.logs.fields.fine_time import NANOS_PER_MS
 from millstream_server.logs.fields.ids import ID_NAMES, normalized_id
+from millstream_server.logs.fields.spans import may_be_span
 from millstream_server.logs.formats.times import SECOND_NS, zoned_time_ns
 
 SPAN = pb.TRACE_ROW_KIND_SPAN
@@ -140,11 +141,6 @@ def row_of(hit: SearchHit) -> Row:
         _add_line(row, hit)
     row.start_ns = max(0, min(row.start_ns, _TIME_NS_MAX))
     return row
-
-
-def may_be_span(value: bytes) -> bool:
-    """False for most log lines, and never for a span."""
-    return b'"span_kind"' in value
 
 
 def _stored_span(value: bytes) -> _StoredSpan | None:

@@ -25,6 +25,7 @@ from millstream_server.cli.commands.mcp.line_rows import fitting_fields, line_ro
 from millstream_server.cli.commands.mcp.marking import fitting_prefix
 from millstream_server.cli.commands.mcp.report import Report, error_report, same_range
 from millstream_server.cli.commands.mcp.trace_report import add_trace
+from millstream_server.logs.fields.spans import may_be_span
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.search.traces.query import (
@@ -33,7 +34,6 @@ from millstream_server.search.traces.query import (
     query_for,
     query_notes,
 )
-from millstream_server.search.traces.rows import may_be_span
 
 _REQUEST_LINES_MAX = 1_000
 _PART_BYTES_MAX = 8_000

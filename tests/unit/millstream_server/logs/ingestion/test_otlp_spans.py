@@ -12,6 +12,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_server.logs.derived_fields.fields import field_for
 from millstream_server.logs.fields.core_fields import interpret
 from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.spans import span_duration_ms
 from millstream_server.logs.ingestion.otlp.json_export import JsonExport
 from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP
 from millstream_server.logs.ingestion.otlp.signals import TRACES
@@ -186,6 +187,9 @@ async def test_random_spans_keep_every_field_in_both_encodings(first_seed):
         lines = await stored(encoded(request))
         assert [fields_in(line) for line, _ in lines] == [
             expected_fields(*entry) for entry in spans
+        ], seed
+        assert [span_duration_ms(line) for line, _ in lines] == [
+            fields_in(line)["duration_ms"] // 10**6 for line, _ in lines
         ], seed
         starts_ns = [span.start_time_unix_nano or span.end_time_unix_nano for *_, span in spans]
         assert [timestamp_ms for _, timestamp_ms in lines] == [

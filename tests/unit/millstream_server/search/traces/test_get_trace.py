@@ -47,6 +47,14 @@ async def test_an_id_alone_finds_the_rows_of_all_log_topics(node):
     assert error_of(raised.value).message.startswith("id: must be")
 
 
+async def test_a_request_id_that_looks_like_a_trace_id_is_found_in_a_header(node):
+    wanted = "0f" * 16  # nginx writes such ids.
+    time_ms, value = line("labelled", trace_id="")
+    await publish(node, [(0, time_ms, None, value, [("request_id", wanted.encode())])], "logs")
+    texts, _ = await get_trace(node, wanted)
+    assert texts == ["labelled"]
+
+
 async def test_too_many_lines_do_not_displace_spans_and_each_limit_is_reported(node, monkeypatch):
     monkeypatch.setattr(tree, "LINES_MAX", 2)
     texts, last = await get_trace(node, TRACE)
