@@ -2,7 +2,7 @@
 
 import re
 
-from millstream_server.logs.fields.ids import ID_NAMES
+from millstream_server.logs.fields.ids import ID_NAMES, normalized_id
 from millstream_server.search.terms.values import quoted_value
 
 _ID_LENGTH_MAX = 200
@@ -13,6 +13,8 @@ _TRACE_ID = re.compile(
     r"(?i)(?:traceparent\s*[:=]\s*)?[0-9a-f]{2}-([0-9a-f]{32})-[0-9a-f]{16}-[0-9a-f]{2}"
     r"|([0-9a-f]{32})"
 )
+# Zipkin and Jaeger may use ids of 64 bits, which OTLP pads with zeros.
+_SHORT_TRACE_ID = re.compile(r"(?i)[0-9a-f]{16}")
 _MISSING_FIELD = re.compile(r"No [\w ]+ has (the field |@duration_ms)")
 
 
@@ -28,6 +30,12 @@ def id_in(text: str) -> str:
     return (found[1] or found[2]).lower() if found else text
 
 
+def as_trace_id(text: str) -> str:
+    """Return an id in the form in which a span has it, or nothing for a placeholder."""
+    trace_id = normalized_id(text) or ""
+    return trace_id.zfill(32) if _SHORT_TRACE_ID.fullmatch(trace_id) else trace_id
+
+
 def query_for(wanted_id: str) -> str:
     """Return the query for an id. A long id also counts outside of its field, as in the last column
     of an access log, or in the ``traceparent`` of an SQL comment."""
@@ -36,12 +44,15 @@ def query_for(wanted_id: str) -> str:
         return " OR ".join(f"{name}={value}" for name in ID_NAMES)
     if _TRACE_ID.fullmatch(wanted_id):
         return f"trace_id={value} OR word=<{value}>"
-    return f"request_id={value} OR trace_id={value} OR word=<{value}>"
+    query = f"request_id={value} OR trace_id={value} OR word=<{value}>"
+    if _SHORT_TRACE_ID.fullmatch(wanted_id):
+        return f"{query} OR trace_id={quoted_value(wanted_id.zfill(32))}"
+    return query
 
 
 def span_query_for(wanted_id: str) -> str:
     """Return the query for only the spans of a trace."""
-    return f"trace_id={quoted_value(wanted_id)} span_kind=* duration_ms=*"
+    return f"trace_id={quoted_value(as_trace_id(wanted_id))} span_kind=* duration_ms=*"
 
 
 def query_notes(wanted_id: str) -> list[str]:

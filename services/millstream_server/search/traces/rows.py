@@ -9,9 +9,10 @@ from millstream.v1 import search_traces_pb2 as pb
 from millstream.v1.search_service_pb2 import LogLine, SearchHit
 from millstream_server.logs.derived_fields.fields import DURATION
 from millstream_server.logs.fields.fine_time import NANOS_PER_MS
-from millstream_server.logs.fields.ids import ID_NAMES, normalized_id
+from millstream_server.logs.fields.ids import ID_NAMES
 from millstream_server.logs.fields.spans import may_be_span
 from millstream_server.logs.formats.times import SECOND_NS, zoned_time_ns
+from millstream_server.search.traces.query import as_trace_id
 
 SPAN = pb.TRACE_ROW_KIND_SPAN
 LINE = pb.TRACE_ROW_KIND_LINE
@@ -60,6 +61,8 @@ class Row(Struct, eq=False):
     message_id: str = ""
     #: A line's time is the start of its duration. Most lines are written at the end.
     is_timed_at_start: bool = False
+    #: A span was sent without any time, and has the time of its arrival.
+    lacks_start: bool = False
     shift_ns: int = 0
     self_ns: int = 0
     depth: int = 0
@@ -125,7 +128,7 @@ def row_of(hit: SearchHit) -> Row:
     row = Row(
         LINE,
         record.timestamp_ms * NANOS_PER_MS + hit.nanos,
-        trace_id=normalized_id(line.trace_id[:_NAME_LENGTH_MAX]) or "",
+        trace_id=as_trace_id(line.trace_id[:_NAME_LENGTH_MAX]),
         span_id=_span_id(line.span_id),
         service=line.service[:_NAME_LENGTH_MAX] or hit.topic,
         host=line.host[:_NAME_LENGTH_MAX],
@@ -156,7 +159,9 @@ def _add_span(row: Row, span: _StoredSpan, line: LogLine) -> None:
     attributes = span.attributes
     row.kind = SPAN
     # The record's timestamp may be the time of its arrival.
-    row.start_ns = zoned_time_ns(line.time) or row.start_ns
+    start_ns = zoned_time_ns(line.time)
+    row.start_ns = start_ns or row.start_ns
+    row.lacks_start = not start_ns
     row.is_timed_at_start = True
     row.duration_ns = _nanoseconds(span.duration_ms)
     row.parent_id = _span_id(span.parent_span_id)

@@ -4,14 +4,13 @@ from collections.abc import Iterator, Sequence
 from operator import attrgetter
 
 from millstream.v1 import search_traces_pb2 as pb
-from millstream_server.logs.fields.ids import normalized_id
 from millstream_server.logs.formats.times import SECOND_NS
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.search.traces.clocks import align_children
 from millstream_server.search.traces.deliveries import describe_deliveries
 from millstream_server.search.traces.lines import attach_lines
 from millstream_server.search.traces.parents import SpanForest
-from millstream_server.search.traces.query import query_for, query_notes
+from millstream_server.search.traces.query import as_trace_id, query_for, query_notes
 from millstream_server.search.traces.rows import LINE, PLAUSIBLE_DAYS, SPAN, Row
 from millstream_server.search.traces.steps import arrange_steps
 
@@ -29,7 +28,7 @@ class TraceTree:
 
     def __init__(self, wanted_id: str) -> None:
         self._wanted_id = wanted_id
-        self._trace_id = normalized_id(wanted_id)
+        self._trace_id = as_trace_id(wanted_id)
         self._spans: list[Row] = []
         self._lines: list[Row] = []
         self.has_too_many_spans = False
@@ -141,6 +140,11 @@ class TraceTree:
             self._notes.append(
                 f"Moved {counted(len(shifted), 'span')} of {services} by up to {largest_ms:,.3f} "
                 "ms, because the clocks of the services disagree."
+            )
+        if unstarted := sum(span.lacks_start for span in self._spans):
+            self._notes.append(
+                f"Found {counted(unstarted, 'span')} without a start. Such a span is shown at the "
+                "start of its parent, or else at its arrival."
             )
         if untimed := sum(span.duration_ns is None for span in self._spans):
             self._notes.append(

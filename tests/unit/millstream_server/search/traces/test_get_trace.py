@@ -66,3 +66,11 @@ async def test_too_many_lines_do_not_displace_spans_and_each_limit_is_reported(n
     texts, last = await get_trace(node, TRACE)
     assert texts == ["root", "step 1", "step 2", "sql"]
     assert last.summary.notes[0].startswith("Only the first 2 spans")
+
+
+async def test_a_trace_id_of_64_bits_finds_the_spans_that_have_it_padded(node):
+    wanted = "14b60fd9ae504820"
+    records = span("padded", trace_id=wanted.zfill(32)), line("short", 1, trace_id=wanted)
+    await publish(node, [(0, time_ms, None, value, []) for time_ms, value in records], "logs")
+    texts, last = await get_trace(node, wanted)
+    assert (texts, last.summary.spans) == (["padded", "short"], 1)

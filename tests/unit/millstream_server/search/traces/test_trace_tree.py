@@ -275,3 +275,11 @@ def test_random_ids_times_and_types_give_a_tree_with_every_row(seed):
         assert row.depth <= depth + 1
         assert row.start_ns + row.duration_ns <= built.summary.duration_ns
         depth = row.depth
+
+
+def test_a_span_without_a_start_is_shown_at_its_parent_and_does_not_move_its_children():
+    _, value = span("unset", "root", -START_MS, 0)
+    arrived = START_MS + 3_600_000, value
+    built = Built(span("root", ms=100), arrived, span("child", "unset", 20))
+    assert built.starts == {"root": 0, "unset": 0, "child": 20}
+    assert "1 span without a start" in built.notes
