@@ -92,10 +92,10 @@ test("a trace's id is recognized in the search box and in old links", () => {
   expect(traceIdIn("7f3a")).toBe("7f3a");
 });
 
-test("a route's example is as slow as its percentile, less the percentile's error", () => {
+test("a route's example is its slowest request, if its duration is shown", () => {
   const group = create(SearchCountSchema, { statistics: [{ value: 800, relativeError: 0.25 }] });
   const example = (stat: string) =>
     routeExample(group, viewOf(new URLSearchParams({ by: "@route", stat }))).example;
-  expect(example("p95(@duration_ms)")).toBe("trace_id=* @duration_ms>=600");
+  expect(example("p95(@duration_ms)")).toBe("slowest");
   expect(example("sum(@duration_ms)")).toBeUndefined();
 });

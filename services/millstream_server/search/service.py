@@ -116,7 +116,8 @@ class Searches:
         self, request: pb.SearchRequest, caller: Caller, aggregation: Aggregation | None = None
     ) -> AsyncGenerator[pb.SearchResponse, None]:
         """Like ``search``, for a call that has been admitted. With an aggregation, the request must
-        have an empty ``count``, and the responses only report progress."""
+        have an empty ``count``, and the responses only report progress, unless the aggregation is a
+        ``HitSelection``."""
         context = self._context
         scope = Scope(request.topics, context.log_topics, caller.access)
         hints = check_query(request.query)

@@ -12,6 +12,7 @@ from opentelemetry import baggage, context
 from opentelemetry.instrumentation.utils import suppress_instrumentation
 from opentelemetry.trace import SpanKind
 
+import millstream
 from millstream import (
     Admin,
     AsyncConsumer,
@@ -344,6 +345,21 @@ async def test_each_attempt_is_a_current_child_of_the_send(traced, way, caplog):
     ]
     [event] = spans[0].events
     assert "in handle\n" in event.attributes["exception.stacktrace"]
+
+
+def test_a_wanted_retry_does_not_fail_its_span(traced):
+    traced.send("a")
+
+    def handle(job):
+        if job.attempt == 1:
+            raise millstream.RetryJob("rate limited", delay=0)
+        queue.stop()
+
+    with traced.queue() as queue:
+        queue.process(handle)
+    spans = traced.spans("process")
+    assert (errors(spans), spans[0].attributes[OUTCOME]) == ([None, None], "released")
+    assert spans[0].attributes["messaging.millstream.retry_reason"] == "rate limited"
 
 
 def test_received_jobs_have_spans_until_their_outcomes(traced):

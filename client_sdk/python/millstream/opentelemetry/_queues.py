@@ -11,7 +11,7 @@ from opentelemetry import context, trace
 
 from millstream._client.untraced import is_untraced, untraced
 from millstream._queue.handlers import is_async
-from millstream._queue.job import Job, Outcome
+from millstream._queue.job import Job, Outcome, RetryJob
 from millstream.opentelemetry import _spans
 from millstream.opentelemetry._processing import LoopContext, start_processing
 from millstream.opentelemetry._spans import Function, Wrappers, is_traced
@@ -63,14 +63,16 @@ class Attempt:
             self.end(outcome)
 
     def end(self, outcome: Outcome) -> None:
-        """End the span. It fails after an error, and whenever the job is rejected."""
+        """End the span. It fails after an error other than ``RetryJob``, and after a rejection."""
         error, self.error = self.error, None  # Its traceback refers to the job.
         try:
             span = self._open.pop()
         except IndexError:
             return
         span.set_attribute("messaging.millstream.outcome", _OUTCOMES[outcome.type])
-        if error is not None:
+        if isinstance(error, RetryJob):  # The application has asked for this, as after a 429.
+            span.set_attribute("messaging.millstream.retry_reason", outcome.error)
+        elif error is not None:
             _spans.set_raised(span, error)
         elif outcome.error or outcome.type == pb.ACKNOWLEDGE_TYPE_REJECT:
             _spans.set_failed(span, _OUTCOMES[outcome.type], outcome.error)

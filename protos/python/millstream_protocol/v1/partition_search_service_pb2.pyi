@@ -751,12 +751,15 @@ class HitOptions(_message.Message):
     HIGHLIGHT_FIELD_NUMBER: _builtins.int
     INTERPRET_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
+    SKIPS_SPANS_FIELD_NUMBER: _builtins.int
     text: _builtins.bool
     """As in `SearchRequest`."""
     highlight: _builtins.bool
     """As in `SearchRequest`."""
     interpret: _builtins.bool
     """As in `SearchRequest`."""
+    skips_spans: _builtins.bool
+    """Apply `interpret` and `fields` only to the lines that the OTLP receiver has not written as spans."""
     @_builtins.property
     def fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """As in `SearchRequest`."""
@@ -768,10 +771,11 @@ class HitOptions(_message.Message):
         highlight: _builtins.bool = ...,
         interpret: _builtins.bool = ...,
         fields: _abc.Iterable[_builtins.str] | None = ...,
+        skips_spans: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["fields", b"fields", "highlight", b"highlight", "interpret", b"interpret", "text", b"text"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["fields", b"fields", "highlight", b"highlight", "interpret", b"interpret", "skips_spans", b"skips_spans", "text", b"text"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

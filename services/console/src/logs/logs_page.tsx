@@ -46,7 +46,7 @@ export function LogsPage() {
     hits.activity !== "searching" && !hits.lines.some((line) => line.id === open);
   const around = parsePlace(params.get("around"));
   const trace = params.get("trace");
-  const traceCondition = params.get("example");
+  const exampleKind = params.get("example");
   const closeDialog = () => setParams(NO_DIALOG);
 
   return (
@@ -55,9 +55,7 @@ export function LogsPage() {
         <h1 className="visually-hidden">Logs</h1>
         <SearchBar spec={spec} isLive={isLive} search={search} onChange={changeSearch} />
         <Problems search={search} />
-        {traceCondition && !trace && !open && (
-          <ExampleSearch spec={spec} condition={traceCondition} />
-        )}
+        {exampleKind && !trace && !open && <ExampleSearch spec={spec} kind={exampleKind} />}
         {linked && isLinkedMissing && (
           <LinkedLine place={linked} onClose={() => setParams({ open: "" })} />
         )}
@@ -71,7 +69,7 @@ export function LogsPage() {
           key={trace}
           id={traceIdIn(trace)}
           timeMs={Number(params.get("at")) || 0}
-          isExample={Boolean(traceCondition)}
+          isExample={Boolean(exampleKind)}
           onClose={closeDialog}
         />
       )}

@@ -21,6 +21,11 @@ def may_be_span(line: bytes) -> bool:
     return b'"span_kind"' in line
 
 
+def is_received_span(line: bytes) -> bool:
+    """True if a line has the layout in which the OTLP receiver writes spans."""
+    return _BEGINNING.match(line) is not None
+
+
 def span_duration_ms(line: bytes) -> int:
     """Return the whole milliseconds that a span has lasted, or 0 for any other line."""
     found = _BEGINNING.match(line)

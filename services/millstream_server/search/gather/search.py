@@ -346,7 +346,7 @@ class Search:
             lists_fields = request.WhichOneof("kind") in ("fields", "signatures")
             if lists_fields or self._diagnosis.reads_fields or uses_derived_labels(request):
                 self._result_warnings.append(OLDER_FIELDS_WARNING)
-        if request.hits.interpret:
+        if request.hits.interpret and not request.hits.skips_spans:
             for _ in interpret_hits(response.hits):
                 await asyncio.sleep(0)
         return response

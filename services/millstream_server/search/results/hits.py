@@ -12,6 +12,7 @@ from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.derived_fields.extractions import extracted_names
 from millstream_server.logs.fields.core_fields import interpret
+from millstream_server.logs.fields.spans import is_received_span
 from millstream_server.logs.formats.text import without_surrogates
 from millstream_server.search.language.parser import extractions_in
 from millstream_server.search.results.hit_fields import values_of
@@ -34,12 +35,13 @@ _HIT_MIB_MAX = 15
 class HitSelection:
     """The ``Aggregation`` of a search that returns its hits."""
 
-    def __init__(self, request: search_pb.SearchRequest) -> None:
+    def __init__(self, request: search_pb.SearchRequest, *, skips_spans: bool = False) -> None:
         self._options = pb.HitOptions(
             text=request.text,
             highlight=request.highlight,
             interpret=request.interpret,
             fields=request.fields,
+            skips_spans=skips_spans,
         )
 
     def ask(self, request: pb.SearchSpanRequest) -> None:
@@ -116,13 +118,18 @@ class HitCollector(SortedCollector):
                 map(_shortened, self._highlighted.matched_texts(rows.line(index)))
             )
             hit.matches.extend(list(filter(None, texts))[:_MATCHES_MAX])
-        if request.hits.interpret:
+        if not (request.hits.skips_spans and is_received_span(value or b"")):
+            self._add_fields(hit, rows, index)
+        self._keep((rows.sort_ms.item(index), nanos, record.offset), hit)
+
+    def _add_fields(self, hit: search_pb.SearchHit, rows: "SelectedRows", index: int) -> None:
+        options = self._request.hits
+        if options.interpret:
             line = rows.line(index)
             extracted = values_of(line, self._extracted_names, self._extractions)
-            hit.line.CopyFrom(interpret(line, record.timestamp_ms, extracted))
-        if request.hits.fields:
-            hit.fields.update(values_of(rows.line(index), request.hits.fields, self._extractions))
-        self._keep((rows.sort_ms.item(index), nanos, record.offset), hit)
+            hit.line.CopyFrom(interpret(line, hit.record.timestamp_ms, extracted))
+        if options.fields:
+            hit.fields.update(values_of(rows.line(index), options.fields, self._extractions))
 
     def _keep(self, position: tuple[int, int, int], hit: search_pb.SearchHit) -> None:
         request = self._request

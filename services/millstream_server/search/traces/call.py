@@ -11,6 +11,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.derived_fields.fields import DURATION
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
+from millstream_server.search.results.hits import HitSelection
 from millstream_server.search.service import Searches
 from millstream_server.search.traces.query import (
     id_in,
@@ -86,9 +87,9 @@ async def _search(
     searches: Searches, search: pb.SearchRequest, caller: Caller, tree: TraceTree
 ) -> AsyncGenerator[pb.SearchProgress, None]:
     """Add the hits of one search to the tree."""
-    responses = searches.with_policies(
-        searches.run(search, caller), search.topics, search.query, caller
-    )
+    # Interpreting a span would take ten times as long as decoding its known layout.
+    found = searches.run(search, caller, HitSelection(search, skips_spans=True))
+    responses = searches.with_policies(found, search.topics, search.query, caller)
     async with aclosing(responses):
         async for response in responses:
             for hit in response.hits:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from millstream_server.runtime.text.quantities import counted
-from millstream_server.search.traces.rows import MISSING_SPAN, Row
+from millstream_server.search.traces.rows import MISSING_SPAN, SPAN, Row
 
 
 class SpanForest:
@@ -108,6 +108,6 @@ class SpanForest:
                 f"Found {counted(self._cycles, 'cycle')} among the parents. The earliest span of "
                 "a cycle is shown as a root."
             )
-        stored_roots = len(self.roots) - len(self.missing) - self._cycles
+        stored_roots = sum(root.kind == SPAN for root in self.roots) - self._cycles
         if stored_roots > 1:
             yield f"The trace has {stored_roots:,} root spans."

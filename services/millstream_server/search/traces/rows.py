@@ -4,12 +4,15 @@ from typing import Any
 
 import msgspec
 from msgspec import Struct, field
+from msgspec.structs import asdict
 
 from millstream.v1 import search_traces_pb2 as pb
 from millstream.v1.search_service_pb2 import LogLine, SearchHit
 from millstream_server.logs.derived_fields.fields import DURATION
+from millstream_server.logs.fields.exceptions import exceptions_in
 from millstream_server.logs.fields.fine_time import NANOS_PER_MS
 from millstream_server.logs.fields.ids import ID_NAMES
+from millstream_server.logs.fields.members import as_text
 from millstream_server.logs.fields.spans import may_be_span
 from millstream_server.logs.formats.times import SECOND_NS, zoned_time_ns
 from millstream_server.search.traces.query import as_trace_id
@@ -117,19 +120,33 @@ class _StoredSpan(Struct):
     attributes: _Attributes = field(default_factory=_Attributes)
 
 
+class _CoreFields(Struct):
+    """A resource can give its service and its host any type."""
+
+    time: str | None = None
+    level: str | None = None
+    message: str | None = None
+    service: Any = None
+    host: Any = None
+    trace_id: str | None = None
+    span_id: str | None = None
+    exception: str | None = None
+
+
+_decode_core_fields = msgspec.json.Decoder(_CoreFields).decode
 _decode_span = msgspec.json.Decoder(_StoredSpan).decode
 _decode_fields = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
 def row_of(hit: SearchHit) -> Row:
-    """Return the row of an interpreted hit."""
-    line = hit.line
+    """Return the row of a hit, which need not be interpreted if the OTLP receiver wrote it."""
     record = hit.record
+    line = hit.line if hit.HasField("line") else _core_fields(record.value)
     row = Row(
         LINE,
         record.timestamp_ms * NANOS_PER_MS + hit.nanos,
         trace_id=as_trace_id(line.trace_id[:_NAME_LENGTH_MAX]),
-        span_id=_span_id(line.span_id),
+        span_id=_span_id(line.span_id) or _sending_span_id(hit),
         service=line.service[:_NAME_LENGTH_MAX] or hit.topic,
         host=line.host[:_NAME_LENGTH_MAX],
         detail=_exception_title(line),
@@ -144,6 +161,26 @@ def row_of(hit: SearchHit) -> Row:
         _add_line(row, hit)
     row.start_ns = max(0, min(row.start_ns, _TIME_NS_MAX))
     return row
+
+
+def _core_fields(value: bytes) -> LogLine:
+    """Return those fields of a received span that its row needs."""
+    try:
+        span = _decode_core_fields(value)
+    except (ValueError, RecursionError):
+        return LogLine()
+    texts = {name: as_text(own) for name, own in asdict(span).items() if own is not None}
+    line = LogLine(standard_level=texts.pop("level", None), **texts)
+    for raised in exceptions_in(line.exception)[:1] if line.exception else ():
+        line.exception_type, line.exception_message = raised.type, raised.message
+    return line
+
+
+def _sending_span_id(hit: SearchHit) -> str:
+    """Return the id of the span in which a record, such as a job, was sent."""
+    values = (header.value for header in hit.record.headers if header.name == "traceparent")
+    parts = next(values, b"").decode(errors="replace").split("-")
+    return _span_id(parts[2]) if len(parts) == 4 else ""
 
 
 def _stored_span(value: bytes) -> _StoredSpan | None:

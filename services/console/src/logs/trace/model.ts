@@ -5,14 +5,14 @@ import type { SearchCount } from "@millstream/v1/search_service_pb";
 import type { TraceRow } from "@millstream/v1/search_traces_pb";
 import type { Params } from "../../route";
 import { classOf } from "../model/levels";
-import { DURATION, placeId, ROUTE } from "../model/line";
+import { placeId, ROUTE } from "../model/line";
 import { unquoted } from "../model/query";
 import type { View } from "../model/view";
 
 const PASTED_ID = /^(?:trace_id=)?"?(?:00-)?([0-9a-f]{32})(?:-[0-9a-f]{16}-[0-9a-f]{2})?"?$/i;
 const ID_TERM = /^(?:trace_id|request_id)=("(?:\\.|[^"\\])*"|\S+)/;
 const TYPICAL_DURATION = /^(?:p[\d.]+|median|avg|max)\(@duration_ms\)$/;
-const HAS_TRACE = "trace_id=*";
+export const SLOWEST = "slowest";
 
 export interface Entry {
   /** Stays the same when a wider search adds rows. */
@@ -61,13 +61,11 @@ export function traceIdIn(parameter: string): string {
 
 /** Returns the parameter with which the lines of an error pattern open one of their traces. */
 export function patternExample({ level, isException }: LogPattern): Params {
-  return { example: isException || classOf(level) === "error" ? HAS_TRACE : "" };
+  return { example: isException || classOf(level) === "error" ? "newest" : "" };
 }
 
-/** As `patternExample`, for a request that is at least as slow as its route's statistic. */
+/** As `patternExample`, for the slowest request of a route whose duration is shown. */
 export function routeExample({ statistics: [measured] }: SearchCount, view: View): Params {
   const isRouteDuration = view.groupBy.includes(ROUTE) && TYPICAL_DURATION.test(view.statistic);
-  if (!isRouteDuration || measured?.value === undefined) return {};
-  const lowestMs = Math.floor(measured.value * (1 - measured.relativeError) * 1000) / 1000;
-  return { example: `${HAS_TRACE} ${DURATION}>=${lowestMs}` };
+  return isRouteDuration && measured?.value !== undefined ? { example: SLOWEST } : {};
 }

@@ -6,17 +6,20 @@ from decimal import Decimal
 
 import pytest
 from google.protobuf import json_format
+from msgspec.structs import asdict
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
+from millstream.v1.search_service_pb2 import SearchHit
 from millstream_protocol.errors import ServiceError
 from millstream_server.logs.derived_fields.fields import field_for
 from millstream_server.logs.fields.core_fields import interpret
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.spans import span_duration_ms
+from millstream_server.logs.fields.spans import is_received_span, span_duration_ms
 from millstream_server.logs.ingestion.otlp.json_export import JsonExport
 from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP
 from millstream_server.logs.ingestion.otlp.signals import TRACES
 from millstream_server.logs.patterns.signatures import signature_of
+from millstream_server.search.traces.rows import row_of
 from tests.unit.millstream_server.logs.ingestion.test_otlp_lines import (
     INVALID,
     NOW_NS,
@@ -330,3 +333,13 @@ async def test_a_span_with_its_times_in_milliseconds_gets_a_warning():
 def test_logs_in_json_are_not_taken_for_an_empty_export_of_spans():
     with pytest.raises(ServiceError, match="but no resourceSpans"):
         JsonExport(TRACES, b'{"resourceLogs": []}')
+
+
+@pytest.mark.parametrize("attributes", [{}, {"service.name": 7, "host.name": "web-1"}])
+async def test_a_span_has_the_same_row_in_a_trace_without_being_interpreted(attributes):
+    ids = {"trace_id": b"t" * 16, "span_id": b"s" * 8, "attributes": pairs(attributes)}
+    for line in (await failed_span(**ids), await line_of(name="SELECT", **ids)):
+        hit = SearchHit(topic="otlp-traces", record={"value": line})
+        interpreted = SearchHit(topic=hit.topic, record=hit.record, line=interpret(parsed(line)))
+        assert is_received_span(line)
+        assert asdict(row_of(hit)) == asdict(row_of(interpreted))

@@ -283,3 +283,14 @@ def test_a_span_without_a_start_is_shown_at_its_parent_and_does_not_move_its_chi
     built = Built(span("root", ms=100), arrived, span("child", "unset", 20))
     assert built.starts == {"root": 0, "unset": 0, "child": 20}
     assert "1 span without a start" in built.notes
+
+
+def test_the_record_of_a_job_is_under_the_span_that_sent_it_and_no_line_counts_as_a_root_span():
+    job = hit_of(0, START_MS + 1, b"the job")
+    job.record.headers.add(name="traceparent", value=f"00-{TRACE}-send-01".encode())
+    tree = TraceTree(TRACE)
+    for hit in (job, hit_of(1, *span("send")), hit_of(2, *line("elsewhere", 2, service="other"))):
+        tree.add(row_of(hit))
+    list(tree.build())
+    rows = [(row.depth, row.text) for row in tree.rows]
+    assert (rows, tree.summary().notes) == ([(0, "send"), (1, "the job"), (0, "elsewhere")], [])

@@ -75,6 +75,8 @@ def waterfall(trace: Trace, width: int) -> Iterator[list[Fragment]]:
         text = f"{row.service} {row.text}"
         if label == "Slowest":
             text += f", {_duration(row.self_ns or row.duration_ns or 0)}"
+            if row.self_ns and row.self_ns != row.duration_ns:
+                text += " without its child spans"
         if row.detail and row.kind == "span":
             text += f": {row.detail}"
         start = Fragment(
