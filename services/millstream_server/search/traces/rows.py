@@ -169,7 +169,9 @@ def _core_fields(value: bytes) -> LogLine:
         span = _decode_core_fields(value)
     except (ValueError, RecursionError):
         return LogLine()
-    texts = {name: as_text(own) for name, own in asdict(span).items() if own is not None}
+    texts: dict[str, Any] = {
+        name: as_text(own) for name, own in asdict(span).items() if own is not None
+    }
     line = LogLine(standard_level=texts.pop("level", None), **texts)
     for raised in exceptions_in(line.exception)[:1] if line.exception else ():
         line.exception_type, line.exception_message = raised.type, raised.message
