@@ -93,6 +93,8 @@ REVISIONS_VERSION = 16
 QUEUE_RETENTION_VERSION = 16
 #: A cluster that began with at least this version stores spans without a setting.
 TRACES_VERSION = 16
+#: The version from which followers wait for the segments that their leaders seal.
+SEALED_COPIES_VERSION = 16
 #: The highest version that this software supports.
 LATEST_VERSION = 16
 

@@ -23,6 +23,9 @@ class InProcessJobs:
 
         return decode_result(encode(run.run_job(decode_job(encode(job)), self._files)))
 
+    def resize(self, count: int) -> None:
+        """The thread runs one job at a time."""
+
     def restart(self) -> None:
         """These jobs have no cache."""
 

@@ -22,7 +22,7 @@ def run_plan(log: Log, plan: SealPlan, between: Callable[[], object] = lambda: N
         between()
         return log.replace_segments(replacement)
     finally:
-        log.sealer.discard(rewrite)
+        log.sealer.discard(rewrite.temporary_paths)
 
 
 def seal(

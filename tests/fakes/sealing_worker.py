@@ -29,6 +29,9 @@ class UnreliableWorker:
             raise ServiceError(Reason.UNAVAILABLE, "a sealing worker exited with code -9")
         return result
 
+    def resize(self, count: int) -> None:
+        self._real.resize(count)
+
     def restart(self) -> None:
         self._real.restart()
 

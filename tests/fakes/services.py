@@ -37,6 +37,7 @@ from millstream_server.policies.serving.servicer import POLICY_SERVICE
 from millstream_server.queues.broker.servicer import QUEUE_LOG_SERVICE
 from millstream_server.queues.serving.front import QUEUE_SERVICE
 from millstream_server.runtime.rpc.rows import ServiceRows
+from millstream_server.sealing.broker.copies.servicer import SEALED_COPY_SERVICE
 from millstream_server.search.broker.servicer import (
     PARTITION_SEARCH_SERVICE,
     SEARCH_SERVICE,
@@ -76,6 +77,7 @@ INTERNAL_SERVICES = (
     QUEUE_LOG_SERVICE,
     RAFT_SERVICE,
     REPLICATION_SERVICE,
+    SEALED_COPY_SERVICE,
     TRANSACTION_COORDINATOR_SERVICE,
     USAGE_SERVICE,
     CONTINUOUS_BACKUP_SERVICE,

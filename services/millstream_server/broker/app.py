@@ -293,7 +293,7 @@ class BrokerApp:
         )
         compaction_thread = self._thread("log-compaction")
         self._compaction = CompactionScheduler(self.replicas, compaction_thread)
-        self.sealing.attach(self.replicas, compaction_thread)
+        self.sealing.attach(self.replicas, compaction_thread, self._peers, self._leader.throttle)
         self._upkeep = Upkeep(
             self.replicas, self._reconciler, self._followed, self._metrics, self._upkeep_thread
         )
@@ -422,6 +422,7 @@ class BrokerApp:
         """Add the broker's services to a table of calls."""
         self._servicer.register(table)
         self.search.register(table)
+        self.sealing.register(table)
         self.backup.register(table)
         self._erasure.register(table)
         self.policies.register(table)

@@ -537,6 +537,14 @@ class NodeConfig(BaseModel):
         ge=0,
         le=19,
     )
+    log_seal_workers_max: int = _key(
+        "log.seal.workers.max",
+        _BROKER_DEFAULTS.seal_workers_max,
+        "The most partitions that a broker seals at once while sealing falls behind. Each needs a "
+        "free processor, and about 200 MB of memory.",
+        ge=1,
+        le=256,
+    )
     archive_url: str = _key(
         "archive.url",
         "",

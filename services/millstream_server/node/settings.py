@@ -283,6 +283,8 @@ def broker_config(
         seal_ms=config.log_seal_ms,
         seal_file_bytes=config.log_seal_file_bytes,
         seal_niceness=config.log_seal_niceness,
+        seal_workers_max=config.log_seal_workers_max,
+        processors=processors,
         archive=ArchiveConfig(
             url=config.archive_url,
             endpoint=config.archive_endpoint,

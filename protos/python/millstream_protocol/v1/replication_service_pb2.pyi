@@ -195,25 +195,34 @@ class FollowerBegin(_message.Message):
     ROUND_FIELD_NUMBER: _builtins.int
     LAST_EPOCH_FIELD_NUMBER: _builtins.int
     PARTITION_EPOCH_FIELD_NUMBER: _builtins.int
+    COPIES_SEALED_FROM_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     """Number of this start of the partition within the session. Every push echoes it, so that the follower can discard older pushes."""
     last_epoch: _builtins.int
     """Leader epoch of the last record in the follower's log. Unset: the log is empty and has no epoch."""
     partition_epoch: _builtins.int
     """Partition epoch that the follower knew at the start. The follower may join the ISR only in that epoch."""
+    copies_sealed_from: _builtins.int
+    """The follower copies the files of the sealed segments that begin at or above this offset. Unset: it needs their batches."""
     def __init__(
         self,
         *,
         round: _builtins.int = ...,
         last_epoch: _builtins.int | None = ...,
         partition_epoch: _builtins.int = ...,
+        copies_sealed_from: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "last_epoch", b"last_epoch"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_copies_sealed_from", b"_copies_sealed_from", "_last_epoch", b"_last_epoch", "copies_sealed_from", b"copies_sealed_from", "last_epoch", b"last_epoch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "last_epoch", b"last_epoch", "partition_epoch", b"partition_epoch", "round", b"round"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_copies_sealed_from", b"_copies_sealed_from", "_last_epoch", b"_last_epoch", "copies_sealed_from", b"copies_sealed_from", "last_epoch", b"last_epoch", "partition_epoch", b"partition_epoch", "round", b"round"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__copies_sealed_from: _TypeAlias = _typing.Literal["copies_sealed_from"]  # noqa: Y015
+    _WhichOneofArgType__copies_sealed_from: _TypeAlias = _typing.Literal["_copies_sealed_from", b"_copies_sealed_from"]  # noqa: Y015
     _WhichOneofReturnType__last_epoch: _TypeAlias = _typing.Literal["last_epoch"]  # noqa: Y015
     _WhichOneofArgType__last_epoch: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__copies_sealed_from) -> _WhichOneofReturnType__copies_sealed_from | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__last_epoch) -> _WhichOneofReturnType__last_epoch | None: ...
 
 Global___FollowerBegin: _TypeAlias = FollowerBegin  # noqa: Y015
@@ -293,6 +302,8 @@ class ReplicatedPartition(_message.Message):
     EVICTED_FIELD_NUMBER: _builtins.int
     ARCHIVED_END_OFFSET_FIELD_NUMBER: _builtins.int
     FRAMES_FIELD_NUMBER: _builtins.int
+    BEGINS_SEGMENT_FIELD_NUMBER: _builtins.int
+    SEALED_END_OFFSET_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic, 16 bytes."""
     partition: _builtins.int
@@ -321,6 +332,12 @@ class ReplicatedPartition(_message.Message):
     """Offset up to which the archive is known to match the leader's log. Sent only with records that are already committed."""
     frames: _builtins.bytes
     """Framed record batches directly from the leader's segment file: a part of a serialised `Segment`."""
+    begins_segment: _builtins.bool
+    """A segment of the leader begins with `frames`. The follower rolls its own segment, so that it can later copy the leader's."""
+    sealed_end_offset: _builtins.int
+    """The follower's log ends where a sealed segment of the leader begins, and this is the end of that segment. The follower must copy
+    it through `SealedCopyService`, and then restart the partition.
+    """
     @_builtins.property
     def divergence(self) -> Global___ReplicaDivergence:
         """The follower's log diverges from the leader's. The follower must truncate it and restart the partition."""
@@ -349,10 +366,12 @@ class ReplicatedPartition(_message.Message):
         evicted: Global___EvictedRecords | None = ...,
         archived_end_offset: _builtins.int = ...,
         frames: _builtins.bytes = ...,
+        begins_segment: _builtins.bool = ...,
+        sealed_end_offset: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_previous_epoch", b"_previous_epoch", "divergence", b"divergence", "evicted", b"evicted", "previous_epoch", b"previous_epoch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_previous_epoch", b"_previous_epoch", "archived_end_offset", b"archived_end_offset", "divergence", b"divergence", "error", b"error", "evicted", b"evicted", "frames", b"frames", "high_watermark", b"high_watermark", "leader_epoch", b"leader_epoch", "log_start_offset", b"log_start_offset", "message", b"message", "partition", b"partition", "previous_epoch", b"previous_epoch", "previous_offset", b"previous_offset", "producers", b"producers", "round", b"round", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_previous_epoch", b"_previous_epoch", "archived_end_offset", b"archived_end_offset", "begins_segment", b"begins_segment", "divergence", b"divergence", "error", b"error", "evicted", b"evicted", "frames", b"frames", "high_watermark", b"high_watermark", "leader_epoch", b"leader_epoch", "log_start_offset", b"log_start_offset", "message", b"message", "partition", b"partition", "previous_epoch", b"previous_epoch", "previous_offset", b"previous_offset", "producers", b"producers", "round", b"round", "sealed_end_offset", b"sealed_end_offset", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__previous_epoch: _TypeAlias = _typing.Literal["previous_epoch"]  # noqa: Y015
     _WhichOneofArgType__previous_epoch: _TypeAlias = _typing.Literal["_previous_epoch", b"_previous_epoch"]  # noqa: Y015

@@ -1,5 +1,6 @@
 """The interface of sealing."""
 
+from collections.abc import Callable
 from typing import Protocol
 
 from millstream_server.broker.features.loops import Loops
@@ -13,6 +14,9 @@ class SealedJobs(Protocol):
     async def run(self, job: Job) -> Result:
         """Return the job's result, which may be ``Failed``. Raises ServiceError if its worker has
         exited. The job can then be retried."""
+
+    def resize(self, count: int) -> None:
+        """Run up to this many jobs at once."""
 
     def restart(self) -> None:
         """Discard the records that the workers have in memory."""
@@ -50,7 +54,7 @@ class SealingFeature(Protocol):
 
     #: The workers for the jobs that a client or a follower waits for.
     fills: SealedJobs
-    #: The worker for background jobs, which runs at a low priority.
+    #: The workers for background jobs, which run at a low priority.
     rewrites: SealedJobs
 
     @property
@@ -60,6 +64,11 @@ class SealingFeature(Protocol):
     @property
     def lasting_backlog(self) -> LastingSizes:
         """The latest figures for the size limits."""
+
+    async def append_segment(self, key: LogKey, is_wanted: Callable[[], bool]) -> bool:
+        """Copy the leader's sealed segment that begins at the end of a follower's log, and append
+        it while ``is_wanted`` holds. Return False if its files are unusable. Raises StorageError,
+        and ServiceError if a retry may succeed."""
 
     def loops(self) -> Loops:
         """Return the tasks that find and seal segments."""

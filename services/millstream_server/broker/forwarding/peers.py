@@ -14,6 +14,7 @@ from millstream_protocol.v1 import continuous_backup_service_pb2_grpc as continu
 from millstream_protocol.v1 import disk_service_pb2_grpc as disk_pb_grpc
 from millstream_protocol.v1 import partition_search_service_pb2_grpc as search_pb_grpc
 from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
+from millstream_protocol.v1 import sealed_copy_service_pb2_grpc as sealed_pb_grpc
 from millstream_protocol.v1 import usage_service_pb2_grpc as usage_pb_grpc
 from millstream_server.runtime.network.channels import RELAY_OPTIONS, Dial, NodeChannels
 
@@ -44,6 +45,12 @@ class Peers:
         """Stub of a leader to replicate from. Raises as ``stub`` does."""
         channel = self._channels.to(node_id, _address(image, node_id))
         return replication_pb_grpc.ReplicationServiceStub(channel)
+
+    def sealed_copy_stub(
+        self, image: Image, node_id: int
+    ) -> "sealed_pb_grpc.SealedCopyServiceAsyncStub":
+        """Stub of a leader whose sealed files a follower copies. Raises as ``stub`` does."""
+        return sealed_pb_grpc.SealedCopyServiceStub(self.channel(image, node_id))
 
     def search_stub(
         self, image: Image, node_id: int

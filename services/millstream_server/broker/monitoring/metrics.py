@@ -269,6 +269,16 @@ class BrokerMetrics(Collector):
         for kind, size_bytes in self._counters.rewritten_bytes.items():
             rewritten.add_metric((kind.name.lower(),), size_bytes)
         yield rewritten
+        copies = CounterMetricFamily(
+            "millstream_seal_copies",
+            "Sealed segments that this broker tried to copy from a leader. The results are copied, "
+            "rejected (the files were corrupt or had other records) and late. Unless it has copied "
+            "a segment, the broker seals the records itself.",
+            labels=("result",),
+        )
+        for result, count in self._counters.sealed_copies.items():
+            copies.add_metric((result,), count)
+        yield copies
 
     def _topic_logs(self, replicas: Replicas) -> Iterator[Metric]:
         """Yield the size and the replica lag of each topic, which need no series per partition."""

@@ -1,8 +1,10 @@
-"""Describes a replica's unsealed records to the size limits and to replication."""
+"""Describes a replica's sealed and unsealed records to the size limits and to replication."""
 
 from millstream_metadata.metadata_version import SEALING_VERSION
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.segment.sealed_segment import SealedSegment
 
 
 def is_sealing(context: BrokerContext, replica: Replica) -> bool:
@@ -30,6 +32,14 @@ def lasting_bytes(context: BrokerContext, replica: Replica) -> int | None:
     ):
         return None  # Only a deletion can free the space that sealing needs.
     return backlog.bytes_of(key)
+
+
+def copyable_segment(log: Log, offset: int) -> SealedSegment | None:
+    """Return the sealed segment that contains an offset, unless its files have truncated rows."""
+    segment = log.segments.holding(offset)
+    if not isinstance(segment, SealedSegment) or segment.is_truncated:
+        return None
+    return segment if offset >= segment.base_offset else None
 
 
 def has_sealable_backlog(context: BrokerContext, replica: Replica) -> bool:

@@ -9,12 +9,16 @@ the round, and the next round starts from the log end offset. The phases are::
     BEGUN       the round's ``begin`` has been sent or is about to be; its pushes are accepted
     TRUNCATING  the log is being truncated
 
+If the log ends where a sealed segment of the leader begins, the leader ends the round. The follower
+copies the segment's files while it rests, and receives batches only if the files are unusable.
+
 A new replica may hold records whose marker the current leader has removed by compaction. So if a
 merged batch arrives while a transaction from before this leader epoch or this broker's restart is
 open, the follower truncates to the start of that transaction. If that start was deleted, or another
 transaction would reopen, it discards the whole log.
 """
 
+import asyncio
 import enum
 from collections import deque
 from functools import partial
@@ -27,9 +31,8 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.unsealed import has_sealable_backlog, is_sealing
+from millstream_server.broker.replicas.unsealed import has_sealable_backlog, is_in_isr, is_sealing
 from millstream_server.broker.replication.bulk_writes import BulkWrites
-from millstream_server.broker.replication.catch_up_pace import CatchUpPace
 from millstream_server.broker.replication.follower_lane import FollowerLane
 from millstream_server.broker.replication.follower_rules import (
     TruncationBelowMarkError,
@@ -99,8 +102,14 @@ class FollowedPartition:
     """Replicates one partition during one leader epoch. All methods run on the event loop."""
 
     def __init__(
-        self, replica: Replica, context: BrokerContext, bulk_writes: BulkWrites, leader_epoch: int
+        self,
+        replica: Replica,
+        context: BrokerContext,
+        bulk_writes: BulkWrites,
+        copies: set[asyncio.Task[None]],
+        leader_epoch: int,
     ) -> None:
+        """``copies`` has the tasks of all partitions that are copying a sealed segment."""
         self.replica = replica
         # The topic id and the partition number.
         self.key = (replica.state.topic_id, replica.state.number)
@@ -140,7 +149,10 @@ class FollowedPartition:
         self._inherited_end = replica.log.end_offset
         # True once the log was truncated because this leader may have removed a marker.
         self._has_dropped_open = False
-        self._pace = CatchUpPace()
+        # The sealed segments below this offset are replicated as batches.
+        self._copies_from = 0
+        # The copies of earlier rounds end by themselves.
+        self._copies = copies
         # True until a client reads from this replica.
         self._unread = True
         replica.on_follower_read = self._client_reads
@@ -179,8 +191,6 @@ class FollowedPartition:
         increased. Reports from an older round do not let a replica join (invariant 12, joining the
         ISR)."""
         state = self.replica.state
-        if state.node_id in state.in_sync.committed:
-            self._pace = CatchUpPace()
         stepped = self._begun_at < state.in_sync.partition_epoch
         if stepped and self.phase is Phase.BEGUN and state.node_id not in state.in_sync.committed:
             self._begin_now()
@@ -216,7 +226,10 @@ class FollowedPartition:
         if self._begin_due:
             self._begin_due = False
             begin = pb.FollowerBegin(
-                round=self.round, last_epoch=log.epochs.latest, partition_epoch=self._begun_at
+                round=self.round,
+                last_epoch=log.epochs.latest,
+                partition_epoch=self._begun_at,
+                copies_sealed_from=self._copies_from,
             )
             position.begin.CopyFrom(begin)
 
@@ -310,6 +323,8 @@ class FollowedPartition:
             self._leader_start = push.log_start_offset
             if size:
                 self._take_frames(push, frames, lane)
+            elif push.sealed_end_offset:
+                self._take_sealed_segment(push)
             # Without readers, the update can wait until the records are written.
             if not (size and self._unread) and self.phase is _BEGUN:
                 self._update_replica()
@@ -357,12 +372,53 @@ class FollowedPartition:
             return
         if archived_end := push.archived_end_offset:
             self.replica.leader_archived_end = self.leader_epoch, archived_end
+        runs[0].begins_segment = push.begins_segment
         for run in runs:
             self._runs.append((run, lane, size if run is runs[-1] else 0))
         self._end = run.end_offset
         self._end_epoch = self._newest_epoch = run.epoch
         self._context.counters.replication_bytes_in += size
         self._stage()
+
+    def _take_sealed_segment(self, push: Any) -> None:
+        """Copy the files of a segment, unless only its batches can show how to continue."""
+        previous_epoch = push.previous_epoch if push.HasField("previous_epoch") else None
+        if not continues(push.previous_offset, previous_epoch, self._end, self._end_epoch):
+            self._begin_later(_EPOCH_RETRY_MS / 1000)
+        elif self._inherited_transaction_start() is not None:
+            self._copies_from = push.sealed_end_offset
+            self._begin_now()
+        else:
+            self.replica.leader_archived_end = self.leader_epoch, push.archived_end_offset
+            self._rest()
+            copy = asyncio.create_task(self._copy_segment(self._generation, push.sealed_end_offset))
+            self._copies.add(copy)
+            copy.add_done_callback(self._copies.discard)
+
+    async def _copy_segment(self, generation: int, end_offset: int) -> None:
+        def is_wanted() -> bool:
+            return generation == self._generation
+
+        try:
+            is_copied = await self._context.sealing.append_segment(self._log.key, is_wanted)
+        except StorageError as error:
+            self._ended(generation, error)
+            return
+        except ServiceError as error:
+            _log.debug("replication paused", **self._log_fields(), reason=error.message)
+            # If the leader cannot read its files, rebuilding their batches makes it notice that.
+            if error.reason is Reason.STORAGE_ERROR:
+                self._copies_from = end_offset
+            if is_wanted():
+                self._begin_later(_FAILURE_RETRY_S)
+            return
+        except Exception:  # noqa: BLE001 - a bug in copying must not stop replication
+            _log.exception("copying a sealed segment failed", **self._log_fields())
+            is_copied = False
+        if not is_copied:
+            self._copies_from = end_offset
+        if is_wanted():
+            self._begin()
 
     def _stage(self) -> None:
         """Stage the accepted runs. A new leader epoch is made durable before its first append
@@ -396,7 +452,7 @@ class FollowedPartition:
                     and all(is_marker(batch.header) for batch in run.batches)
                 )
                 self._context.disk.reserve_space(size, self.replica.state, essential=essential)
-                staged = log.stage_as_follower(run.batches)
+                staged = log.stage_as_follower(run.batches, begins_segment=run.begins_segment)
             except StorageError as error:
                 self._storage_failed(error)
                 return
@@ -409,19 +465,13 @@ class FollowedPartition:
             writer.submit(log, staged, bulk.begun(size, done) if in_bulk else done)
 
     def _should_wait_for_sealing(self) -> bool:
+        """Batches take several times their sealed size, and may arrive faster than they are sealed.
+        A replica outside the ISR must not take the space that the other partitions need."""
         context = self._context
         replica = self.replica
-        if replica.internal or not (is_sealing(context, replica) and context.disk.is_tight):
+        if replica.internal or not (is_sealing(context, replica) and context.disk.is_short):
             return False
-        state = context.cluster.image.partition(*self.key)
-        if state is None or context.node_id in state.isr:
-            return False
-        return has_sealable_backlog(context, replica) and self._pace.should_wait(
-            self._leader_high_watermark - self._log.end_offset,
-            context.clock.monotonic_ms(),
-            is_needed=len(state.isr) < state.min_isr,
-            is_disk_short=context.disk.is_short,
-        )
+        return not is_in_isr(context, replica) and has_sealable_backlog(context, replica)
 
     def _wait_for_sealing(self) -> None:
         """End the round, because holding its credit would stall the session's other partitions."""
@@ -546,12 +596,15 @@ class FollowedPartition:
         before this replica was assigned, however, and the transaction's records may have come from
         a leader that had not compacted them.
         """
-        log = self._log
         if not any(may_hide_marker(batch.header) for batch in run.batches):
             return None
+        return self._inherited_transaction_start()
+
+    def _inherited_transaction_start(self) -> int | None:
+        """Return the start of the oldest open transaction, if another leader may have sent it."""
         starts = [
             producer.open.start_offset
-            for producer in log.producers.transactional()
+            for producer in self._log.producers.transactional()
             if producer.open
         ]
         start = min(starts, default=self._inherited_end)

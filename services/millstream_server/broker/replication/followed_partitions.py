@@ -28,6 +28,7 @@ class FollowedPartitions:
         self._disconnect = disconnect
         self._random = random
         self._bulk_writes = BulkWrites(context.clock)
+        self._copies: set[asyncio.Task[None]] = set()
         self._links: dict[int, LeaderLink] = {}
         self._followed: dict[tuple[bytes, int], tuple[FollowedPartition, LeaderLink]] = {}
         self._closing: set[asyncio.Task[None]] = set()
@@ -45,7 +46,9 @@ class FollowedPartitions:
                 followed.isr_may_have_changed()
                 return
         link = self._link(state.leader_id)
-        followed = FollowedPartition(replica, self._context, self._bulk_writes, state.leader_epoch)
+        followed = FollowedPartition(
+            replica, self._context, self._bulk_writes, self._copies, state.leader_epoch
+        )
         self.leave(key, but=link)
         self._followed[key] = (followed, link)
         link.follow(followed)
@@ -84,8 +87,11 @@ class FollowedPartitions:
         return link
 
     async def close(self) -> None:
-        """Close the sessions with all leaders."""
+        """Close the sessions with all leaders, and end the copies of their files."""
         links = list(self._links.values())
         self._links = {}
         self._followed.clear()
         await asyncio.gather(*(link.close() for link in links), *self._closing)
+        for copy in self._copies:
+            copy.cancel()
+        await asyncio.gather(*self._copies, return_exceptions=True)

@@ -86,7 +86,7 @@ class FollowerSession:
         self._tail = self._pushes.lanes[Lane.TAIL]
         self._on_end: list[Callable[[ServiceError], None]] = []
         self._cursors: dict[_Key, FollowerCursor] = {}
-        # Entries that need no credit: errors, divergences and descriptions of evicted records.
+        # Entries that need no credit: errors, divergences, evicted records and sealed segments.
         self._notices: Entries = []
         # Rounds that are waiting for this broker to catch up, each with the error for a timeout.
         self._ahead: dict[_Key, tuple[pb.FollowerPosition, ServiceError]] = {}
@@ -320,6 +320,12 @@ class FollowerSession:
         if not cursor.closed:
             self._drop(cursor.key)
             self._note_error(cursor.key, cursor.transfer.round, error)
+
+    def offer_segment(self, cursor: FollowerCursor, entry: tuple[bytes, ...]) -> None:
+        """Stop pushing a partition, and let the follower copy a sealed segment."""
+        self._drop(cursor.key)
+        self._notices.append(entry)
+        self._tail.wake()
 
     # Messages
 

@@ -34,7 +34,7 @@ class Leader:
         self._watch = watch
         self._stopping = False
         self.sessions: dict[int, FollowerSession] = {}
-        self._throttle = ReassignmentThrottle()
+        self.throttle = ReassignmentThrottle()
 
     def led(self, key: tuple[bytes, int]) -> None:
         """Notify the sessions that this broker has become a partition's leader, or is still its
@@ -64,7 +64,7 @@ class Leader:
             session = FollowerSession(
                 self._replicas,
                 self._watch,
-                self._throttle,
+                self.throttle,
                 follower_id=hello.follower_id,
                 node_epoch=hello.follower_epoch,
                 session_id=hello.session_id,

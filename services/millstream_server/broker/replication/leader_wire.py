@@ -49,6 +49,7 @@ def push_entry(
     log_start_offset: int,
     producers: bytes = b"",
     archived_end_offset: int = 0,
+    begins_segment: bool = False,
 ) -> tuple[bytes, ...]:
     """Encode an entry with the records that start at ``transfer.next_offset``."""
     header = pb.ReplicatedPartition(
@@ -62,10 +63,20 @@ def push_entry(
         previous_epoch=previous_epoch,
         archived_end_offset=archived_end_offset,
         producers=producers,
+        begins_segment=begins_segment,
     ).SerializeToString()
     size = encode_varint(len(frames))
     length = len(header) + 1 + len(size) + len(frames)
     return (_ENTRY_TAG, encode_varint(length), header, _FRAMES_TAG, size, frames)
+
+
+def sealed_entry(key: Key, transfer: Transfer, offer: pb.ReplicatedPartition) -> tuple[bytes, ...]:
+    """Encode an entry that offers the sealed segment at ``transfer.next_offset``."""
+    offer.topic_id, offer.partition = key
+    offer.leader_epoch = transfer.leader_epoch
+    offer.round = transfer.round
+    offer.previous_offset = transfer.next_offset
+    return _entry(offer.SerializeToString())
 
 
 def divergence_entry(

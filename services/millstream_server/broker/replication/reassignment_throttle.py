@@ -33,6 +33,11 @@ class ReassignmentThrottle:
             self._rate = ByteRate(bytes_per_s, now_ms)
         return self._rate.wait_ms(now_ms)
 
+    @staticmethod
+    def push_bytes(bytes_per_s: int) -> int:
+        """Return the size of the largest push under a limit."""
+        return max(1, bytes_per_s // 4)
+
     def pushed(self, size_bytes: int) -> None:
         """Count pushed bytes against the limit."""
         if self._rate is not None:

@@ -10,7 +10,12 @@ from millstream_server.broker.pushing.push_queue import PushedPartition, PushQue
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.tiers import archived_end
-from millstream_server.broker.replication.leader_wire import progress_entry, push_entry
+from millstream_server.broker.replicas.unsealed import copyable_segment
+from millstream_server.broker.replication.leader_wire import (
+    progress_entry,
+    push_entry,
+    sealed_entry,
+)
 from millstream_server.broker.replication.reassignment_throttle import ReassignmentThrottle
 from millstream_server.broker.replication.transfers import (
     BeginElsewhere,
@@ -38,11 +43,14 @@ class CursorSession(Protocol):
     def fail(self, cursor: "FollowerCursor", error: ServiceError) -> None:
         """Stop pushing a partition, and send the error to the follower."""
 
+    def offer_segment(self, cursor: "FollowerCursor", entry: tuple[bytes, ...]) -> None:
+        """Stop pushing a partition, and let the follower copy a sealed segment."""
+
 
 class FollowerCursor(PushedPartition):
     """Connects the transfer of one partition to the leader's replica and the follower's session."""
 
-    __slots__ = ("_pushes", "begun_at", "is_new", "session", "transfer", "unread")
+    __slots__ = ("_copies_from", "_pushes", "begun_at", "is_new", "session", "transfer", "unread")
 
     def __init__(
         self,
@@ -59,6 +67,8 @@ class FollowerCursor(PushedPartition):
         self.begun_at = position.begin.partition_epoch
         # A newly created or restarted log has no leader epoch, and may lack the producer state.
         self.is_new = not position.begin.HasField("last_epoch")
+        copies = position.begin.HasField("copies_sealed_from")
+        self._copies_from = position.begin.copies_sealed_from if copies else None
         self.transfer = Transfer(
             position.begin.round,
             position.leader_epoch,
@@ -104,19 +114,55 @@ class FollowerCursor(PushedPartition):
         """Advance the transfer past a run that is being sent, and return the run's entry."""
         replica = self.replica
         transfer = self.transfer
-        before = transfer.next_offset - 1
-        known = before >= replica.log.start_offset
-        previous_epoch = replica.log.epochs.epoch_of(before) if known else None
+        offset = transfer.next_offset
+        log = replica.log
+        previous_epoch = log.epochs.epoch_of(offset - 1) if offset > log.start_offset else None
         producers = self._producers() if self.is_new else b""
         progress = self.take_progress()
-        is_behind = transfer.next_offset < replica.state.high_watermark
+        is_behind = offset < replica.state.high_watermark
         archived = archived_end(self._pushes.context, replica) if is_behind else 0
+        begins_segment = (
+            offset <= log.segments.all[-1].base_offset
+            and replica.settings.sealing
+            and offset == log.segments.holding(offset).base_offset
+        )
         entry = push_entry(
-            self.key, transfer, previous_epoch, run.data, *progress, producers, archived
+            self.key,
+            transfer,
+            previous_epoch,
+            run.data,
+            *progress,
+            producers,
+            archived,
+            begins_segment,
         )
         transfer.pushed(run.next_offset)
         self.is_new = False
         return entry
+
+    def stops_at_sealed_segment(self) -> bool:
+        """Return True if the follower's next records are a sealed segment that it can copy. It is
+        offered once the follower has written the earlier pushes, which the offer could overtake."""
+        log = self.replica.log
+        transfer = self.transfer
+        offset = transfer.next_offset
+        if self._copies_from is None or offset < max(self._copies_from, log.local_start_offset):
+            return False
+        segment = copyable_segment(log, offset)
+        if segment is None or segment.base_offset != offset:
+            return False
+        if transfer.reported_end == offset:
+            high_watermark, start_offset = self.take_progress()
+            offer = pb.ReplicatedPartition(
+                high_watermark=high_watermark,
+                log_start_offset=start_offset,
+                previous_epoch=log.epochs.epoch_of(offset - 1) if offset > start_offset else None,
+                producers=self._producers() if self.is_new else b"",
+                archived_end_offset=archived_end(self._pushes.context, self.replica),
+                sealed_end_offset=segment.name.end_offset,
+            )
+            self.session.offer_segment(self, sealed_entry(self.key, transfer, offer))
+        return True
 
     def progress(self) -> tuple[bytes, ...]:
         """Return an entry with the high watermark and the log start offset, but no records."""
@@ -182,6 +228,8 @@ class LaneQueue(PushQueue[FollowerCursor]):
     def read_size(self, cursor: FollowerCursor, space: int) -> int:
         """Return how many bytes to read. This is 0 if the transfer must wait, is throttled, or
         belongs on the other lane."""
+        if cursor.stops_at_sealed_segment():
+            return 0
         chosen = cursor.transfer.choose_lane(
             bytes_behind(cursor.replica.log, cursor.read_offset), self._bounds
         )
@@ -197,7 +245,7 @@ class LaneQueue(PushQueue[FollowerCursor]):
         if wait_ms:
             self.hold(cursor, min(wait_ms, _HELD_MS_MAX) / 1000)
             return 0
-        return min(size, max(1, limit // 4))
+        return min(size, self._throttle.push_bytes(limit))
 
     def count(self, cursor: FollowerCursor, run: BatchRun) -> None:
         """Count a pushed run against the reassignment throttle, if that applies to the replica."""

@@ -97,6 +97,8 @@ class BrokerCounters:
         # Bytes of records, before sealing, in the rewrites that have completed.
         self.rewritten_bytes = dict.fromkeys(RewriteKind, 0)
         self.seal_failures = 0
+        # The segments that this broker tried to copy from a leader, by the result.
+        self.sealed_copies = {"copied": 0, "rejected": 0, "late": 0}
         # Stored bytes that this broker's search workers have scanned.
         self.searched_bytes = 0
         # Pushes that were rejected because they did not continue the log or were corrupt

@@ -70,7 +70,7 @@ class ReplicaWiper:
             end_offset = log.end_offset
             generation = log.generation
             while offset < end_offset:
-                async with self._rewriter.turn:
+                async with self._rewriter.turn(log):
                     if log.generation != generation:
                         raise LogChangedError("the log was truncated during the erasure")
                     segment = await self._rolled_segment(log, offset, erased)
@@ -113,7 +113,7 @@ class ReplicaWiper:
         return plan is not None and bool(plan.erased)
 
     async def _remove_leftovers(self, log: Log) -> None:
-        async with self._rewriter.turn:
+        async with self._rewriter.turn(log):
             await run_job(self._thread, log.sealer.remove_abandoned_files)
             remove = partial(_remove_unused_files, log)
             pending = await run_on_writer(self._context.writer, log, remove)

@@ -124,6 +124,10 @@ class WorkerPool:
             serving.add_done_callback(self._alive.discard)
         return await result
 
+    def resize(self, count: int) -> None:
+        """Change the number of processes. Surplus processes exit after their next task."""
+        self._count = count
+
     def restart(self) -> None:
         """End each process after its current task, which discards the records in its memory."""
         self._outdated = set(self._serving)
@@ -146,7 +150,7 @@ class WorkerPool:
     async def _serve(self) -> None:
         worker = None
         try:
-            while item := await self._next():
+            while len(self._serving) <= self._count and (item := await self._next()):
                 begin_s = time.monotonic()
                 try:
                     worker = await self._run_on(worker, item.task, item.result)

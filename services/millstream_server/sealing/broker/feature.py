@@ -4,14 +4,21 @@ from collections.abc import Callable
 
 from millstream_server.broker.features.loops import Loops
 from millstream_server.broker.features.sealing import SealedJobs
+from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.replication.reassignment_throttle import ReassignmentThrottle
 from millstream_server.broker.resources.config import BrokerConfig
+from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.sealing.broker.backlog import SealBacklog
+from millstream_server.sealing.broker.copies.catch_up import SealedCatchUp
+from millstream_server.sealing.broker.copies.downloads import Leaders
+from millstream_server.sealing.broker.copies.servicer import SEALED_COPY_SERVICE, SealedCopyServicer
 from millstream_server.sealing.broker.lasting_backlog import LastingBacklog
 from millstream_server.sealing.broker.rewriter import SegmentRewriter
 from millstream_server.sealing.broker.scheduler import SealingScheduler
 from millstream_server.sealing.broker.workers import fill_workers, rewrite_worker
+from millstream_server.storage.model.log_key import LogKey
 
 
 class BrokerSealing:
@@ -24,12 +31,27 @@ class BrokerSealing:
         self.backlog = SealBacklog(config.seal_ms)
         self.lasting_backlog = LastingBacklog()
 
-    def attach(self, replicas: Replicas, thread: Executor) -> None:
+    def attach(
+        self, replicas: Replicas, thread: Executor, peers: Peers, throttle: ReassignmentThrottle
+    ) -> None:
         """Create the scheduler. ``thread`` plans the rewrites, and checks their results."""
-        self.rewriter = SegmentRewriter(replicas.context, thread)
+        context = replicas.context
+        leaders = Leaders(context, peers, thread)
+        self._replicas = replicas
+        self.rewriter = SegmentRewriter(context, thread)
         self._scheduler = SealingScheduler(
-            replicas, thread, self.rewriter, self.backlog, self.lasting_backlog
+            replicas, thread, self.rewriter, leaders, self.backlog, self.lasting_backlog
         )
+        self._catch_up = SealedCatchUp(context, leaders, self.rewriter, thread)
+        self._servicer = SealedCopyServicer(replicas, throttle)
+
+    def register(self, table: CallTable) -> None:
+        """Serve the sealed files to followers."""
+        table.add(SEALED_COPY_SERVICE, self._servicer)
+
+    async def append_segment(self, key: LogKey, is_wanted: Callable[[], bool]) -> bool:
+        """See ``SealingFeature``."""
+        return await self._catch_up.append_segment(self._replicas.find_any(*key), is_wanted)
 
     def loops(self) -> Loops:
         """Return the tasks that find and seal segments."""

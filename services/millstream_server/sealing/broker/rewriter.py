@@ -10,7 +10,7 @@ topic stays within half of its share of the disk, and one and a half times the r
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from weakref import WeakKeyDictionary, WeakSet
 
@@ -44,6 +44,8 @@ _SPACE_CHECK_S = 0.1
 _OPTIONAL = (RewriteKind.SEAL, RewriteKind.MERGE, RewriteKind.REFRESH)
 _NO_SPACE = "there is too little free disk space; free some, or trim more records"
 
+RunJob = Callable[[Job], Awaitable[Result]]
+
 
 class SegmentRewriter:
     """Its methods raise StorageError and OSError. They raise ServiceError if the worker has exited,
@@ -52,8 +54,9 @@ class SegmentRewriter:
     def __init__(self, context: BrokerContext, thread: Executor) -> None:
         self._context = context
         self._thread = thread
-        # Sealing and erasures take turns, because a rewrite removes the files of the one before.
-        self.turn = asyncio.Lock()
+        self._turns: WeakKeyDictionary[Log, asyncio.Lock] = WeakKeyDictionary()
+        # While disk space is short, only one rewrite at a time may borrow some.
+        self._lending = asyncio.Lock()
         # The logs whose latest job was stopped for lack of space.
         self._underestimated: WeakSet[Log] = WeakSet()
         # The first source and the growth of a discarded result, so that its job is not repeated.
@@ -63,29 +66,39 @@ class SegmentRewriter:
         """Roll the active segment."""
         await self._write(log, log.sealer.roll)
 
-    async def rewrite(self, log: Log, plan: SealPlan) -> bool:
+    def turn(self, log: Log) -> asyncio.Lock:
+        """Return the lock with which the rewrites, copies and erasures of a log take turns, because
+        each removes the temporary files of the one before."""
+        return self._turns.setdefault(log, asyncio.Lock())
+
+    async def rewrite(self, log: Log, plan: SealPlan, run: RunJob | None = None) -> bool:
         """Write the planned segment, and swap it in. Return False if the log has changed meanwhile.
-        If this is cancelled, the next start of the broker removes the unfinished files."""
-        async with self.turn:
+        If this is cancelled, the next start of the broker removes the unfinished files. ``run``
+        replaces the call of the worker."""
+        async with self.turn(log):
             if not set(plan.segments).issubset(log.segments.all):
                 return False
-            return await self.rewrite_in_turn(log, plan)
+            return await self.rewrite_in_turn(log, plan, run)
 
-    async def rewrite_in_turn(self, log: Log, plan: SealPlan) -> bool:
-        """Like ``rewrite``, for a caller that holds ``turn``."""
-        disk = self._context.disk
-        total_bytes, free_bytes = await disk.read_usage(self._thread)
-        shrinks = plan.kind is RewriteKind.SEAL and log not in self._underestimated
-        output_bytes = plan.needed_bytes // (_SAVING if shrinks else 1)
+    async def rewrite_in_turn(self, log: Log, plan: SealPlan, run: RunJob | None = None) -> bool:
+        """Like ``rewrite``, for a caller that has the log's turn."""
+        run = run or self._context.sealing.rewrites.run
+        total_bytes, free_bytes = await self._context.disk.read_usage(self._thread)
         if not total_bytes or free_bytes >= ample_bytes(plan.needed_bytes, total_bytes):
-            return await self._rewrite(log, plan)
-        await self._check_space(plan, output_bytes)
+            return await self._rewrite(log, plan, run)
+        async with self._lending:
+            return await self._rewrite_with_little_space(log, plan, run)
+
+    async def _rewrite_with_little_space(self, log: Log, plan: SealPlan, run: RunJob) -> bool:
+        disk = self._context.disk
+        shrinks = plan.kind is RewriteKind.SEAL and log not in self._underestimated
+        await self._check_space(plan, plan.needed_bytes // (_SAVING if shrinks else 1))
         source, growth_bytes = self._growth.get(log, (None, 0))
         if plan.kind in _OPTIONAL and source == plan.segments[0].name:
             self._check_growth(log, plan, growth_bytes)
         disk.is_lending = True
         try:
-            is_replaced = await self._rewrite(log, plan)
+            is_replaced = await self._rewrite(log, plan, run)
             while await run_job(self._thread, self._context.directory.trash.free_some):
                 pass  # The space is returned only when the sources are removed.
             await disk.read_usage(self._thread)
@@ -99,16 +112,16 @@ class SegmentRewriter:
             self._growth[log] = plan.segments[0].name, growth_bytes
             raise ServiceError(Reason.DISK_FULL, f"the segments would grow, and {_NO_SPACE}")
 
-    async def _rewrite(self, log: Log, plan: SealPlan) -> bool:
+    async def _rewrite(self, log: Log, plan: SealPlan, run: RunJob) -> bool:
         image = self._context.cluster.image
         format_version = sealed_format_for(image.metadata_version)
         parsers = sealing_parsers(image, log.key, self._context.config.log_topics)
         rewrite = await run_job(
             self._thread, partial(log.sealer.begin, plan, format_version, parsers)
         )
-        discard = partial(log.sealer.discard, rewrite)
+        discard = partial(log.sealer.discard, rewrite.temporary_paths)
         try:
-            result = await self._run_within_space(log, plan, rewrite.job)
+            result = await self._run_within_space(log, plan, run(rewrite.job))
             replacement = await run_job(self._thread, partial(log.sealer.finish, rewrite, result))
             if plan.kind in _OPTIONAL:
                 old_bytes = sum(segment.disk_bytes for segment in plan.segments)
@@ -122,8 +135,8 @@ class SegmentRewriter:
         await run_job(self._thread, discard)
         return bool(is_replaced)
 
-    async def _run_within_space(self, log: Log, plan: SealPlan, job: Job) -> Result:
-        running = asyncio.ensure_future(self._context.sealing.rewrites.run(job))
+    async def _run_within_space(self, log: Log, plan: SealPlan, job: Awaitable[Result]) -> Result:
+        running = asyncio.ensure_future(job)
         try:
             while not (await asyncio.wait((running,), timeout=_SPACE_CHECK_S))[0]:
                 await self._check_space(plan, 0)

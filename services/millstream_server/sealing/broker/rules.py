@@ -7,6 +7,7 @@ from millstream_metadata.metadata_version import (
     HEADER_SETS_VERSION,
     POLICIES_VERSION,
 )
+from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.broker.resources.disk_shares import short_below_bytes
 from millstream_server.cluster.topic_parsers import parsers_for
 from millstream_server.runtime.system.backoff import Backoff
@@ -28,6 +29,8 @@ _QUIET_BYTES_PARTS = 32
 _OLDEST_EVERY = 8
 # After this many consecutive failures, the health check reports a rewrite.
 _PERSISTENT_FAILURES = 3
+# Sealing is behind if its backlog is this many times log.seal.bytes.
+_BEHIND_SEGMENTS = 4
 
 
 class TailWatcher:
@@ -90,6 +93,20 @@ class RewriteQueue:
         key = next(iter(most_urgent if self._taken % _OLDEST_EVERY else self._kinds))
         del self._by_kind[self._kinds.pop(key)][key]
         return key
+
+
+def rewrites_at_once(
+    current: int, backlog_bytes: int, config: BrokerConfig, *, receives_records: bool
+) -> int:
+    """Return the number of logs that may be rewritten at once.
+
+    Each takes a worker's memory, so it is one unless sealing is behind. Starting a worker is slow,
+    so the number falls only once the backlog is gone. New records keep a processor to themselves.
+    """
+    segments_min = 1 if current > 1 else _BEHIND_SEGMENTS
+    if backlog_bytes < segments_min * config.seal_bytes:
+        return 1
+    return max(1, min(config.seal_workers_max, config.processors - receives_records))
 
 
 def sealed_format_for(metadata_version: int) -> int:

@@ -1,4 +1,4 @@
-"""Seals the logs of a broker, one rewrite at a time.
+"""Seals the logs of a broker: one rewrite at a time, or several while it falls behind.
 
 One task watches the logs without I/O, so the backlog is measured even while a rewrite hangs.
 Another task plans and runs the work that the first has found. The append path knows nothing of
@@ -21,6 +21,9 @@ from millstream_server.broker.resources.jobs import run_job
 from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.sealing.broker.backlog import SealBacklog
+from millstream_server.sealing.broker.copies.downloads import Leaders
+from millstream_server.sealing.broker.copies.mirror import SegmentMirror
+from millstream_server.sealing.broker.copies.rules import CopyWaits
 from millstream_server.sealing.broker.lasting_backlog import LastingBacklog
 from millstream_server.sealing.broker.rewriter import SegmentRewriter
 from millstream_server.sealing.broker.rules import (
@@ -29,6 +32,7 @@ from millstream_server.sealing.broker.rules import (
     RewriteQueue,
     TailWatcher,
     free_bytes_min,
+    rewrites_at_once,
 )
 from millstream_server.storage.log.log_sealer import SealPlan, UnsealedBacklog
 from millstream_server.storage.model.errors import (
@@ -63,12 +67,14 @@ class _WatchedReplica:
         "seen_offset",
         "settled_offset",
         "tail",
+        "waits",
     )
 
     def __init__(self, replica: Replica) -> None:
         self.replica = replica
         self.tail = TailWatcher()
         self.failures = RewriteBackoffs()
+        self.waits = CopyWaits()
         # After a lack of disk space, the free space from which the failures are outdated.
         self.retry_free_bytes: int | None = None
         # The last stable offset in the latest pass, and in the one before. Only records below the
@@ -88,6 +94,7 @@ class SealingScheduler:
         replicas: Replicas,
         thread: Executor,
         rewriter: SegmentRewriter,
+        leaders: Leaders,
         backlog: SealBacklog,
         lasting_backlog: LastingBacklog,
     ) -> None:
@@ -98,10 +105,14 @@ class SealingScheduler:
         self._backlog = backlog
         self._lasting_backlog = lasting_backlog
         self._interval_ms = min(_INTERVAL_MS_MAX, replicas.context.config.seal_ms // 4)
+        self._mirror = SegmentMirror(self._context, leaders, rewriter, self._interval_ms)
         self._watched: dict[LogKey, _WatchedReplica] = {}
         self._to_plan: dict[LogKey, None] = {}
         self._to_roll: dict[LogKey, None] = {}
         self._to_rewrite = RewriteQueue()
+        # The rewrites in progress, and how many there may be.
+        self._running: dict[LogKey, asyncio.Task[None]] = {}
+        self._running_max = 1
         self._found_work = asyncio.Event()
         # The logs of the latest pass, and the replicas that the current round has yet to check.
         self._inspected: list[_WatchedReplica] = []
@@ -126,11 +137,15 @@ class SealingScheduler:
         now = clock.timeline().as_known()
         # The backlog of a replica that catches up says nothing about the speed of sealing.
         in_sync: dict[LogKey, int] = {}
+        # The backlog that no leader will seal for this broker.
+        own_bytes = 0
         for count, watched in enumerate(self._due_for_inspection(), start=1):
             unsealed_bytes, appended_ms = self._inspect(watched)
             size_bytes += unsealed_bytes
             if unsealed_bytes and is_in_isr(self._context, watched.replica):
                 in_sync[watched.replica.log.key] = unsealed_bytes
+            if unsealed_bytes and not self._waits_for_leader(watched, RewriteKind.SEAL):
+                own_bytes += unsealed_bytes
             if appended_ms is not None:
                 age_ms = max(age_ms, now.age_ms(appended_ms))
             reason = watched.failures.persistent_reason
@@ -140,8 +155,25 @@ class SealingScheduler:
                 await asyncio.sleep(0)
         self._lasting_backlog.update(in_sync, clock.monotonic_ms())
         self._backlog.update(size_bytes, age_ms, failure, clock.monotonic_ms())
-        if self._to_plan or self._to_roll:
+        self._choose_concurrency(own_bytes)
+        if self._to_plan or self._to_roll or self._to_rewrite:
             self._found_work.set()
+
+    def _choose_concurrency(self, backlog_bytes: int) -> None:
+        context = self._context
+        self._running_max = rewrites_at_once(
+            self._running_max,
+            backlog_bytes,
+            context.config,
+            receives_records=context.cold_reads.new_bytes_per_s(context.loop_time()) > 0,
+        )
+        context.sealing.rewrites.resize(self._running_max)
+
+    def _waits_for_leader(self, watched: _WatchedReplica, kind: RewriteKind) -> bool:
+        return (
+            watched.waits.delays(kind, self._context.clock.monotonic_ms())
+            and self._mirror.leader_of(watched.replica.log) is not None
+        )
 
     def _due_for_inspection(self) -> list[_WatchedReplica]:
         """Return the busy logs, and some of the others, which take turns."""
@@ -195,6 +227,7 @@ class SealingScheduler:
             if self._should_roll(watched, backlog):
                 self._to_roll[log.key] = None
         is_busy = may_have_work or unsealed_bytes or watched.settled_offset != watched.seen_offset
+        is_busy = is_busy or self._waits_for_leader(watched, RewriteKind.MERGE)
         watched.idle_at = None if is_busy or watched.failures else offsets
         return unsealed_bytes, appended_ms
 
@@ -229,7 +262,11 @@ class SealingScheduler:
         has_space = spare_bytes >= 2 * disk.reserve_bytes
         # A larger file could not be trimmed on a full disk. A disk of unknown size has no reserve.
         merged_bytes_max = disk.reserve_bytes or config.disk_reserve_bytes
-        merges = has_space and not watched.failures.delays(RewriteKind.MERGE, now_ms)
+        merges = (
+            has_space
+            and not watched.failures.delays(RewriteKind.MERGE, now_ms)
+            and not self._waits_for_leader(watched, RewriteKind.MERGE)
+        )
         return SealPolicy(
             seals=watched.replica.settings.sealing,
             small_bytes=config.seal_bytes,
@@ -243,20 +280,28 @@ class SealingScheduler:
 
     async def work(self) -> None:
         """Roll and rewrite segments until the task is cancelled."""
-        while True:
-            await self._found_work.wait()
-            self._found_work.clear()
-            while self._to_plan or self._to_roll or self._to_rewrite:
-                keys = self._to_plan
-                self._to_plan = {}
-                for key in keys:
-                    await self._enqueue(key)
-                if self._to_roll:
-                    key = next(iter(self._to_roll))
-                    await self._roll(key)
-                    del self._to_roll[key]
-                if self._to_rewrite:
-                    await self._rewrite(self._to_rewrite.take())
+        async with asyncio.TaskGroup() as rewrites:
+            while True:
+                await self._found_work.wait()
+                self._found_work.clear()
+                while len(self._running) < self._running_max and await self._prepare():
+                    if self._to_rewrite:
+                        key = self._to_rewrite.take()
+                        self._running[key] = rewrites.create_task(self._rewrite(key))
+
+    async def _prepare(self) -> bool:
+        """Plan the logs that may have work, and roll one. Return False if there was no work."""
+        had_work = bool(self._to_plan or self._to_roll or self._to_rewrite)
+        keys = self._to_plan
+        self._to_plan = {}
+        for key in keys:
+            if key not in self._running:  # Its next inspection finds any further work.
+                await self._enqueue(key)
+        if self._to_roll:
+            key = next(iter(self._to_roll))
+            await self._roll(key)
+            del self._to_roll[key]
+        return had_work
 
     def _find(self, key: LogKey) -> _WatchedReplica | None:
         watched = self._watched.get(key)
@@ -284,7 +329,8 @@ class SealingScheduler:
         job = partial(replica.log.sealer.plan, self._policy(watched), clock.wall_ms(), end_offset)
         with self._reporting_failure(watched, RewriteKind.SEAL):
             if plan := await run_job(self._thread, job):
-                return None if watched.failures.delays(plan.kind, now_ms) else plan
+                is_delayed = watched.failures.delays(plan.kind, now_ms)
+                return None if is_delayed or self._waits_for_leader(watched, plan.kind) else plan
             if replica.log.key not in self._to_roll:
                 watched.failures.clear_due(now_ms)
         return None
@@ -295,19 +341,26 @@ class SealingScheduler:
                 await self._rewriter.roll(watched.replica.log)
 
     async def _rewrite(self, key: LogKey) -> None:
-        # The log may have changed while it waited, so it needs a new plan.
-        watched = self._find(key)
-        if watched and (plan := await self._plan(watched)):
-            if plan.kind is RewriteKind.UNSEAL and not watched.failures.persistent_reason:
-                now_ms = self._context.clock.monotonic_ms()
-                self._lasting_backlog.note_unsealing(key, now_ms)
-            with self._reporting_failure(watched, plan.kind):
-                if await self._rewriter.rewrite(watched.replica.log, plan):
-                    self._context.counters.rewritten_bytes[plan.kind] += plan.record_bytes
-                    watched.failures.clear(plan.kind)
-                    self._to_plan[key] = None
-                    if watched.replica.log.config.retention_bytes is not None:
-                        self._context.directory.retention_due.add(key)
+        try:
+            # The log may have changed while it waited, so it needs a new plan.
+            watched = self._find(key)
+            if watched and (plan := await self._plan(watched)):
+                await self._run_plan(watched, plan)
+        finally:
+            del self._running[key]
+            self._found_work.set()
+
+    async def _run_plan(self, watched: _WatchedReplica, plan: SealPlan) -> None:
+        log = watched.replica.log
+        if plan.kind is RewriteKind.UNSEAL and not watched.failures.persistent_reason:
+            self._lasting_backlog.note_unsealing(log.key, self._context.clock.monotonic_ms())
+        with self._reporting_failure(watched, plan.kind):
+            if await self._mirror.rewrite(watched.replica, plan, watched.waits):
+                watched.failures.clear(plan.kind)
+                watched.waits.note_rewrite()
+                self._to_plan[log.key] = None
+                if log.config.retention_bytes is not None:
+                    self._context.directory.retention_due.add(log.key)
 
     @contextmanager
     def _reporting_failure(self, watched: _WatchedReplica, kind: RewriteKind) -> Iterator[None]:

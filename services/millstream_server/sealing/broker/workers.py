@@ -27,7 +27,7 @@ def fill_workers() -> SealedJobs:
 
 
 def rewrite_worker(niceness: int) -> SealedJobs:
-    """Return the worker for background jobs. There is only one, which limits their memory."""
+    """Return the workers for background jobs. There is only one until the pool is resized."""
     return _WorkerJobs(
         "sealing",
         _WORKER_MODULE,

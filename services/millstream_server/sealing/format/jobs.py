@@ -75,6 +75,9 @@ class RewriteJob(Struct, frozen=True, tag=True):
     parsers: bytes | None = None
     # Measures how long each producer has been silent. With the default, no producer expires.
     now: Timeline = Timeline(0, is_stale=True)
+    # The target already has another replica's Parquet file and index. The job writes only the
+    # outline, and fails with BAD_OUTPUT unless the file has exactly the records of the sources.
+    has_copy: bool = False
 
 
 class Rewritten(Struct, frozen=True, tag=True):

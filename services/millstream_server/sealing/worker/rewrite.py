@@ -11,8 +11,8 @@ placeholders are copied, and so are the later row groups if the field columns st
 """
 
 from collections.abc import Iterable
-from contextlib import suppress
-from functools import lru_cache
+from contextlib import closing, suppress
+from functools import lru_cache, partial
 from itertools import chain, pairwise
 
 from msgspec import ValidationError
@@ -29,12 +29,13 @@ from millstream_server.sealing.format.placeholders import is_placeholder, read_p
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows.decoding import decode_batch
 from millstream_server.sealing.rows.from_batches import BatchConverter
-from millstream_server.sealing.rows.groups import RecordRows, is_full
+from millstream_server.sealing.rows.groups import is_full
 from millstream_server.sealing.worker.column_choice import columns_for_job
 from millstream_server.sealing.worker.erasure_jobs import remainder
 from millstream_server.sealing.worker.files.job_files import TargetFile, blaming, reading, writing
 from millstream_server.sealing.worker.fill import PlaceholderFiller
 from millstream_server.sealing.worker.reuse import ReusableGroups
+from millstream_server.sealing.worker.row_comparison import RowComparison
 from millstream_server.sealing.worker.row_output import RowOutput
 from millstream_server.sealing.worker.sources import (
     batches_in,
@@ -51,6 +52,8 @@ from millstream_server.storage.batches.timestamp_types import has_append_time
 def rewrite(job: RewriteJob, files: Files) -> Rewritten:
     """Write, sync and check the three target files. Raises JobError."""
     assert all(before.end_offset == after.base_offset for before, after in pairwise(job.sources))
+    if job.has_copy:
+        return _adopt_copy(job, files)
     with (
         writing(files, job.target.outline) as outline,
         writing(files, job.target.index) as index,
@@ -60,15 +63,42 @@ def rewrite(job: RewriteJob, files: Files) -> Rewritten:
         columns = columns_for_job(job, files, parsers)
         job = replace(job, format_version=_format_version(job, files))
         rows = RowOutput(parquet, index, columns, job.format_version, job.group_bytes, parsers)
-        sealed = _SegmentRewriter(job, files, outline, rows).run()
-        with blaming(outline.path, FailureKind.BAD_OUTPUT):
-            offsets = job.sources[0].base_offset, job.sources[-1].end_offset
-            written = batches_in(outline.file, outline.size(), *offsets)
-            expected = ExpectedRows(header for _, header in written)
-        expected.check(sealed)
-    record_count = sum(group.row_count for group in sealed.groups)
+        sealed = _write_segment(job, files, outline, rows)
+    return _result(outline.size(), parquet.size(), index.size(), sealed)
+
+
+def _adopt_copy(job: RewriteJob, files: Files) -> Rewritten:
+    """Write the outline for another replica's files, if they have the records of the sources."""
+    path = job.target.parquet
+    with (
+        writing(files, job.target.outline) as outline,
+        blaming(path, FailureKind.BAD_OUTPUT),
+        closing(files.open(path, read_only=True)) as parquet,
+    ):
+        rows = RowComparison(files, job.target, parquet)
+        job = replace(job, format_version=rows.copy.format_version)
+        sealed = _write_segment(job, files, outline, rows)
+        return _result(outline.size(), parquet.size(), rows.index_bytes, sealed)
+
+
+def _write_segment(
+    job: RewriteJob, files: Files, outline: TargetFile, rows: RowOutput | RowComparison
+) -> SealedFile:
+    sealed = _SegmentRewriter(job, files, outline, rows).run()
+    with blaming(outline.path, FailureKind.BAD_OUTPUT):
+        offsets = job.sources[0].base_offset, job.sources[-1].end_offset
+        written = batches_in(outline.file, outline.size(), *offsets)
+        expected = ExpectedRows(header for _, header in written)
+    expected.check(sealed)
+    return sealed
+
+
+def _result(
+    outline_bytes: int, parquet_bytes: int, index_bytes: int, file: SealedFile
+) -> Rewritten:
+    record_count = sum(group.row_count for group in file.groups)
     return Rewritten(
-        outline.size(), parquet.size(), index.size(), record_count, sealed.manifest.record_bytes
+        outline_bytes, parquet_bytes, index_bytes, record_count, file.manifest.record_bytes
     )
 
 
@@ -96,7 +126,9 @@ def _format_version(job: RewriteJob, files: Files) -> int:
 class _SegmentRewriter:
     """Sends each batch of the sources to the outline, and its committed records to the rows."""
 
-    def __init__(self, job: RewriteJob, files: Files, outline: TargetFile, rows: RowOutput) -> None:
+    def __init__(
+        self, job: RewriteJob, files: Files, outline: TargetFile, rows: RowOutput | RowComparison
+    ) -> None:
         self._job = job
         self._files = files
         self._outline_file = outline
@@ -108,9 +140,7 @@ class _SegmentRewriter:
         )
         merges_gaps = job.format_version > HEADER_SETS_FORMAT_VERSION
         self._outline = OutlineBuilder(self._needed, merges_gaps=merges_gaps)
-        self._converter = BatchConverter(
-            lambda columns: rows.add(RecordRows.of(columns)), log_append_time=job.log_append_time
-        )
+        self._converter = BatchConverter(rows.add_batches, log_append_time=job.log_append_time)
         self._undecodable: list[UndecodableBatch] = []
         # An erasure may copy many small parts of one row group.
         self._read_records = lru_cache(maxsize=1)(SealedFile.read_records)
@@ -214,7 +244,7 @@ class _SegmentRewriter:
             group = sealed.groups[number]
             is_whole = group.first_offset in offsets and group.next_offset <= offsets.stop
             if is_whole and is_full(group.weight_bytes, self._job.group_bytes):
-                self._rows.add_group(sealed, number, reusable.parts_of(number))
+                self._rows.add_group(sealed, number, partial(reusable.parts_of, number))
             else:
                 self._rows.add(
                     self._read_records(sealed, number).between(offsets.start, offsets.stop)

@@ -77,18 +77,25 @@ class RowOutput:
         self._bitmaps: list[Bitmap] = []
         self._summaries: list[Summaries] = []
 
+    def add_batches(self, rows: Rows) -> None:
+        """Add the rows of decoded batches."""
+        self.add(RecordRows.of(rows))
+
     def add(self, records: RecordRows) -> None:
         """Add any number of records."""
         for group in self._grouper.add(records):
             self._write(group, ReusableParts(), {}, None)
 
-    def add_group(self, source: SealedFile, number: int, reusable: ReusableParts) -> None:
+    def add_group(
+        self, source: SealedFile, number: int, parts: Callable[[], ReusableParts]
+    ) -> None:
         """Add a full row group. It stays as it is, unless that would leave a small one before."""
         pending_bytes = self._grouper.pending_bytes
         if pending_bytes and not is_full(pending_bytes, self._group_bytes):
             self.add(source.read_records(number))
             return
         self._flush()
+        reusable = parts()
         columns, bitmap, summaries = reusable
         if bitmap and summaries and columns == self._columns and self._writer.can_copy(source):
             self._bitmaps.append(bitmap)

@@ -200,17 +200,23 @@ class Log(LogFiles):
         """
         return self._stage(batches, leader_epoch, append_timestamp_ms)
 
-    def stage_as_follower(self, batches: Sequence[IncomingBatch]) -> StagedAppend:
+    def stage_as_follower(
+        self, batches: Sequence[IncomingBatch], *, begins_segment: bool = False
+    ) -> StagedAppend:
         """Stage replicated batches of one leader epoch, as returned by ``follower.take_frames``.
 
         The batches keep the leader's offsets. Raises StaleEpochError if their epoch is not the
         latest epoch of this log, MalformedAppendError if they do not begin at the log end offset,
         LogBusyError, and the log's ``failure``.
         """
-        return self._stage(batches, batches[0].header.leader_epoch, None)
+        return self._stage(batches, batches[0].header.leader_epoch, None, begins_segment)
 
     def _stage(
-        self, batches: Sequence[IncomingBatch], leader_epoch: int, now_ms: int | None
+        self,
+        batches: Sequence[IncomingBatch],
+        leader_epoch: int,
+        now_ms: int | None,
+        begins_segment: bool = False,
     ) -> StagedAppend:
         """``now_ms`` is the append time on a leader, and None on a follower. Only the first 42
         bytes of a batch are rewritten. The other bytes stay as the producer sent them."""
@@ -275,7 +281,9 @@ class Log(LogFiles):
             end = batch.next_offset
         self.end_offset = end
         self.in_flight += 1
-        return StagedAppend(self.key, self.generation, base, end, time_ms, size, staged)
+        return StagedAppend(
+            self.key, self.generation, base, end, time_ms, size, staged, begins_segment
+        )
 
     def _stage_transactional(
         self, header: BatchHeader, base_offset: int, producer: ProducerState

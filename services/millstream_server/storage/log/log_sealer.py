@@ -6,7 +6,7 @@ any way while the worker runs. The worker writes only temporary files with uniqu
 """
 
 import errno
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from typing import NamedTuple, NoReturn
 
@@ -326,24 +326,22 @@ class LogSealer:
     ) -> StartedRewrite:
         """Return the job for a plan. This abandons any earlier rewrite of the log."""
         files, segments = self._files, plan.segments
-        files.check()
-        self.remove_abandoned_files()
-        seal_id = files.directory.random.randbytes(SEAL_ID_BYTES).hex()
+        seal_id, targets = self.new_targets()
         base, end = segments[0].base_offset, segments[-1].tail.next_offset
         name = SegmentName(base, end, 1 + max(segment.name.round for segment in segments))
-
-        def target(suffix: str) -> str:
-            return f"{files.path}/{_WORKER_PREFIX}{seal_id}{suffix}{TEMPORARY_SUFFIX}"
-
         sources = tuple(map(_source, segments))
         if plan.kind is RewriteKind.UNSEAL and isinstance(sources[0], SealedSource):
-            return StartedRewrite(plan, UnsealJob(sources[0], target(LOG_SUFFIX)), name)
+            return StartedRewrite(
+                plan, UnsealJob(sources[0], self._target(seal_id, LOG_SUFFIX)), name
+            )
         if plan.erased is not None and isinstance(sources[0], PlainSource):
-            copy = EraseJob(sources[0], target(LOG_SUFFIX), plan.start_offset, plan.erased)
+            copy = EraseJob(
+                sources[0], self._target(seal_id, LOG_SUFFIX), plan.start_offset, plan.erased
+            )
             return StartedRewrite(plan, copy, name)
         job = RewriteJob(
             sources,
-            SealedPaths(*map(target, (OUTLINE_SUFFIX, PARQUET_SUFFIX, SEARCH_INDEX_SUFFIX))),
+            targets,
             files.config.log_append_time,
             files.config.producer_expiry_ms,
             tuple(files.aborted.between(base, end)),
@@ -356,6 +354,18 @@ class LogSealer:
             now=files.directory.timeline(),
         )
         return StartedRewrite(plan, job, name._replace(seal_id=seal_id))
+
+    def new_targets(self) -> tuple[str, SealedPaths]:
+        """Return the id and the temporary paths for a new sealed segment. This abandons any earlier
+        rewrite of the log."""
+        self._files.check()
+        self.remove_abandoned_files()
+        seal_id = self._files.directory.random.randbytes(SEAL_ID_BYTES).hex()
+        suffixes = OUTLINE_SUFFIX, PARQUET_SUFFIX, SEARCH_INDEX_SUFFIX
+        return seal_id, SealedPaths(*(self._target(seal_id, suffix) for suffix in suffixes))
+
+    def _target(self, seal_id: str, suffix: str) -> str:
+        return f"{self._files.path}/{_WORKER_PREFIX}{seal_id}{suffix}{TEMPORARY_SUFFIX}"
 
     def _parquet_before(self, offset: int) -> str | None:
         for segment in self._files.segments.all:
@@ -446,9 +456,9 @@ class LogSealer:
             raise files.error_for("rewriting a segment", cause)
         raise StorageError(f"rewriting a segment failed: {failed.path}: {failed.message}")
 
-    def discard(self, rewrite: StartedRewrite) -> None:
+    def discard(self, temporary_paths: Iterable[str]) -> None:
         """Remove the files of a rewrite, unless they have become part of the log. Never raises."""
-        self._cleaner.discard(rewrite.temporary_paths)
+        self._cleaner.discard(temporary_paths)
 
 
 def _has_hidden_records(segment: Segment, start_offset: int) -> bool:

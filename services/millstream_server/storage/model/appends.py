@@ -51,6 +51,8 @@ class StagedAppend(Struct, frozen=True, gc=False):
     # The size in the segment file.
     size_bytes: int
     batches: list[StagedBatch]
+    # True if the active segment must be rolled first, because the leader's was.
+    begins_segment: bool = False
 
 
 # Called once per append, on the event loop, with the log's synced end offset and the error, if any.

@@ -10,9 +10,11 @@ their leader epochs must never decrease. A new epoch must be durable before its 
         writer.submit(log, log.stage_as_follower(run.batches), done)
 """
 
+from collections.abc import Iterable
+
 from msgspec import Struct
 
-from millstream.record import CorruptBatchError, parse_header, verify_batch
+from millstream.record import BatchHeader, CorruptBatchError, parse_header, verify_batch
 from millstream.record.batch import CODEC_MASK, read_frame
 from millstream_metadata.clock.timeline import went_back
 from millstream_server.storage.model.appends import IncomingBatch
@@ -27,6 +29,8 @@ class EpochRun(Struct):
     batches: list[IncomingBatch]
     # The offset after the last record.
     end_offset: int = 0
+    # True if a segment of the leader begins with the first batch.
+    begins_segment: bool = False
 
 
 def take_frames(data: bytes, end_offset: int, latest_epoch: int | None) -> list[EpochRun]:
@@ -41,15 +45,8 @@ def take_frames(data: bytes, end_offset: int, latest_epoch: int | None) -> list[
             batch = data[start:position]
             header = parse_header(batch)
             verify_batch(batch, header)
-            if header.base_offset != end_offset:
-                raise MalformedAppendError(
-                    f"the leader sent offset {header.base_offset}, "
-                    f"but this log ends at {end_offset}"
-                )
-            if header.leader_epoch < epoch:
-                raise MalformedAppendError(
-                    f"the leader sent epoch {header.leader_epoch} after epoch {epoch}"
-                )
+            if header.base_offset != end_offset or header.leader_epoch < epoch:
+                raise _discontinuity(header, end_offset, epoch)
             if header.attributes & CODEC_MASK == PLACEHOLDER_CODEC:
                 raise MalformedAppendError("the leader sent a placeholder instead of its records")
             # A run becomes one append, which never spans two segments.
@@ -67,3 +64,29 @@ def take_frames(data: bytes, end_offset: int, latest_epoch: int | None) -> list[
     except CorruptBatchError as error:
         raise MalformedAppendError(f"the leader sent a corrupt batch: {error}") from None
     return runs
+
+
+def check_outline(
+    headers: Iterable[BatchHeader], offsets: range, latest_epoch: int | None, leader_epoch: int
+) -> None:
+    """Check that the batches of a leader's sealed segment cover exactly its offsets, and that their
+    epochs lead from the log's latest to at most the leader's. Raises MalformedAppendError."""
+    end_offset = offsets.start
+    epoch = latest_epoch or 0
+    for header in headers:
+        if header.base_offset != end_offset or header.leader_epoch < epoch:
+            raise _discontinuity(header, end_offset, epoch)
+        end_offset = header.next_offset
+        epoch = header.leader_epoch
+    if end_offset != offsets.stop or not offsets:
+        raise MalformedAppendError(f"the segment ends at offset {end_offset}, not {offsets.stop}")
+    if epoch > leader_epoch:
+        raise MalformedAppendError(f"the leader of epoch {leader_epoch} sent epoch {epoch}")
+
+
+def _discontinuity(header: BatchHeader, end_offset: int, epoch: int) -> MalformedAppendError:
+    if header.base_offset != end_offset:
+        return MalformedAppendError(
+            f"the leader sent offset {header.base_offset}, but this log ends at {end_offset}"
+        )
+    return MalformedAppendError(f"the leader sent epoch {header.leader_epoch} after epoch {epoch}")

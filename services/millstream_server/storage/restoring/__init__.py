@@ -1,1 +1,1 @@
-"""Builds a log from a backup: first its newest records, and then the older ones."""
+"""Builds a log from copied files: those of a backup, or the sealed segments of another replica."""

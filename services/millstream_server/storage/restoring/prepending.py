@@ -6,23 +6,13 @@ are below the local log start offset.
 
 from collections.abc import Sequence
 from contextlib import closing, suppress
-from typing import NamedTuple
 
 from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.errors import LogChangedError, StorageError
-from millstream_server.storage.segment.names import SegmentName
+from millstream_server.storage.restoring.loading import LoadedSegment
 from millstream_server.storage.segment.scan import walk_headers
 from millstream_server.storage.segment.sealed_segment import SealedSegment
-from millstream_server.storage.segment.segment import Segment
-
-
-class OlderSegment(NamedTuple):
-    """A segment whose files are durable under temporary names."""
-
-    segment: Segment
-    # Pairs of temporary and final path. The segment file or the outline is last.
-    renames: Sequence[tuple[str, str]]
 
 
 def base_offset_in(log: LogFiles, path: str) -> int:
@@ -31,27 +21,7 @@ def base_offset_in(log: LogFiles, path: str) -> int:
         return next(walk_headers(file, 0, file.size())).header.base_offset
 
 
-def load_segment(log: LogFiles, name: SegmentName, paths: Sequence[str]) -> OlderSegment:
-    """Index a synced segment file, or an outline with its Parquet file and search index. The
-    search index may be missing. Raises CorruptSegmentError and OSError."""
-    files = log.directory.files
-    segment, others = Segment(files, log.path, name), []
-    if name.is_sealed:
-        segment = SealedSegment(files, log.path, name, name)
-        others.append((paths[1], segment.parquet_path))
-        if files.exists(paths[2]):
-            others.append((paths[2], segment.search_index_path))
-    renames = [*others, (paths[0], segment.store.path)]
-    segment.offset_index.clear()
-    segment.time_index.clear()
-    with closing(files.open(paths[0], read_only=True)) as file:
-        for placed in walk_headers(file, 0, file.size()):
-            segment.note_placed(placed, log.config.index_interval_bytes)
-    segment.store.size = segment.store.synced_size = segment.size
-    return OlderSegment(segment, renames)
-
-
-def prepend(log: LogFiles, older: OlderSegment, aborted: Sequence[AbortedTransaction]) -> None:
+def prepend(log: LogFiles, older: LoadedSegment, aborted: Sequence[AbortedTransaction]) -> None:
     """Durably add a segment and the aborted transactions that overlap it, on the writer thread.
     Raises LogChangedError unless it ends at the local log start offset, and StorageError."""
     segment = older.segment
@@ -75,7 +45,7 @@ def prepend(log: LogFiles, older: OlderSegment, aborted: Sequence[AbortedTransac
     log.directory.retention_due.add(log.key)
 
 
-def _store(log: LogFiles, older: OlderSegment, aborted: Sequence[AbortedTransaction]) -> None:
+def _store(log: LogFiles, older: LoadedSegment, aborted: Sequence[AbortedTransaction]) -> None:
     files = log.directory.files
     try:
         if not all(files.exists(path) for path, _ in older.renames):

@@ -145,7 +145,8 @@ class Segment:
         for append in appends:
             start_ms = append.batches[0].append_timestamp_ms
             if end and (
-                end + append.size_bytes > config.segment_bytes
+                append.begins_segment
+                or end + append.size_bytes > config.segment_bytes
                 or (start_ms < newest_ms and went_back(newest_ms, start_ms))
                 or (
                     first_ms is not None

@@ -7,7 +7,8 @@ import pytest
 from millstream_server.storage.model.errors import LogChangedError
 from millstream_server.storage.model.evicted import EvictedPart
 from millstream_server.storage.model.snapshot import ProducerSnapshot
-from millstream_server.storage.restoring.prepending import load_segment, prepend
+from millstream_server.storage.restoring.loading import load_segment
+from millstream_server.storage.restoring.prepending import prepend
 from millstream_server.storage.restoring.seeding import LogSeed
 from tests.fakes.sealed_logs import UNMERGED, crashes_during, reopened, stray_files
 from tests.fakes.sealing import seal

@@ -252,7 +252,7 @@ def test_a_discarded_rewrite_is_not_swapped_in() -> None:
     sealer = appender.log.sealer
     rewrite = sealer.begin(sealer.plan(AT_ONCE, 10_000, 40))
     replacement = sealer.finish(rewrite, run_job(rewrite.job, appender.files))
-    sealer.discard(rewrite)
+    sealer.discard(rewrite.temporary_paths)
     assert not appender.log.replace_segments(replacement)
     assert len(rows_of(appender.log)) == 40
 

@@ -24,7 +24,8 @@ from millstream_server.broker.replicas.writer_jobs import run_on_writer
 from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.errors import StorageError
-from millstream_server.storage.restoring.prepending import base_offset_in, load_segment, prepend
+from millstream_server.storage.restoring.loading import load_segment
+from millstream_server.storage.restoring.prepending import base_offset_in, prepend
 from millstream_server.storage.segment.names import SEAL_ID_BYTES, SegmentName
 
 # Consecutive chunks share a segment until it has this size.

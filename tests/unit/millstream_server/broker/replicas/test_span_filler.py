@@ -42,6 +42,9 @@ class ScriptedWorkers:
             raise result
         return result
 
+    def resize(self, count):
+        pass
+
     async def close(self):
         pass
 

@@ -1,0 +1,138 @@
+"""Replaces a follower's segments with a copy of the leader's file, where it would seal or merge.
+
+The follower writes its own outline, and compares every record with the copy, so it trusts the
+leader only with the columns and the index. It does the work itself if the copy differs or is late.
+"""
+
+from functools import partial
+
+import structlog
+from msgspec.structs import replace
+
+from millstream_metadata.metadata_version import SEALED_COPIES_VERSION
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import sealed_copy_service_pb2 as pb
+from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.sealing.broker.copies.downloads import (
+    LeaderFiles,
+    Leaders,
+    UnusableCopyError,
+)
+from millstream_server.sealing.broker.copies.rules import CopyWaits, OwnSegment, Step, step_for
+from millstream_server.sealing.broker.rewriter import SegmentRewriter
+from millstream_server.sealing.format.jobs import Failed, Job, Result, RewriteJob
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.log.log_sealer import SealPlan
+from millstream_server.storage.model.seal_plan import RewriteKind
+
+_log = structlog.get_logger()
+_COPIED_KINDS = (RewriteKind.SEAL, RewriteKind.MERGE)
+
+
+class SegmentMirror:
+    """Its methods raise the errors of ``SegmentRewriter``."""
+
+    def __init__(
+        self, context: BrokerContext, leaders: Leaders, rewriter: SegmentRewriter, pause_ms: int
+    ) -> None:
+        """``pause_ms`` is the shortest time between two questions about one log."""
+        self._context = context
+        self._leaders = leaders
+        self._rewriter = rewriter
+        self._pause_ms = pause_ms
+
+    def leader_of(self, log: Log) -> LeaderFiles | None:
+        """Return the files that a log may copy, or None if it seals for itself."""
+        if self._context.cluster.image.metadata_version < SEALED_COPIES_VERSION:
+            return None
+        return self._leaders.files_of(log)
+
+    async def rewrite(self, replica: Replica, plan: SealPlan, waits: CopyWaits) -> bool:
+        """Copy or run a planned rewrite, or begin to wait. Return True if the log has changed."""
+        leader = self.leader_of(replica.log) if plan.kind in _COPIED_KINDS else None
+        outcome = plan if leader is None else await self._follow(replica, plan, leader, waits)
+        if isinstance(outcome, bool):
+            return outcome
+        is_replaced = await self._rewriter.rewrite(replica.log, outcome)
+        if is_replaced:
+            self._context.counters.rewritten_bytes[plan.kind] += outcome.record_bytes
+        return is_replaced
+
+    async def _follow(
+        self, replica: Replica, plan: SealPlan, leader: LeaderFiles, waits: CopyWaits
+    ) -> SealPlan | bool:
+        """Return the rewrite that this replica must do itself, or the result of ``rewrite``."""
+        log = replica.log
+        try:
+            found = await leader.find(plan.segments[0].base_offset)
+        except ServiceError:
+            return self._wait(log, plan, waits)
+        if not found.HasField("segment"):
+            return self._wait(log, plan, waits) if found.is_sealing else plan
+        offered = range(found.segment.base_offset, found.segment.end_offset)
+        segments = log.segments.all
+        own = [OwnSegment(s.base_offset, s.tail.next_offset, s.name.is_sealed) for s in segments]
+        step = step_for(offered, own, min(plan.stable_offset, log.recovery_point))
+        if step is Step.REWRITE:
+            return _ending_like(plan, offered)
+        if step is Step.ROLL or (step is Step.WAIT and log.recovery_point < own[-1].base_offset):
+            await self._rewriter.roll(log)
+        if step is not Step.COPY:
+            return self._wait(log, plan, waits)
+        covered = tuple(segment for segment in segments if segment.base_offset in offered)
+        try:
+            return await self._copy(log, replace(plan, segments=covered), leader, found.segment)
+        except UnusableCopyError as error:
+            # An erasure or a trim that only one of the replicas has applied yet is a usual cause.
+            _log.info(
+                "the leader's sealed segment differs, so this replica seals its own records",
+                topic=replica.state.topic,
+                partition=replica.state.number,
+                reason=str(error),
+            )
+            self._context.counters.sealed_copies["rejected"] += 1
+            return _ending_like(plan, offered)
+        except ServiceError as error:
+            if error.reason is Reason.DISK_FULL:
+                return plan  # It may need less space, and reports the lack otherwise.
+            return self._wait(log, plan, waits)
+
+    def _wait(self, log: Log, plan: SealPlan, waits: CopyWaits) -> SealPlan | bool:
+        context = self._context
+        first = plan.segments[0].base_offset
+        end = log.written_end_offset if plan.kind is RewriteKind.SEAL else first + 1
+        patience_ms = 0 if context.disk.is_tight else context.config.seal_ms
+        now_ms = context.clock.monotonic_ms()
+        if waits.wait(plan.kind, range(first, end), now_ms, self._pause_ms, patience_ms):
+            return False
+        context.counters.sealed_copies["late"] += 1
+        return plan
+
+    async def _copy(
+        self, log: Log, plan: SealPlan, leader: LeaderFiles, segment: pb.SealedSegmentFiles
+    ) -> bool:
+        run = partial(self._download_and_compare, leader, segment)
+        is_replaced = await self._rewriter.rewrite(log, plan, run)
+        self._context.counters.sealed_copies["copied"] += is_replaced
+        return is_replaced
+
+    async def _download_and_compare(
+        self, leader: LeaderFiles, segment: pb.SealedSegmentFiles, job: Job
+    ) -> Result:
+        assert isinstance(job, RewriteJob)
+        await leader.download(segment, job.target, with_outline=False)
+        try:
+            result = await self._context.sealing.rewrites.run(replace(job, has_copy=True))
+        except ServiceError as error:  # A malformed file may have crashed the worker.
+            raise UnusableCopyError(error.message) from None
+        # If this replica's own files have caused the failure, its own rewrite finds that too.
+        if isinstance(result, Failed):
+            raise UnusableCopyError(result.message)
+        return result
+
+
+def _ending_like(plan: SealPlan, offered: range) -> SealPlan:
+    """Seal only as far as the leader's segment reaches, so that the next one can be copied."""
+    within = tuple(segment for segment in plan.segments if segment.tail.next_offset <= offered.stop)
+    return replace(plan, segments=within) if within and plan.kind is RewriteKind.SEAL else plan
