@@ -29,8 +29,8 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
   dashboards.
 - Version 15 (release 0.5.0) adds queues, with the topic ``__share_group_state``.
 - Version 16 (release 0.6.0) adds the handover of leaders, missed trims, the accounts of single
-  sign-on, the cluster's clock, the confirmation of policies, the retention of unfinished jobs, and
-  the version with which a cluster began.
+  sign-on, the cluster's clock, the confirmation of policies, the retention of unfinished jobs, the
+  version with which a cluster began, and followers that copy their leaders' sealed segments.
 """
 
 from collections.abc import Mapping
