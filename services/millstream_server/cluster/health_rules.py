@@ -48,6 +48,7 @@ class FindingCode(StrEnum):
     DISK_LIMIT_EXCEEDED = "DISK_LIMIT_EXCEEDED"
     LIMIT_DELETED_RECORDS = "LIMIT_DELETED_RECORDS"
     SEALING_STUCK = "SEALING_STUCK"
+    SEALING_BEHIND = "SEALING_BEHIND"
     LEADERLESS_PARTITIONS = "LEADERLESS_PARTITIONS"
     CORRUPT_PARTITIONS = "CORRUPT_PARTITIONS"
     UNDER_MIN_ISR = "UNDER_MIN_ISR"
@@ -173,6 +174,16 @@ class RetentionFacts(NamedTuple):
     configured: Mapping[int, int]
 
 
+class SealingLagFacts(NamedTuple):
+    """A growing backlog of sealing. ``SealingLag`` in usage_service.proto describes the fields."""
+
+    backlog_bytes: int
+    workers: int
+    remedy: str
+    busy_topic: str = ""
+    busy_partition: int = 0
+
+
 class DiskFacts(NamedTuple):
     """The state of a broker's disk. ``DiskReport`` in usage_service.proto describes the fields."""
 
@@ -189,6 +200,7 @@ class DiskFacts(NamedTuple):
     limit_has_deleted: bool = False
     #: True if the broker has a replica whose records are not being uploaded to the archive.
     awaits_uploads: bool = False
+    sealing_lag: SealingLagFacts | None = None
 
 
 class ClusterFacts(NamedTuple):
@@ -253,6 +265,11 @@ def find_problems(
         ),
         *(_above_limit(disk) for disk in facts.disks if disk.limit_obstacle),
         *(_not_sealing(disk) for disk in facts.disks if disk.sealing_obstacle),
+        *(
+            _sealing_behind(disk.node_id, disk.sealing_lag, may_name)
+            for disk in facts.disks
+            if disk.sealing_lag
+        ),
         *_check_transactions(partitions, may_name),
         *_check_retention(facts),
         *_check_voters(facts),
@@ -417,6 +434,26 @@ def _note_deletions(disks: Iterable[DiskFacts]) -> list[Finding]:
 def _not_sealing(disk: DiskFacts) -> Finding:
     text = f"on broker {disk.node_id}, {disk.sealing_obstacle}"
     return Finding(FindingCode.SEALING_STUCK, Severity.WARNING, text, (disk.node_id,))
+
+
+def _sealing_behind(node_id: int, lag: SealingLagFacts, may_name: Callable[[str], bool]) -> Finding:
+    text = f"on broker {node_id}, the sealing backlog has grown to {format_size(lag.backlog_bytes)}"
+    limit = f"the broker seals {counted(lag.workers, 'partition')} at a time: {lag.remedy}"
+    if not lag.busy_topic:
+        text += f", and {limit}, or lower log.seal.niceness if the processors are busy"
+    else:
+        is_named = may_name(lag.busy_topic)
+        topic = lag.busy_topic if is_named else "TOPIC"
+        partition = f"partition {topic}:{lag.busy_partition}" if is_named else "one partition"
+        text += (
+            f", mostly in {partition}, which only one worker can seal: run `millstream topic "
+            f"add-partitions {topic} -n 3`. Lines with the same key or Loki labels stay in one "
+            "partition, so a single busy sender also needs several keys; for OpenTelemetry, set "
+            "otlp.logs.key={service.instance.id}"
+        )
+        if lag.workers == 1:  # More partitions on this broker would wait for the same worker.
+            text += f". Also, {limit}"
+    return Finding(FindingCode.SEALING_BEHIND, Severity.WARNING, text, (node_id,))
 
 
 def _check_corruption(

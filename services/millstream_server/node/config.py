@@ -541,7 +541,8 @@ class NodeConfig(BaseModel):
         "log.seal.workers.max",
         _BROKER_DEFAULTS.seal_workers_max,
         "The most partitions that a broker seals at once while sealing falls behind. Each needs a "
-        "free processor, and about 200 MB of memory.",
+        "free processor, and about 200 MB of memory. Together they take at most a quarter of the "
+        "memory of the machine or container.",
         ge=1,
         le=256,
     )

@@ -48,7 +48,11 @@ from millstream_server.runtime.rpc.grpc_server import READY, STARTUP, GrpcServer
 from millstream_server.runtime.rpc.overload import OverloadMetrics
 from millstream_server.runtime.system.descriptors import DescriptorWatch
 from millstream_server.runtime.system.interfaces import Files, MachineClock
-from millstream_server.runtime.system.platform import raise_descriptor_limit, usable_processors
+from millstream_server.runtime.system.platform import (
+    raise_descriptor_limit,
+    usable_memory_bytes,
+    usable_processors,
+)
 from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.security.authentication.node_logins import NodeLogins
 from millstream_server.security.quotas.calls import CallQuotas
@@ -442,7 +446,11 @@ class Node:
             self._is_new_broker = not self._ballast.broker_files.exists(self._folder.log_path)
             self._broker = BrokerApp(
                 settings.broker_config(
-                    config, self._log_topics, self._descriptor_limit, usable_processors()
+                    config,
+                    self._log_topics,
+                    self._descriptor_limit,
+                    usable_processors(),
+                    usable_memory_bytes(),
                 ),
                 identity,
                 self._folder.log_path,

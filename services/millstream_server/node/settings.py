@@ -259,7 +259,7 @@ def _node_settings(config: NodeConfig) -> dict[str, NodeSetting]:
 
 
 def broker_config(
-    config: NodeConfig, topics: LogTopics, descriptor_limit: int, processors: int
+    config: NodeConfig, topics: LogTopics, descriptor_limit: int, processors: int, memory_bytes: int
 ) -> BrokerConfig:
     """Settings of the broker. ``descriptor_limit`` is the process's limit of file descriptors."""
     return BrokerConfig(
@@ -285,6 +285,7 @@ def broker_config(
         seal_niceness=config.log_seal_niceness,
         seal_workers_max=config.log_seal_workers_max,
         processors=processors,
+        memory_bytes=memory_bytes,
         archive=ArchiveConfig(
             url=config.archive_url,
             endpoint=config.archive_endpoint,

@@ -255,6 +255,7 @@ class DiskReport(_message.Message):
     LIMIT_OBSTACLE_FIELD_NUMBER: _builtins.int
     SEALING_OBSTACLE_FIELD_NUMBER: _builtins.int
     LIMIT_HAS_DELETED_FIELD_NUMBER: _builtins.int
+    SEALING_LAG_FIELD_NUMBER: _builtins.int
     is_filling: _builtins.bool
     """True if little space is left, or if the logs will fill the disk within hours."""
     full_in_ms: _builtins.int
@@ -275,6 +276,10 @@ class DiskReport(_message.Message):
     def rejected_topic_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """Ids of the topics that have used up their share of the remaining space."""
 
+    @_builtins.property
+    def sealing_lag(self) -> Global___SealingLag:
+        """Set while records arrive faster than the broker seals them."""
+
     def __init__(
         self,
         *,
@@ -286,16 +291,55 @@ class DiskReport(_message.Message):
         limit_obstacle: _builtins.str = ...,
         sealing_obstacle: _builtins.str = ...,
         limit_has_deleted: _builtins.bool = ...,
+        sealing_lag: Global___SealingLag | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_full_in_ms", b"_full_in_ms", "full_in_ms", b"full_in_ms"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_full_in_ms", b"_full_in_ms", "full_in_ms", b"full_in_ms", "sealing_lag", b"sealing_lag"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_full_in_ms", b"_full_in_ms", "full_in_ms", b"full_in_ms", "growing_topic_ids", b"growing_topic_ids", "is_filling", b"is_filling", "limit_bytes", b"limit_bytes", "limit_has_deleted", b"limit_has_deleted", "limit_obstacle", b"limit_obstacle", "rejected_topic_ids", b"rejected_topic_ids", "sealing_obstacle", b"sealing_obstacle"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_full_in_ms", b"_full_in_ms", "full_in_ms", b"full_in_ms", "growing_topic_ids", b"growing_topic_ids", "is_filling", b"is_filling", "limit_bytes", b"limit_bytes", "limit_has_deleted", b"limit_has_deleted", "limit_obstacle", b"limit_obstacle", "rejected_topic_ids", b"rejected_topic_ids", "sealing_lag", b"sealing_lag", "sealing_obstacle", b"sealing_obstacle"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__full_in_ms: _TypeAlias = _typing.Literal["full_in_ms"]  # noqa: Y015
     _WhichOneofArgType__full_in_ms: _TypeAlias = _typing.Literal["_full_in_ms", b"_full_in_ms"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__full_in_ms) -> _WhichOneofReturnType__full_in_ms | None: ...
 
 Global___DiskReport: _TypeAlias = DiskReport  # noqa: Y015
+
+@_typing.final
+class SealingLag(_message.Message):
+    """A backlog of sealing that has grown for minutes."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BACKLOG_BYTES_FIELD_NUMBER: _builtins.int
+    BUSY_TOPIC_ID_FIELD_NUMBER: _builtins.int
+    BUSY_PARTITION_FIELD_NUMBER: _builtins.int
+    WORKERS_FIELD_NUMBER: _builtins.int
+    REMEDY_FIELD_NUMBER: _builtins.int
+    backlog_bytes: _builtins.int
+    """Bytes of records that are due to be sealed."""
+    busy_topic_id: _builtins.bytes
+    """Id of the topic whose partition has most of these bytes. Empty: no partition has."""
+    busy_partition: _builtins.int
+    """The number of that partition."""
+    workers: _builtins.int
+    """The number of partitions that the broker may seal at once."""
+    remedy: _builtins.str
+    """How an operator can raise that number, such as "add processors"."""
+    def __init__(
+        self,
+        *,
+        backlog_bytes: _builtins.int = ...,
+        busy_topic_id: _builtins.bytes = ...,
+        busy_partition: _builtins.int = ...,
+        workers: _builtins.int = ...,
+        remedy: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backlog_bytes", b"backlog_bytes", "busy_partition", b"busy_partition", "busy_topic_id", b"busy_topic_id", "remedy", b"remedy", "workers", b"workers"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SealingLag: _TypeAlias = SealingLag  # noqa: Y015
 
 @_typing.final
 class GetReplicaUsageRequest(_message.Message):

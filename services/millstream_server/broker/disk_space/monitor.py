@@ -61,6 +61,7 @@ class DiskMonitor:
             limit_bytes=self._limit.size_bytes or 0,
             limit_obstacle=self._limit.obstacle,
             sealing_obstacle=self._context.sealing.backlog.stuck_reason,
+            sealing_lag=self._context.sealing.backlog.lag,
             limit_has_deleted=self._limit.has_deleted,
         )
 

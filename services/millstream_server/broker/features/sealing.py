@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Protocol
 
+from millstream_protocol.v1.usage_service_pb2 import SealingLag
 from millstream_server.broker.features.loops import Loops
 from millstream_server.sealing.format.jobs import Job, Result
 from millstream_server.storage.model.log_key import LogKey
@@ -33,6 +34,8 @@ class UnsealedRecords(Protocol):
     age_ms: int
     #: Empty unless sealing is stuck.
     stuck_reason: str
+    #: None unless records arrive faster than they are sealed.
+    lag: SealingLag | None
 
 
 class LastingSizes(Protocol):

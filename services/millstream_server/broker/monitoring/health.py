@@ -9,7 +9,7 @@ from millstream.v1.broker_service_pb2 import DescribeLogDirsResponse
 from millstream.v1.metadata_service_pb2 import DescribeQuorumResponse
 from millstream_metadata.image import Image, NodeState
 from millstream_metadata.metadata_version import RETENTION_VERSION
-from millstream_protocol.v1.usage_service_pb2 import GetBrokerUsageResponse
+from millstream_protocol.v1.usage_service_pb2 import GetBrokerUsageResponse, SealingLag
 from millstream_server.cluster.health_rules import (
     ClusterFacts,
     DiskFacts,
@@ -17,6 +17,7 @@ from millstream_server.cluster.health_rules import (
     NodeFacts,
     PartitionFacts,
     RetentionFacts,
+    SealingLagFacts,
     Severity,
     counts_of,
     find_problems,
@@ -129,7 +130,16 @@ def _disk_facts(image: Image, response: GetBrokerUsageResponse) -> DiskFacts:
         limit_bytes=disk.limit_bytes,
         limit_obstacle=disk.limit_obstacle,
         sealing_obstacle=disk.sealing_obstacle,
+        sealing_lag=_lag_facts(image, disk.sealing_lag) if disk.HasField("sealing_lag") else None,
         limit_has_deleted=disk.limit_has_deleted,
+    )
+
+
+def _lag_facts(image: Image, lag: SealingLag) -> SealingLagFacts:
+    topic = image.topics.get(lag.busy_topic_id)
+    busy_topic = "" if topic is None else topic.name
+    return SealingLagFacts(
+        lag.backlog_bytes, lag.workers, lag.remedy, busy_topic, lag.busy_partition
     )
 
 

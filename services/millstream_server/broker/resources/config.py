@@ -162,9 +162,11 @@ class BrokerConfig(Struct, frozen=True):
     seal_file_bytes: int = 256 * _MIB
     # How much lower the priority of the sealing process is than the broker's.
     seal_niceness: int = 19
-    # While sealing is behind, it uses up to this many of the broker's processors.
+    # While sealing is behind, it uses up to this many workers, if the processors and the memory of
+    # the machine or container suffice.
     seal_workers_max: int = 4
     processors: int = 1
+    memory_bytes: int = 4096 * _MIB
     archive: ArchiveConfig = ArchiveConfig()
     # How long the files of a deleted topic are kept before they are removed.
     delete_delay_ms: int = 60_000

@@ -284,7 +284,7 @@ def prefer_as_oom_victim() -> None:
             score.write("1000")
 
 
-# ---- processors
+# ---- processors and memory
 
 
 def usable_processors() -> int:
@@ -299,20 +299,34 @@ def cpu_limit(process_folder: Path) -> float:
     """Return the lowest CPU quota of a process's cgroup and of its ancestors, in processors.
     Returns infinity if there is none, or if the system does not show it."""
     try:
-        return min(map(_cpu_quota, _cpu_cgroups(process_folder)), default=math.inf)
+        return min(map(_cpu_quota, _cgroups(process_folder, "cpu")), default=math.inf)
     except (OSError, ValueError):
         return math.inf
 
 
-def _cpu_cgroups(process_folder: Path) -> Iterator[Path]:
-    """Yield the folders of the cgroups that can limit a process's CPU time. See cgroups(7) and
-    proc_pid_mountinfo(5) for the two files."""
+def usable_memory_bytes() -> int:
+    """Return the machine's memory, or the lower limit of this process's container or service."""
+    physical_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    return int(min(physical_bytes, memory_limit(Path("/proc/self"))))
+
+
+def memory_limit(process_folder: Path) -> float:
+    """Like ``cpu_limit``, for the bytes of memory."""
+    try:
+        return min(map(_memory_quota, _cgroups(process_folder, "memory")), default=math.inf)
+    except (OSError, ValueError):
+        return math.inf
+
+
+def _cgroups(process_folder: Path, controller: str) -> Iterator[Path]:
+    """Yield the folders of the cgroups in which a controller can limit a process. See cgroups(7)
+    and proc_pid_mountinfo(5) for the two files."""
     paths_by_file_system = {}
     for line in os.fsdecode((process_folder / "cgroup").read_bytes()).splitlines():
         _hierarchy, controllers, path = line.split(":", 2)
         if not controllers:
             paths_by_file_system["cgroup2"] = Path(path)
-        elif "cpu" in controllers.split(","):
+        elif controller in controllers.split(","):
             paths_by_file_system["cgroup"] = Path(path)
     for line in os.fsdecode((process_folder / "mountinfo").read_bytes()).splitlines():
         mount, _, source = line.partition(" - ")
@@ -338,6 +352,14 @@ def _cpu_quota(cgroup: Path) -> float:
     else:
         return math.inf
     return math.inf if quota_us in ("max", "-1") else int(quota_us) / int(period_us)
+
+
+def _memory_quota(cgroup: Path) -> float:
+    for name in ("memory.max", "memory.limit_in_bytes"):  # cgroup v2 and v1
+        if (cgroup / name).exists():
+            quota = (cgroup / name).read_text().strip()
+            return math.inf if quota == "max" else int(quota)
+    return math.inf
 
 
 # ---- child processes

@@ -8,6 +8,7 @@ import asyncio
 import socket
 import time
 from collections.abc import Hashable
+from itertools import islice
 from typing import NamedTuple
 
 import structlog
@@ -117,21 +118,29 @@ class WorkerPool:
         self._queue.put(owner, _QueuedTask(task, result, owner))
         self._tickets.put_nowait(None)
         self._unfinished += 1
-        while len(self._serving) < min(self._count, self._unfinished):
+        self._start_workers()
+        return await result
+
+    def _start_workers(self) -> None:
+        while not self._is_closed and len(self._serving) < min(self._count, self._unfinished):
             serving = asyncio.create_task(self._serve(), name=f"{self._name}-worker")
             self._serving.add(serving)
             self._alive.add(serving)
             serving.add_done_callback(self._alive.discard)
-        return await result
 
     def resize(self, count: int) -> None:
-        """Change the number of processes. Surplus processes exit after their next task."""
+        """Change the number of processes. A surplus process exits after its current task."""
         self._count = count
+        self._start_workers()
+        self._end_idle_workers(max(0, len(self._serving) - count))
 
     def restart(self) -> None:
         """End each process after its current task, which discards the records in its memory."""
         self._outdated = set(self._serving)
-        for timeout in self._waiting.values():
+        self._end_idle_workers(len(self._waiting))
+
+    def _end_idle_workers(self, count: int) -> None:
+        for timeout in islice(self._waiting.values(), count):
             if not timeout.expired():
                 timeout.reschedule(0)
 

@@ -28,7 +28,7 @@ class BrokerSealing:
         """``create_jobs`` creates a replacement for a pool of worker processes."""
         self.fills = create_jobs() if create_jobs else fill_workers()
         self.rewrites = create_jobs() if create_jobs else rewrite_worker(config.seal_niceness)
-        self.backlog = SealBacklog(config.seal_ms)
+        self.backlog = SealBacklog(config.seal_bytes, config.seal_ms)
         self.lasting_backlog = LastingBacklog()
 
     def attach(
@@ -42,7 +42,7 @@ class BrokerSealing:
         self._scheduler = SealingScheduler(
             replicas, thread, self.rewriter, leaders, self.backlog, self.lasting_backlog
         )
-        self._catch_up = SealedCatchUp(context, leaders, self.rewriter, thread)
+        self._catch_up = SealedCatchUp(context, leaders, thread)
         self._servicer = SealedCopyServicer(replicas, throttle)
 
     def register(self, table: CallTable) -> None:

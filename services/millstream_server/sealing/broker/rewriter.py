@@ -55,6 +55,8 @@ class SegmentRewriter:
         self._context = context
         self._thread = thread
         self._turns: WeakKeyDictionary[Log, asyncio.Lock] = WeakKeyDictionary()
+        # The disk space that all rewrites in progress are expected to need.
+        self._needed_bytes = 0
         # While disk space is short, only one rewrite at a time may borrow some.
         self._lending = asyncio.Lock()
         # The logs whose latest job was stopped for lack of space.
@@ -84,10 +86,15 @@ class SegmentRewriter:
         """Like ``rewrite``, for a caller that has the log's turn."""
         run = run or self._context.sealing.rewrites.run
         total_bytes, free_bytes = await self._context.disk.read_usage(self._thread)
-        if not total_bytes or free_bytes >= ample_bytes(plan.needed_bytes, total_bytes):
-            return await self._rewrite(log, plan, run)
-        async with self._lending:
-            return await self._rewrite_with_little_space(log, plan, run)
+        needed_bytes = plan.needed_bytes
+        self._needed_bytes += needed_bytes
+        try:
+            if not total_bytes or free_bytes >= ample_bytes(self._needed_bytes, total_bytes):
+                return await self._rewrite(log, plan, run)
+            async with self._lending:
+                return await self._rewrite_with_little_space(log, plan, run)
+        finally:
+            self._needed_bytes -= needed_bytes
 
     async def _rewrite_with_little_space(self, log: Log, plan: SealPlan, run: RunJob) -> bool:
         disk = self._context.disk

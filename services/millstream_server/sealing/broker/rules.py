@@ -1,5 +1,7 @@
-"""Decides when to roll a log for sealing, which rewrite runs next, and how much disk space it may
-use, without I/O."""
+"""Decides when to roll a log for sealing, which rewrites run next, and how much disk space they
+may use, without I/O."""
+
+from typing import NamedTuple
 
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import (
@@ -8,7 +10,7 @@ from millstream_metadata.metadata_version import (
     POLICIES_VERSION,
 )
 from millstream_server.broker.resources.config import BrokerConfig
-from millstream_server.broker.resources.disk_shares import short_below_bytes
+from millstream_server.broker.resources.disk_shares import tight_below_bytes
 from millstream_server.cluster.topic_parsers import parsers_for
 from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.text.log_topics import LogTopics
@@ -29,8 +31,9 @@ _QUIET_BYTES_PARTS = 32
 _OLDEST_EVERY = 8
 # After this many consecutive failures, the health check reports a rewrite.
 _PERSISTENT_FAILURES = 3
-# Sealing is behind if its backlog is this many times log.seal.bytes.
-_BEHIND_SEGMENTS = 4
+# The usual memory of a sealing worker. All of them may take this fraction of the broker's memory.
+_WORKER_MEMORY_BYTES = 200_000_000
+_WORKERS_MEMORY_PARTS = 4
 
 
 class TailWatcher:
@@ -95,18 +98,29 @@ class RewriteQueue:
         return key
 
 
-def rewrites_at_once(
-    current: int, backlog_bytes: int, config: BrokerConfig, *, receives_records: bool
-) -> int:
-    """Return the number of logs that may be rewritten at once.
+class WorkerLimit(NamedTuple):
+    """How many logs a broker may rewrite at once while sealing is behind."""
 
-    Each takes a worker's memory, so it is one unless sealing is behind. Starting a worker is slow,
-    so the number falls only once the backlog is gone. New records keep a processor to themselves.
-    """
-    segments_min = 1 if current > 1 else _BEHIND_SEGMENTS
-    if backlog_bytes < segments_min * config.seal_bytes:
-        return 1
-    return max(1, min(config.seal_workers_max, config.processors - receives_records))
+    workers: int
+    #: How an operator can raise the limit.
+    remedy: str
+
+
+def worker_limit(
+    config: BrokerConfig, *, receives_records: bool, has_ample_space: bool
+) -> WorkerLimit:
+    """Return the lowest limit that the setting and the broker's resources impose. New records keep
+    a processor to themselves, and rewrites that must borrow disk space run one at a time."""
+    limits = {
+        "raise log.seal.workers.max": config.seal_workers_max,
+        "add processors": config.processors - receives_records,
+        "add memory": config.memory_bytes // _WORKERS_MEMORY_PARTS // _WORKER_MEMORY_BYTES,
+    }
+    if not has_ample_space:
+        limits["free disk space"] = 1
+    workers = max(1, min(limits.values()))
+    remedies = [remedy for remedy, limit in limits.items() if limit <= workers]
+    return WorkerLimit(workers, " and ".join(remedies))
 
 
 def sealed_format_for(metadata_version: int) -> int:
@@ -128,9 +142,9 @@ def sealing_parsers(image: Image, key: LogKey, log_topics: LogTopics) -> bytes:
 
 
 def ample_bytes(source_bytes: int, total_bytes: int) -> int:
-    """Return the free space from which a rewrite cannot affect appends, even if its result is
-    several times as large as its sources."""
-    return 2 * short_below_bytes(total_bytes) + 4 * source_bytes
+    """Return the free space from which rewrites cannot affect appends, even if their results are
+    several times as large as their sources."""
+    return tight_below_bytes(total_bytes) + 4 * source_bytes
 
 
 def free_bytes_min(kind: RewriteKind, reserve_bytes: int) -> int:

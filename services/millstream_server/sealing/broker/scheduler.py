@@ -16,11 +16,11 @@ from millstream_metadata.metadata_version import SEALING_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.unsealed import is_in_isr
+from millstream_server.broker.replicas.unsealed import has_sealable_backlog, is_in_isr
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.runtime.system.interfaces import Executor
-from millstream_server.sealing.broker.backlog import SealBacklog
+from millstream_server.sealing.broker.backlog import LogBacklog, SealBacklog
 from millstream_server.sealing.broker.copies.downloads import Leaders
 from millstream_server.sealing.broker.copies.mirror import SegmentMirror
 from millstream_server.sealing.broker.copies.rules import CopyWaits
@@ -31,8 +31,10 @@ from millstream_server.sealing.broker.rules import (
     RewriteBackoffs,
     RewriteQueue,
     TailWatcher,
+    WorkerLimit,
+    ample_bytes,
     free_bytes_min,
-    rewrites_at_once,
+    worker_limit,
 )
 from millstream_server.storage.log.log_sealer import SealPlan, UnsealedBacklog
 from millstream_server.storage.model.errors import (
@@ -111,7 +113,7 @@ class SealingScheduler:
         self._to_roll: dict[LogKey, None] = {}
         self._to_rewrite = RewriteQueue()
         # The rewrites in progress, and how many there may be.
-        self._running: dict[LogKey, asyncio.Task[None]] = {}
+        self._running: set[LogKey] = set()
         self._running_max = 1
         self._found_work = asyncio.Event()
         # The logs of the latest pass, and the replicas that the current round has yet to check.
@@ -131,47 +133,53 @@ class SealingScheduler:
 
     async def _inspect_all(self) -> None:
         clock = self._context.clock
-        size_bytes = 0
-        age_ms = 0
         failure = ""
-        now = clock.timeline().as_known()
+        backlogs: dict[LogKey, LogBacklog] = {}
         # The backlog of a replica that catches up says nothing about the speed of sealing.
         in_sync: dict[LogKey, int] = {}
-        # The backlog that no leader will seal for this broker.
-        own_bytes = 0
+        now = clock.timeline().as_known()
         for count, watched in enumerate(self._due_for_inspection(), start=1):
+            replica = watched.replica
             unsealed_bytes, appended_ms = self._inspect(watched)
-            size_bytes += unsealed_bytes
-            if unsealed_bytes and is_in_isr(self._context, watched.replica):
-                in_sync[watched.replica.log.key] = unsealed_bytes
-            if unsealed_bytes and not self._waits_for_leader(watched, RewriteKind.SEAL):
-                own_bytes += unsealed_bytes
-            if appended_ms is not None:
-                age_ms = max(age_ms, now.age_ms(appended_ms))
+            if unsealed_bytes:
+                backlogs[replica.log.key] = LogBacklog(
+                    unsealed_bytes,
+                    age_ms=0 if appended_ms is None else max(0, now.age_ms(appended_ms)),
+                    is_due=has_sealable_backlog(self._context, replica),
+                    # The next question to the leader follows an inspection, so it is a little late.
+                    awaits_leader=self._waits_for_leader(
+                        watched, RewriteKind.SEAL, grace_ms=2 * self._interval_ms
+                    ),
+                )
+                if is_in_isr(self._context, replica):
+                    in_sync[replica.log.key] = unsealed_bytes
             reason = watched.failures.persistent_reason
             if not failure or reason.startswith(_NOT_TRIMMED):
                 failure = reason
             if not count % _LOGS_PER_STEP:
                 await asyncio.sleep(0)
         self._lasting_backlog.update(in_sync, clock.monotonic_ms())
-        self._backlog.update(size_bytes, age_ms, failure, clock.monotonic_ms())
-        self._choose_concurrency(own_bytes)
+        limit = self._worker_limit()
+        self._backlog.update(backlogs, failure, limit, clock.monotonic_ms())
+        # Each worker takes memory, so there is only one unless sealing is behind.
+        self._running_max = limit.workers if self._backlog.is_behind else 1
+        self._context.sealing.rewrites.resize(self._running_max)
         if self._to_plan or self._to_roll or self._to_rewrite:
             self._found_work.set()
 
-    def _choose_concurrency(self, backlog_bytes: int) -> None:
+    def _worker_limit(self) -> WorkerLimit:
         context = self._context
-        self._running_max = rewrites_at_once(
-            self._running_max,
-            backlog_bytes,
+        return worker_limit(
             context.config,
             receives_records=context.cold_reads.new_bytes_per_s(context.loop_time()) > 0,
+            has_ample_space=context.disk.free_bytes >= ample_bytes(0, context.disk.total_bytes),
         )
-        context.sealing.rewrites.resize(self._running_max)
 
-    def _waits_for_leader(self, watched: _WatchedReplica, kind: RewriteKind) -> bool:
+    def _waits_for_leader(
+        self, watched: _WatchedReplica, kind: RewriteKind, grace_ms: int = 0
+    ) -> bool:
         return (
-            watched.waits.delays(kind, self._context.clock.monotonic_ms())
+            watched.waits.delays(kind, self._context.clock.monotonic_ms() - grace_ms)
             and self._mirror.leader_of(watched.replica.log) is not None
         )
 
@@ -287,7 +295,8 @@ class SealingScheduler:
                 while len(self._running) < self._running_max and await self._prepare():
                     if self._to_rewrite:
                         key = self._to_rewrite.take()
-                        self._running[key] = rewrites.create_task(self._rewrite(key))
+                        self._running.add(key)
+                        rewrites.create_task(self._rewrite(key))
 
     async def _prepare(self) -> bool:
         """Plan the logs that may have work, and roll one. Return False if there was no work."""
@@ -344,10 +353,14 @@ class SealingScheduler:
         try:
             # The log may have changed while it waited, so it needs a new plan.
             watched = self._find(key)
-            if watched and (plan := await self._plan(watched)):
+            # An erasure may keep the log's turn for long. Waiting for it would block the other
+            # logs, and the next inspection finds the work again.
+            if watched is None or self._rewriter.turn(watched.replica.log).locked():
+                return
+            if plan := await self._plan(watched):
                 await self._run_plan(watched, plan)
         finally:
-            del self._running[key]
+            self._running.remove(key)
             self._found_work.set()
 
     async def _run_plan(self, watched: _WatchedReplica, plan: SealPlan) -> None:
@@ -357,7 +370,6 @@ class SealingScheduler:
         with self._reporting_failure(watched, plan.kind):
             if await self._mirror.rewrite(watched.replica, plan, watched.waits):
                 watched.failures.clear(plan.kind)
-                watched.waits.note_rewrite()
                 self._to_plan[log.key] = None
                 if log.config.retention_bytes is not None:
                     self._context.directory.retention_due.add(log.key)

@@ -4,6 +4,7 @@ from millstream_server.cluster.health_rules import (
     ClusterFacts,
     DiskFacts,
     NodeFacts,
+    SealingLagFacts,
     Severity,
     find_problems,
 )
@@ -49,6 +50,32 @@ def test_sealing_that_makes_no_progress_is_reported():
         "SEALING_STUCK",
         "on broker 1, sealing is stuck",
     )
+
+
+def lag_text(*facts):
+    [finding] = findings(DiskFacts(1, 10**11, 10**11, sealing_lag=SealingLagFacts(10**9, *facts)))
+    assert (finding.code, finding.advisory) == ("SEALING_BEHIND", True)
+    return finding.text
+
+
+def test_a_sealing_backlog_of_many_partitions_calls_for_more_workers():
+    assert lag_text(4, "raise log.seal.workers.max") == (
+        "on broker 1, the sealing backlog has grown to 1.0 GB, and the broker seals 4 partitions "
+        "at a time: raise log.seal.workers.max, or lower log.seal.niceness if the processors are "
+        "busy"
+    )
+
+
+def test_a_sealing_backlog_of_one_partition_calls_for_more_partitions():
+    text = lag_text(4, "add processors", "logs.shop", 2)
+    assert "mostly in partition logs.shop:2" in text
+    assert "`millstream topic add-partitions logs.shop -n 3`" in text
+    assert "add processors" not in text
+    assert lag_text(1, "add processors", "logs.shop", 2).endswith("at a time: add processors")
+
+
+def test_a_busy_partition_is_not_named_to_a_caller_who_may_not_see_it():
+    assert "secret" not in lag_text(4, "add processors", "secret", 2)
 
 
 def test_a_disk_that_awaits_uploads_gets_no_advice_that_deletes_archived_records():

@@ -1,4 +1,4 @@
-"""The number of usable processors follows the affinity, and the quotas of cgroup v1 and v2."""
+"""The usable processors and memory follow the affinity, and the quotas of cgroup v1 and v2."""
 
 import os
 from math import inf
@@ -6,7 +6,7 @@ from math import inf
 import pytest
 
 from millstream_server.runtime.system import platform
-from millstream_server.runtime.system.platform import cpu_limit, usable_processors
+from millstream_server.runtime.system.platform import cpu_limit, memory_limit, usable_processors
 
 V1 = "cgroup cgroup rw,cpu,cpuacct"
 V2 = "cgroup2 cgroup2 rw"
@@ -34,7 +34,25 @@ LAYOUTS = {
 
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_the_cpu_limit_is_the_lowest_quota_above_the_process(tmp_path, layout):
-    cgroups, root, source, files, limit = LAYOUTS[layout]
+    *layout, limit = LAYOUTS[layout]
+    create_cgroups(tmp_path, *layout)
+    assert cpu_limit(tmp_path) == limit
+
+
+@pytest.mark.parametrize(
+    ("cgroups", "source", "files", "limit"),
+    [
+        ("0::/a", V2, {"a/memory.max": "max", "memory.max": "1024"}, 1024),
+        ("0::/", V2, {"memory.max": "max"}, inf),
+        ("3:cpu:/b\n2:memory:/a", "cgroup cgroup rw,memory", {"a/memory.limit_in_bytes": "8"}, 8),
+    ],
+)
+def test_the_memory_limit_is_the_lowest_above_the_process(tmp_path, cgroups, source, files, limit):
+    create_cgroups(tmp_path, cgroups, "/", source, files)
+    assert memory_limit(tmp_path) == limit
+
+
+def create_cgroups(tmp_path, cgroups, root, source, files):
     (tmp_path / "cgroup").write_text(f"{cgroups}\n")
     (tmp_path / "mountinfo").write_text(
         "20 1 8:1 / / rw - ext4 /dev/sda1 rw\n"
@@ -44,7 +62,6 @@ def test_the_cpu_limit_is_the_lowest_quota_above_the_process(tmp_path, layout):
         path = tmp_path / "mount point" / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(f"{text}\n")
-    assert cpu_limit(tmp_path) == limit
 
 
 def test_a_system_without_cgroups_has_no_cpu_limit(tmp_path):

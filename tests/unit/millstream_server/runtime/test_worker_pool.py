@@ -89,6 +89,22 @@ async def recorders(tmp_path, monkeypatch):
     await pool.close()
 
 
+async def test_a_larger_pool_starts_queued_tasks_and_a_smaller_one_ends_idle_workers(recorders):
+    first = int(await recorders.submit(b"first"))
+    await signal_and_wait(first, signal.SIGSTOP)
+    blocked = asyncio.create_task(recorders.submit(b"blocked"))
+    queued = asyncio.create_task(recorders.submit(b"queued"))
+    await asyncio.sleep(0)
+    recorders.resize(2)
+    await until(queued.done)
+    second = int(await queued)
+    os.kill(first, signal.SIGCONT)
+    assert int(await blocked) == first
+    recorders.resize(1)
+    await until(lambda: not Path(f"/proc/{second}").exists())
+    assert int(await recorders.submit(b"last")) == first
+
+
 async def signal_and_wait(pid: int, number: signal.Signals) -> None:
     os.kill(pid, number)
     await until(lambda: Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] in "TZ")

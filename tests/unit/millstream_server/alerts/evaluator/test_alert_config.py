@@ -14,7 +14,8 @@ pytestmark = pytest.mark.slow
 
 def console_url(**settings):
     named = {f"console.{name}": value for name, value in settings.items()}
-    return broker_config(NodeConfig.model_validate(named), LogTopics(), 1024, 2).alerts.console_url
+    config = broker_config(NodeConfig.model_validate(named), LogTopics(), 1024, 2, 2**31)
+    return config.alerts.console_url
 
 
 def test_links_use_the_url_or_else_the_first_origin():

@@ -1,9 +1,14 @@
-"""When a log is rolled for sealing, which rewrite runs next, and when sealing counts as stuck."""
+"""When a log is rolled for sealing, which rewrite runs next, and how many run at once."""
 
 import pytest
 
-from millstream_server.sealing.broker.backlog import SealBacklog
-from millstream_server.sealing.broker.rules import RewriteBackoffs, RewriteQueue, TailWatcher
+from millstream_server.broker.resources.config import BrokerConfig
+from millstream_server.sealing.broker.rules import (
+    RewriteBackoffs,
+    RewriteQueue,
+    TailWatcher,
+    worker_limit,
+)
 from millstream_server.storage.model.seal_plan import RewriteKind
 
 MIB, MINUTE_MS = 1024 * 1024, 60_000
@@ -56,14 +61,21 @@ def test_each_kind_of_rewrite_backs_off_up_to_a_limit() -> None:
 
 
 @pytest.mark.parametrize(
-    ("age_minutes", "growth", "is_stuck"), [(4, 1, False), (9000, -1, False), (30, 0, True)]
+    ("processors", "memory_mib", "receives_records", "has_ample_space", "limit"),
+    [
+        (16, 8192, True, True, (4, "raise log.seal.workers.max")),
+        (5, 8192, True, True, (4, "raise log.seal.workers.max and add processors")),
+        (2, 8192, False, True, (2, "add processors")),
+        (2, 8192, True, True, (1, "add processors")),
+        (1, 8192, True, True, (1, "add processors")),
+        (16, 2048, True, True, (2, "add memory")),
+        (16, 512, True, True, (1, "add memory")),
+        (16, 8192, True, False, (1, "free disk space")),
+    ],
 )
-def test_only_an_overdue_backlog_that_does_not_shrink_is_stuck(
-    age_minutes: int, growth: int, is_stuck: bool
+def test_the_scarcest_resource_limits_the_sealing_workers(
+    processors, memory_mib, receives_records, has_ample_space, limit
 ) -> None:
-    backlog = SealBacklog(5 * MINUTE_MS)
-    for minute in range(40):
-        backlog.update(MIB + growth * minute, age_minutes * MINUTE_MS, "", minute * MINUTE_MS)
-    assert bool(backlog.stuck_reason) == is_stuck
-    backlog.update(0, 0, "", 40 * MINUTE_MS)
-    assert not backlog.stuck_reason
+    config = BrokerConfig(processors=processors, memory_bytes=memory_mib * MIB)
+    found = worker_limit(config, receives_records=receives_records, has_ample_space=has_ample_space)
+    assert found == limit
