@@ -7,8 +7,10 @@ are pushed.
   searches of a person on call, in sealed and in unsealed lines.
 - ``rate``: the highest sustained rate of pushed lines at which sealing keeps up.
 - ``policies``: the CPU time to load the logs with five masks and five drops, and without them.
+- ``replicas``: the CPU time of three brokers to load the logs with one replica and with three, and
+  to add two replicas afterwards.
 
-These variables apply to those three parts:
+These variables apply to those four parts:
 
 - CORPUS: ``fleet`` (the default) is thirty services that write nginx, Java, Python, PostgreSQL,
   logfmt, klog, syslog, Redis and JSON lines. ``json`` is uniform JSON lines, which a producer
@@ -70,7 +72,7 @@ from tools.benchmarks.search.timing import WrongHitsError
 from tools.benchmarks.search.traces import measure_traces
 from tools.figures import integer, selection
 
-_COMPARING_PARTS = ("store", "rate", "policies")
+_COMPARING_PARTS = ("store", "rate", "policies", "replicas")
 # The other parts load only fractions of the size.
 _MEGABYTES_MIN = 50
 _PROGRAMS = {"store": ("grep",), "speed": ("bash", "grep", "jq")}
@@ -83,6 +85,7 @@ def _measure(megabytes: int, repeat: int, seconds: int, folder: Path) -> None:
         "store": partial(comparison.measure_store, repeat, report),
         "rate": partial(comparison.measure_rate, report),
         "policies": partial(comparison.measure_policies, repeat, report),
+        "replicas": partial(comparison.measure_replicas, report),
         "parsers": partial(measure_parsers, repeat, report),
         "panels": partial(measure_panels, megabytes, repeat, report),
         "explore": partial(measure_explore, megabytes, repeat, report),
@@ -101,9 +104,8 @@ def _measure(megabytes: int, repeat: int, seconds: int, folder: Path) -> None:
     if "rate" in chosen and not comparison.is_pushed:
         sys.exit("ONLY: rate needs pushed lines, so neither CORPUS=json nor SENDER=ship")
     if megabytes < _MEGABYTES_MIN and set(chosen).difference(_COMPARING_PARTS):
-        sys.exit(
-            f"MEGABYTES must be at least {_MEGABYTES_MIN}, except for store, rate and policies"
-        )
+        exempt = ", ".join(_COMPARING_PARTS)
+        sys.exit(f"MEGABYTES must be at least {_MEGABYTES_MIN}, except for {exempt}")
     needed = {program for name in chosen for program in _PROGRAMS.get(name, ())}
     if missing := sorted(program for program in needed if not shutil.which(program)):
         sys.exit(f"this benchmark needs {' and '.join(missing)}")

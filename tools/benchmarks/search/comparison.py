@@ -1,4 +1,4 @@
-"""Chooses the lines and the stores of ``store``, ``rate`` and ``policies`` from the variables."""
+"""Chooses the lines and the stores of the parts that take them from the variables."""
 
 import math
 import shutil
@@ -18,6 +18,7 @@ from tools.benchmarks.search.labeled_corpus import LabeledCorpus, Sender
 from tools.benchmarks.search.lines import Lines, count_in
 from tools.benchmarks.search.policy_cost import measure_policies
 from tools.benchmarks.search.rate import measure_rate
+from tools.benchmarks.search.replicas import measure_replicas
 from tools.benchmarks.search.store import measure_store
 from tools.benchmarks.search.stores import Rivals
 from tools.benchmarks.search.workloads import AgentOptions, AgentWorkload, JsonWorkload, Workload
@@ -89,6 +90,10 @@ class Comparison:
     def measure_policies(self, repeat: int, report: Report) -> None:
         """Run the part ``policies``. Raises BenchmarkError."""
         measure_policies(self._day, repeat, report)
+
+    def measure_replicas(self, report: Report) -> None:
+        """Run the part ``replicas``. Raises BenchmarkError."""
+        measure_replicas(self._day, report)
 
     @cached_property
     def _rivals(self) -> Rivals:
