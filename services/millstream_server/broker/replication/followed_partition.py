@@ -72,6 +72,8 @@ _EPOCH_REASONS = frozenset(
         Reason.FENCED_LEADER_EPOCH,
     }
 )
+# After these failures of a copy, fetching the segment's batches would be of no help.
+_COPY_RETRY_REASONS = _EPOCH_REASONS | {Reason.OFFSET_NOT_AVAILABLE, Reason.DISK_FULL}
 
 
 class Phase(enum.Enum):
@@ -351,24 +353,12 @@ class FollowedPartition:
 
     def _take_frames(self, push: Any, frames: bytes, lane: FollowerLane) -> None:
         size = len(frames)
-        previous_epoch = push.previous_epoch if push.HasField("previous_epoch") else None
         try:
-            if not continues(push.previous_offset, previous_epoch, self._end, self._end_epoch):
-                raise MalformedAppendError(
-                    f"the leader's records start at offset {push.previous_offset} after leader "
-                    f"epoch {previous_epoch}, but the log end offset is {self._end} with leader "
-                    f"epoch {self._end_epoch}"
-                )
+            self._check_continues(push)
             runs = take_frames(frames, self._end, self._newest_epoch)
         except MalformedAppendError as error:
-            _log.info(
-                "invalid records from the leader, fetching again",
-                **self._log_fields(),
-                reason=str(error),
-            )
-            self._context.counters.refused_pushes += 1
             lane.give_back(size)
-            self._begin_later(_EPOCH_RETRY_MS / 1000)
+            self._reject_push(error)
             return
         if archived_end := push.archived_end_offset:
             self.replica.leader_archived_end = self.leader_epoch, archived_end
@@ -380,12 +370,33 @@ class FollowedPartition:
         self._context.counters.replication_bytes_in += size
         self._stage()
 
-    def _take_sealed_segment(self, push: Any) -> None:
-        """Copy the files of a segment, unless only its batches can show how to continue."""
+    def _check_continues(self, push: Any) -> None:
+        """Raise MalformedAppendError unless the records of a push follow the accepted ones."""
         previous_epoch = push.previous_epoch if push.HasField("previous_epoch") else None
         if not continues(push.previous_offset, previous_epoch, self._end, self._end_epoch):
-            self._begin_later(_EPOCH_RETRY_MS / 1000)
-        elif self._inherited_transaction_start() is not None:
+            raise MalformedAppendError(
+                f"the leader's records start at offset {push.previous_offset} after leader "
+                f"epoch {previous_epoch}, but the log end offset is {self._end} with leader "
+                f"epoch {self._end_epoch}"
+            )
+
+    def _reject_push(self, error: MalformedAppendError) -> None:
+        _log.info(
+            "invalid records from the leader, fetching again",
+            **self._log_fields(),
+            reason=str(error),
+        )
+        self._context.counters.refused_pushes += 1
+        self._begin_later(_EPOCH_RETRY_MS / 1000)
+
+    def _take_sealed_segment(self, push: Any) -> None:
+        """Copy the files of a segment, unless only its batches can show how to continue."""
+        try:
+            self._check_continues(push)
+        except MalformedAppendError as error:
+            self._reject_push(error)
+            return
+        if self._inherited_transaction_start() is not None:
             self._copies_from = push.sealed_end_offset
             self._begin_now()
         else:
@@ -397,7 +408,10 @@ class FollowedPartition:
 
     async def _copy_segment(self, generation: int, end_offset: int) -> None:
         def is_wanted() -> bool:
-            return generation == self._generation
+            # The image may already name another leader, whose log was not compared with this one.
+            state = self._context.cluster.image.partition(*self.key)
+            is_same_leader = state is not None and state.leader_epoch == self.leader_epoch
+            return is_same_leader and generation == self._generation
 
         try:
             is_copied = await self._context.sealing.append_segment(self._log.key, is_wanted)
@@ -405,20 +419,30 @@ class FollowedPartition:
             self._ended(generation, error)
             return
         except ServiceError as error:
-            _log.debug("replication paused", **self._log_fields(), reason=error.message)
-            # If the leader cannot read its files, rebuilding their batches makes it notice that.
-            if error.reason is Reason.STORAGE_ERROR:
-                self._copies_from = end_offset
-            if is_wanted():
-                self._begin_later(_FAILURE_RETRY_S)
+            if not self._ended(generation, None):
+                self._copy_failed(error, end_offset)
             return
         except Exception:  # noqa: BLE001 - a bug in copying must not stop replication
             _log.exception("copying a sealed segment failed", **self._log_fields())
             is_copied = False
         if not is_copied:
             self._copies_from = end_offset
-        if is_wanted():
+        if not self._ended(generation, None):
             self._begin()
+
+    def _copy_failed(self, error: ServiceError, end_offset: int) -> None:
+        """Retry a copy, or fetch the segment's batches if the failure may last. For example, a
+        leader that cannot read its files notices their corruption when it rebuilds the batches."""
+        if error.reason in _COPY_RETRY_REASONS:
+            _log.debug("replication paused", **self._log_fields(), reason=error.message)
+        else:
+            _log.info(
+                "copying a sealed segment failed, so its records are fetched instead",
+                **self._log_fields(),
+                reason=f"{error.reason}: {error.message}",
+            )
+            self._copies_from = end_offset
+        self._begin_later(_FAILURE_RETRY_S)
 
     def _stage(self) -> None:
         """Stage the accepted runs. A new leader epoch is made durable before its first append

@@ -116,7 +116,7 @@ class FollowerCursor(PushedPartition):
         transfer = self.transfer
         offset = transfer.next_offset
         log = replica.log
-        previous_epoch = log.epochs.epoch_of(offset - 1) if offset > log.start_offset else None
+        previous_epoch = _epoch_before(log, offset)
         producers = self._producers() if self.is_new else b""
         progress = self.take_progress()
         is_behind = offset < replica.state.high_watermark
@@ -156,7 +156,7 @@ class FollowerCursor(PushedPartition):
             offer = pb.ReplicatedPartition(
                 high_watermark=high_watermark,
                 log_start_offset=start_offset,
-                previous_epoch=log.epochs.epoch_of(offset - 1) if offset > start_offset else None,
+                previous_epoch=_epoch_before(log, offset),
                 producers=self._producers() if self.is_new else b"",
                 archived_end_offset=archived_end(self._pushes.context, self.replica),
                 sealed_end_offset=segment.name.end_offset,
@@ -315,6 +315,11 @@ class SessionPushes:
                 else:
                     entries.append(entry := cursor.progress())
                     header_bytes += len(entry[2])
+
+
+def _epoch_before(log: Log, offset: int) -> int | None:
+    """Return the leader epoch of the record before an offset, or None if it was deleted."""
+    return log.epochs.epoch_of(offset - 1) if offset > log.start_offset else None
 
 
 def bytes_behind(log: Log, offset: int) -> int:

@@ -326,18 +326,17 @@ class LogSealer:
     ) -> StartedRewrite:
         """Return the job for a plan. This abandons any earlier rewrite of the log."""
         files, segments = self._files, plan.segments
-        seal_id, targets = self.new_targets()
+        files.check()
+        self.remove_abandoned_files()
+        seal_id, targets = self.new_targets(_WORKER_PREFIX)
         base, end = segments[0].base_offset, segments[-1].tail.next_offset
         name = SegmentName(base, end, 1 + max(segment.name.round for segment in segments))
         sources = tuple(map(_source, segments))
+        plain_target = self._target(_WORKER_PREFIX + seal_id, LOG_SUFFIX)
         if plan.kind is RewriteKind.UNSEAL and isinstance(sources[0], SealedSource):
-            return StartedRewrite(
-                plan, UnsealJob(sources[0], self._target(seal_id, LOG_SUFFIX)), name
-            )
+            return StartedRewrite(plan, UnsealJob(sources[0], plain_target), name)
         if plan.erased is not None and isinstance(sources[0], PlainSource):
-            copy = EraseJob(
-                sources[0], self._target(seal_id, LOG_SUFFIX), plan.start_offset, plan.erased
-            )
+            copy = EraseJob(sources[0], plain_target, plan.start_offset, plan.erased)
             return StartedRewrite(plan, copy, name)
         job = RewriteJob(
             sources,
@@ -355,17 +354,15 @@ class LogSealer:
         )
         return StartedRewrite(plan, job, name._replace(seal_id=seal_id))
 
-    def new_targets(self) -> tuple[str, SealedPaths]:
-        """Return the id and the temporary paths for a new sealed segment. This abandons any earlier
-        rewrite of the log."""
-        self._files.check()
-        self.remove_abandoned_files()
+    def new_targets(self, prefix: str) -> tuple[str, SealedPaths]:
+        """Return the id of a new sealed segment, and temporary paths whose file names begin with a
+        prefix. This does no I/O."""
         seal_id = self._files.directory.random.randbytes(SEAL_ID_BYTES).hex()
         suffixes = OUTLINE_SUFFIX, PARQUET_SUFFIX, SEARCH_INDEX_SUFFIX
-        return seal_id, SealedPaths(*(self._target(seal_id, suffix) for suffix in suffixes))
+        return seal_id, SealedPaths(*(self._target(prefix + seal_id, each) for each in suffixes))
 
-    def _target(self, seal_id: str, suffix: str) -> str:
-        return f"{self._files.path}/{_WORKER_PREFIX}{seal_id}{suffix}{TEMPORARY_SUFFIX}"
+    def _target(self, stem: str, suffix: str) -> str:
+        return f"{self._files.path}/{stem}{suffix}{TEMPORARY_SUFFIX}"
 
     def _parquet_before(self, offset: int) -> str | None:
         for segment in self._files.segments.all:

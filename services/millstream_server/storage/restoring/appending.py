@@ -32,8 +32,9 @@ class SegmentCopy(NamedTuple):
 
     loaded: LoadedSegment
     headers: Sequence[BatchHeader]
-    # The log's generation when the headers were checked.
+    # The log's generation and latest leader epoch when the headers were checked.
     generation: int
+    latest_epoch: int | None
     needs_refresh: bool = False
 
 
@@ -41,26 +42,31 @@ def load_copy(log: Log, name: SegmentName, paths: SealedPaths, leader_epoch: int
     """Index verified files. Raises MalformedAppendError unless they continue the log with the
     offsets of their name, and StorageError."""
     generation = log.generation
+    latest_epoch = log.epochs.latest
     try:
         with closing(log.directory.files.open(paths.outline, read_only=True)) as file:
             headers = [placed.header for placed in walk_headers(file, 0, file.size())]
         offsets = range(name.base_offset, name.end_offset)
-        check_outline(headers, offsets, log.epochs.latest, leader_epoch)
+        check_outline(headers, offsets, latest_epoch, leader_epoch)
         loaded = load_segment(log, name, (paths.outline, paths.parquet, paths.index))
     except CorruptSegmentError as error:
         raise MalformedAppendError(f"the leader's outline is corrupt: {error}") from None
     except OSError as error:
         raise log.error_for("reading a copy of a sealed segment", error) from error
-    return SegmentCopy(loaded, headers, generation)
+    return SegmentCopy(loaded, headers, generation, latest_epoch)
 
 
 def append_copy(log: Log, copy: SegmentCopy) -> None:
-    """Durably append a segment, on the writer thread. Raises LogChangedError unless it begins at
-    the log end offset, and StorageError."""
+    """Durably append a segment, on the writer thread. Raises LogChangedError unless it still
+    continues the log, and StorageError."""
     log.check()
     if log.in_flight:
         raise LogBusyError(f"{log.in_flight} appends are in flight")
-    if (log.generation, log.written_end_offset) != (copy.generation, copy.headers[0].base_offset):
+    if (
+        log.generation != copy.generation
+        or log.epochs.latest != copy.latest_epoch
+        or log.written_end_offset != copy.headers[0].base_offset
+    ):
         raise LogChangedError("the log changed while a sealed segment was being copied")
     log.sealer.roll()  # Recovery finds no torn tail before a sealed segment.
     log.directory.require_format(SEALED_FORMAT)

@@ -1,4 +1,9 @@
-"""Appends a copy of the leader's sealed segment to a replica that lacks its records."""
+"""Appends a copy of the leader's sealed segment to a replica that lacks its records.
+
+A copy does not take turns with the log's rewrites, because replication must not wait for a worker
+of low priority. Nor does it with erasures: a follower is wiped only once it has passed the erased
+offsets, and the erasure then waits until the temporary files of any copy are gone.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -17,7 +22,6 @@ from millstream_server.sealing.broker.copies.downloads import (
     Leaders,
     UnusableCopyError,
 )
-from millstream_server.sealing.broker.rewriter import SegmentRewriter
 from millstream_server.sealing.format.jobs import Failed, SealedPaths, Verified, VerifyJob
 from millstream_server.storage.model.errors import MalformedAppendError, StorageError
 from millstream_server.storage.restoring.appending import SegmentCopy, append_copy, load_copy
@@ -26,32 +30,34 @@ from millstream_server.storage.segment.names import SegmentName
 _log = structlog.get_logger()
 # Two copies keep the network busy while one of them is being verified.
 _COPIES_MAX = 2
+# Begins the names of the temporary files. A rewrite of the log removes only its own kind.
+_PREFIX = "copying-"
 
 
 class SealedCatchUp:
     """Copies the segments of all replicas of a broker that are catching up."""
 
-    def __init__(
-        self, context: BrokerContext, leaders: Leaders, rewriter: SegmentRewriter, thread: Executor
-    ) -> None:
+    def __init__(self, context: BrokerContext, leaders: Leaders, thread: Executor) -> None:
         self._context = context
         self._leaders = leaders
-        self._rewriter = rewriter
         self._thread = thread
         self._slots = asyncio.Semaphore(_COPIES_MAX)
+        # The throttled copies of reassignments must not delay a replica that is being repaired.
+        self._reassignment_slots = asyncio.Semaphore(_COPIES_MAX)
 
     async def append_segment(self, replica: Replica, is_wanted: Callable[[], bool]) -> bool:
         """See ``SealingFeature.append_segment``."""
         log = replica.log
-        # An erasure takes the same turn, so it never misses a copy that is in progress.
-        async with self._slots, self._rewriter.turn(log):
+        state = self._context.cluster.image.partition(*log.key)
+        is_added = state is not None and self._context.node_id in state.adding
+        async with self._reassignment_slots if is_added else self._slots:
             leader = self._leaders.files_of(log)
             _check_wanted(is_wanted() and leader is not None)
             assert leader is not None
             found = await leader.find(log.end_offset)
             if not found.HasField("segment") or found.segment.base_offset != log.end_offset:
                 raise ServiceError(Reason.OFFSET_NOT_AVAILABLE, "the segment has been replaced")
-            seal_id, paths = await run_job(self._thread, log.sealer.new_targets)
+            seal_id, paths = log.sealer.new_targets(_PREFIX)
             discard = partial(log.sealer.discard, (paths.outline, paths.parquet, paths.index))
             try:
                 copy = await self._fetch(replica, leader, found.segment, seal_id, paths, is_wanted)
@@ -125,4 +131,4 @@ class SealedCatchUp:
 
 def _check_wanted(is_wanted: bool) -> None:
     if not is_wanted:
-        raise ServiceError(Reason.UNAVAILABLE, "the replica no longer waits for this segment")
+        raise ServiceError(Reason.FENCED_LEADER_EPOCH, "the replica no longer waits for this copy")
