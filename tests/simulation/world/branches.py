@@ -44,6 +44,12 @@ _COUNTED = {
     "points_with_trims": "51: trimmed records kept",
     "points_with_deleted_topics": "51: deleted topic kept",
     "erasures": "54: erasure completed",
+    "mirrored_seals": "61: sealed segment mirrored",
+    "mirrored_merges": "61: merged segment mirrored",
+    "forged_copies": "61: leader's file has other records",
+    "faults_in_mirrors": "61: fault during a mirror",
+    "catch_up_copies": "62: sealed segment verified for a catch-up",
+    "faults_in_catch_ups": "62: fault during a catch-up",
 }
 #: The branches that a campaign must reach at least once, prefixed by invariant number.
 WANTED = (
@@ -81,6 +87,9 @@ WANTED = (
     "34: recovery found rot",
     "34: recovery of an unclean stop",
     "37: empty directory",
+    "61: result copied",
+    "61: result rejected",
+    "61: result late",
     *_COUNTED.values(),
 )
 
@@ -167,6 +176,8 @@ class Branches:
             for (api, reason), times in app.counters.errors.items():
                 rule = _RULES.get(reason, "39")
                 counts[f"{rule}: {reason}" if rule != "39" else f"39: {api} {reason}"] += times
+            for result, times in app.counters.sealed_copies.items():
+                counts[f"61: result {result}"] += times
             if app.directory.offline_reason is not None:
                 counts["32: directory offline"] += 1
         for name, branch in _COUNTED.items():

@@ -131,11 +131,22 @@ class DiskFaults:
         path = machine.rot(fault.second, fault.amount, cached=not lives)
         if path is None:
             return None
-        self.rotten_hosts.add(machine.host)
-        self._promises.disk_damaged(machine)
-        flips = f"a byte of {path} flips on the disk of {machine.host}"
+        flips = self._note_rot(machine, path)
         if lives:
             return flips
         machine.kill()
         self._world.loop.call_in(fault.lasts_s, lambda: self._boot(machine))
         return f"{flips}, which is killed"
+
+    def rot_sealed(self, fault: Fault) -> str | None:
+        """A byte of the sealed segment that is being copied is corrupted."""
+        machine = self._world.running_broker(fault.first)
+        if machine is None or not self._may_rot(machine):
+            return None
+        path = machine.rot(fault.second, fault.amount, cached=False, part=fault.stage)
+        return None if path is None else self._note_rot(machine, path)
+
+    def _note_rot(self, machine: BrokerMachine, path: str) -> str:
+        self.rotten_hosts.add(machine.host)
+        self._promises.disk_damaged(machine)
+        return f"a byte of {path} flips on the disk of {machine.host}"

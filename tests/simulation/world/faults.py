@@ -153,6 +153,13 @@ class FaultInjector:
         machine.worker_dies_in = fault.second
         return f"a worker of {machine.host} is killed after {fault.second} operations of its disk"
 
+    def _forge_copy(self, fault: Fault) -> str | None:
+        machine = self._world.running_broker(fault.first)
+        if machine is None:
+            return None
+        machine.forgeries.append(fault.second)
+        return f"{machine.host} will receive a well-formed sealed file with another record"
+
     def _restart_twice(self, fault: Fault) -> str | None:
         """Restart a broker twice, the second time possibly before it has registered. The second
         start must not forget what the first recovery found, even though that was never reported."""
@@ -387,6 +394,7 @@ class FaultInjector:
             machine.dies_in = machine.worker_dies_in = None
             machine.failing_rewrites = 0
             machine.before_swap.clear()
+            machine.forgeries.clear()
             machine.disk.capacity_bytes = None
             machine.speed.extra_s = 0.0
             if machine.process is not None and machine.process.paused:

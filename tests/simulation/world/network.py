@@ -142,6 +142,8 @@ class Network:
         # Hosts without power. They send nothing, not even a connection refusal.
         self.dark: set[str] = set()
         self.connections: dict[Connection, None] = {}
+        # By method: called with the server's host and each request that arrives.
+        self.request_observers: dict[str, Callable[[str, bytes], None]] = {}
         # Messages that arrived.
         self.messages = 0
         self._links: dict[tuple[str, str], Link] = {}

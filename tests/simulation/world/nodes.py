@@ -100,6 +100,8 @@ class Machine(ABC):
         self.died: Callable[[], None] = lambda: None
         # If set, a worker for sealed files dies after this many more of its disk operations.
         self.worker_dies_in: int | None = None
+        # Each number selects the change in one of the next copies that this follower compares.
+        self.forgeries: list[int] = []
         # The number of tasks that the worker for policies will fail.
         self.failing_rewrites = 0
         # Faults that each wait until one of the "seals" or "merges" is about to be swapped in.
@@ -198,18 +200,18 @@ class Machine(ABC):
         make_durable_folder(self.disk, "/data")
         self.disk.before = before
 
-    def rot(self, number: int, where: float, *, cached: bool) -> str | None:
+    def rot(self, number: int, where: float, *, cached: bool, part: str = "") -> str | None:
         """Corrupt a byte of a log on the disk. Return the file, or None if no log has durable data.
 
         Unless ``cached`` is true, the byte is in an older segment, which is read from the disk.
-        Recently written data is in memory and is trusted.
+        Recently written data is in memory and is trusted. The file's path contains ``part``.
         """
         found = sorted(path for path in self.disk.paths() if path.endswith(".log"))
         if not cached:
             newest = {path.rpartition("/")[0]: path for path in found}
             found = [path for path in found if path not in newest.values()]
         found += sorted(path for path in self.disk.paths() if path.endswith(_SEALED_SUFFIXES))
-        found = [path for path in found if self.disk.durable_size(path)]
+        found = [path for path in found if part in path and self.disk.durable_size(path)]
         if not found:
             return None
         path = found[number % len(found)]

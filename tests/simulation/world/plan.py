@@ -58,13 +58,14 @@ class Fault:
     # The severity, from 0 to 1.
     amount: float = 0.0
     lasts_s: float = 0.0
-    # For a fault during an upload: a part of the key that triggers it.
+    # For a fault during an upload: a part of the key that triggers it. For a fault during the copy
+    # of a sealed segment: the kind of copy, and once that has begun, the segment's id.
     stage: str = ""
 
     def __str__(self) -> str:
         return (
             f"{self.at:7.3f} s  {self.kind} ({self.first}, {self.second}, {self.amount:.2f}) "
-            f"for {self.lasts_s:.2f} s"
+            f"for {self.lasts_s:.2f} s{self.stage and f' at {self.stage}'}"
         )
 
 

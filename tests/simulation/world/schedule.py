@@ -35,6 +35,7 @@ from tests.simulation.world.plan import SLOW_SYNC_S, Fault, Plan, TopicPlan, Wri
 from tests.simulation.world.promises import Promises
 from tests.simulation.world.queues.workload import Queue
 from tests.simulation.world.quorum import QuorumFaults
+from tests.simulation.world.sealing.copy_faults import CopyFaults
 from tests.simulation.world.transactions.readers import CommittedKafkaReader, CommittedReader
 from tests.simulation.world.transactions.verdict import Excuses
 from tests.simulation.world.transactions.workload import Transactions
@@ -180,6 +181,7 @@ class _Schedule:
             self._transactions.programs,
             self._queue,
         )
+        self._copy_faults = CopyFaults(world, self._strike)
         self._branches = Branches(world)
         self._writers: list[Writer | KafkaWriter] = []
         self._readers: list[Reader | KafkaReader] = []
@@ -245,11 +247,14 @@ class _Schedule:
             self.remains = dict(world.archive.bucket.objects), point.backup
         for writer in self._writers:
             writer.stopping = True
+        self._copy_faults.heal()
         self._injector.heal()
         self._transactions.heal()
         self._drain()
 
     def _strike(self, fault: Fault) -> None:
+        if self._copy_faults.defers(fault):
+            return
         self._injector.strike(fault)
         self._invariants.rotten_hosts = self._injector.disks.rotten_hosts
         self._invariants.bad_disk = self._injector.disks.bad_disk
@@ -604,6 +609,7 @@ class _Schedule:
             self._check_start_offsets(excuses)
         if self._plan.backup:
             self._judge_backups(excuses)
+        self._report.violations += self._injector.erasures.violations()
         deleted = {
             send
             for send in self.history.sends
@@ -630,7 +636,6 @@ class _Schedule:
         ]
         verdict = BackupVerdict(self._plan, sends, self._keyed, self._transactions.ledger, excuses)
         self._report.violations += verdict.violations(self._points.committed.values())
-        self._report.violations += self._injector.erasures.violations()
 
     def _check_start_offsets(self, excuses: Excuses) -> None:
         """The history misses a lost prefix if a consumer has read it before."""

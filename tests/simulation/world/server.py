@@ -69,6 +69,11 @@ class SimServer:
         """Create the server side of a call, which begins when its headers arrive."""
         return ServerCall(self, connection, client)
 
+    def note_request(self, method: str, data: bytes) -> None:
+        """Show a request to the observer of its method, if there is one."""
+        if observer := self._network.request_observers.get(method):
+            observer(self.process.host, data)
+
     def handler(self, method: str) -> Any:
         """The handler of a method, None if there is none."""
         found = self._handlers.get(method)
@@ -121,6 +126,7 @@ class ServerCall:
 
     def on_message(self, data: bytes) -> None:
         """A request arrived."""
+        self._server.note_request(self._client.method, data)
         self._inbox.append(data)
         self._news.set()
 

@@ -6,8 +6,8 @@ Variables, in addition to those of ``simulated.py``:
 - REPLICAS: the topics' replication factor. By default, each seed chooses 1 or 3.
 - FAULTS=0: runs the schedules without faults.
 - SCHEDULES: runs only ``groups``, ``kafka``, ``kafka-groups``, ``transactions``, ``sealing``,
-  ``archive``, ``backups``, ``clones``, ``policies``, ``queues``, ``clocks``, or one scene from a
-  ``scenes.py`` or ``plans.py`` below ``tests/simulation/world``.
+  ``copies``, ``archive``, ``backups``, ``clones``, ``policies``, ``queues``, ``clocks``, or one
+  scene from a ``scenes.py`` or ``*plans.py`` below ``tests/simulation/world``.
 
 To replay a failing seed, set FIRST_SEED to it and SEEDS to 1.
 """
@@ -32,6 +32,7 @@ from tests.simulation.world.power_plan import draw_power_plan
 from tests.simulation.world.queues.plans import QUEUE_SCENES, draw_queue_plan
 from tests.simulation.world.scenes import SCENES, draw_scene
 from tests.simulation.world.schedule import Report
+from tests.simulation.world.sealing.copy_plans import COPY_SCENES, draw_copy_plan
 from tests.simulation.world.sealing.plans import SEALING_SCENES, with_sealing
 from tests.simulation.world.transactions.plans import draw_transaction_plan
 from tests.simulation.world.transactions.scenes import TRANSACTION_SCENES
@@ -47,6 +48,7 @@ _KINDS = (
     "kafka-groups",
     "transactions",
     "sealing",
+    "copies",
     "archive",
     "backups",
     "clones",
@@ -58,6 +60,7 @@ _ALL_SCENES = (
     SCENES
     | TRANSACTION_SCENES
     | SEALING_SCENES
+    | COPY_SCENES
     | ARCHIVE_SCENES
     | BACKUP_SCENES
     | POLICY_SCENES
@@ -80,6 +83,7 @@ _WITH_CLONES = 30
 _WITH_CLOCKS = 5
 # Of every 200 seeds.
 _WITH_POLICIES = (103, 108, 129, 148, 163, 188)
+_WITH_COPY_SCENES = (43, 44, 58, 81, 84, 123, 149, 164, 172)
 _WITH_QUEUES, _WITH_QUEUE_SCENES = (28, 41, 68, 83, 121, 165, 168), (46, 86, 126, 166)
 
 
@@ -132,6 +136,8 @@ def schedules_of(kind: str, *, faults: bool, replicas: int = 0) -> Callable[[int
         return partial(draw_group_plan, faults=faults)
     if kind == "clocks":
         return _draw_with_clock_jumps if faults else partial(draw_plan, faults=False)
+    if kind == "copies":
+        return draw_copy_plan if faults else lambda seed: draw_copy_plan(seed).with_faults(())
     if kind == "clones":
         return partial(draw_clone_plan, faults=faults)
     if kind == "queues":
@@ -179,6 +185,8 @@ def _draw(seed: int) -> Plan:
     if seed % 200 in _WITH_QUEUE_SCENES:
         name = list(QUEUE_SCENES)[seed // 40 % len(QUEUE_SCENES)]
         return draw_scene(name, seed, QUEUE_SCENES)
+    if seed % 200 in _WITH_COPY_SCENES:
+        return draw_copy_plan(seed)
     if seed % 40 == _WITH_CLONES:
         return draw_clone_plan(seed)
     if seed % 40 == _WITH_SEALING_SCENE:

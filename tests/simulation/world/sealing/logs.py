@@ -81,6 +81,8 @@ class SealedLogs:
                         yield "offsets-not-dense", f"{name} has {entry.offset}, not {expected}"
                     if name.endswith(".outline") and entry.offset >= highest_watermark:
                         yield "uncommitted-sealed", f"{name} passes {highest_watermark}"
+                    if (epoch := log.epochs.epoch_of(entry.offset)) != entry.leader_epoch:
+                        yield "epochs-differ", f"{entry!r:.150} is listed in epoch {epoch}"
                     is_committed = entry.offset < replica.state.high_watermark and not is_excused
                     yield from self.differences(log.key, entry, is_committed)
                     expected = entry.offset + 1

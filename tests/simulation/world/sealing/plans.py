@@ -6,21 +6,48 @@ from random import Random
 
 from tests.simulation.world.plan import Fault, Plan, WriterPlan
 from tests.simulation.world.scenes import SCENES, scene_plan
+from tests.simulation.world.sealing.copy_faults import CATCH_UP, FOLLOWER, LEADER, MIRROR
 from tests.simulation.world.transactions.scenes import TRANSACTION_SCENES
 
 _WRITER = WriterPlan(0, "all", idempotent=True, pause_s=0.05, bytes_max=300)
 _KAFKA_WRITER = replace(_WRITER, kafka=True)
+# The faults that may interrupt a copy, and the broker that each affects.
+_COPY_FAULTS = (
+    ("crash_point", FOLLOWER),
+    ("power", FOLLOWER),
+    ("kill", FOLLOWER),
+    ("terminate", FOLLOWER),
+    ("kill_worker", FOLLOWER),
+    ("disk_full", FOLLOWER),
+    ("forge_copy", FOLLOWER),
+    ("kill", LEADER),
+    ("power", LEADER),
+    ("pause", LEADER),
+    ("rot_sealed", LEADER),
+    ("move_leader", LEADER),
+)
 
 
 def with_sealing(plan: Plan) -> Plan:
-    """The same schedule with sealed topics. If it has faults, workers die too."""
+    """The same schedule with sealed topics. If it has faults, workers die too, and some faults
+    interrupt the copies of sealed segments."""
     random = Random(f"{plan.seed}/sealing")
     kills = [
         Fault(random.uniform(2, plan.lasts_s), "kill_worker", number, random.randrange(60))
         for number in range(3 if plan.faults else 0)
     ]
-    faults = sorted((*plan.faults, *kills), key=lambda fault: fault.at)
+    in_copies = [
+        fault_in_copy(random, random.uniform(2, plan.lasts_s), stage, *random.choice(_COPY_FAULTS))
+        for stage in ((MIRROR, MIRROR, CATCH_UP, CATCH_UP) if plan.faults else ())
+    ]
+    faults = sorted((*plan.faults, *kills, *in_copies), key=lambda fault: fault.at)
     return sealed(plan.with_faults(tuple(faults)))
+
+
+def fault_in_copy(random: Random, at: float, stage: str, kind: str, target: int) -> Fault:
+    """A fault that waits for the first copy after ``at``."""
+    lasts_s = random.uniform(0.1, 1.0)
+    return Fault(at, kind, target, random.randrange(3, 24), random.random(), lasts_s, stage)
 
 
 def sealed(plan: Plan) -> Plan:

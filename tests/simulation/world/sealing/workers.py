@@ -1,9 +1,11 @@
 """A broker's workers for sealed files. They run production's jobs on the simulated disk."""
 
 import asyncio
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.sealing.format.jobs import (
     DivideJob,
     Failed,
@@ -14,7 +16,9 @@ from millstream_server.sealing.format.jobs import (
     RewriteJob,
     SealedSource,
     UnsealJob,
+    VerifyJob,
 )
+from millstream_server.sealing.format.manifest import CorruptFileError
 from tests.fakes.sealed_jobs import InProcessJobs
 from tests.simulation.world.executor import SimExecutor
 from tests.simulation.world.process import Process
@@ -42,6 +46,8 @@ class SimWorkers(InProcessJobs):
         """See ``SealedJobs``."""
         delay_s = self._random.choice(_DELAYS_S) if isinstance(job, RewriteJob) else 0.001
         await asyncio.sleep(delay_s)
+        if isinstance(job, RewriteJob) and job.has_copy and self._machine.forgeries:
+            self._forge(job)
         result = await super().run(job)
         await asyncio.sleep(delay_s)
         for name in ["sealed_jobs_failed"] if isinstance(result, Failed) else _achievements(job):
@@ -49,6 +55,16 @@ class SimWorkers(InProcessJobs):
             if waiting := self._machine.before_swap.get(name):
                 waiting.pop()()
         return result
+
+    def _forge(self, job: RewriteJob) -> None:
+        # Most schedules need not import pyarrow.
+        from tests.simulation.world.sealing.forgery import forge_copy
+
+        machine = self._machine
+        # The copy may be corrupt already, or its log may have been deleted.
+        with suppress(CorruptFileError, FileNotFoundError):
+            if forge_copy(machine.disk, job, machine.forgeries.pop()):
+                machine.world.count("forged_copies")
 
     def execute(self, job: Job) -> Result:
         """Run a job, unless a fault kills the worker between two operations of the disk."""
@@ -80,6 +96,8 @@ def _achievements(job: Job) -> list[str]:
         return ["archived_reads"]
     if isinstance(job, UnsealJob):
         return ["unseals"]
+    if isinstance(job, VerifyJob) and job.paths.parquet.endswith(TEMPORARY_SUFFIX):
+        return ["catch_up_copies"]
     if not isinstance(job, RewriteJob):
         return ["sealed_verifications"]
     if "/archiving-" in job.target.parquet:
@@ -88,6 +106,8 @@ def _achievements(job: Job) -> list[str]:
     achieved = {
         "seals": sealed < len(job.sources),
         "merges": sealed > 0 and len(job.sources) > 1,
+        "mirrored_seals": job.has_copy and sealed < len(job.sources),
+        "mirrored_merges": job.has_copy and sealed > 0 and len(job.sources) > 1,
         "sealed_trims": sealed > 0 and job.start_offset > job.sources[0].base_offset,
         "seals_with_aborts": sealed < len(job.sources) and bool(job.aborted),
     }

@@ -1,0 +1,45 @@
+"""Rewrites a downloaded copy as a faulty leader would have sealed it: with valid checksums and a
+matching index, but with other records."""
+
+from contextlib import closing
+
+import pyarrow as pa
+
+from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS
+from millstream_server.sealing.format.jobs import RewriteJob
+from millstream_server.sealing.parquet.reader import SealedFile
+from millstream_server.sealing.rows import schema
+from millstream_server.sealing.rows.groups import RecordRows
+from millstream_server.sealing.worker.files.job_files import writing
+from millstream_server.sealing.worker.row_output import RowOutput
+from tests.fakes.memory_files import MemoryFiles
+
+_FORGED_COLUMNS = (schema.VALUE, schema.KEY, schema.TIMESTAMP, schema.LEADER_EPOCH)
+
+
+def forge_copy(disk: MemoryFiles, job: RewriteJob, number: int) -> bool:
+    """Change one field of one record in the job's copy. ``number`` selects both. Return False if
+    the copy has no records."""
+    scratch = MemoryFiles()
+    with closing(scratch.open("/copy", create=True)) as file:
+        file.write(0, (disk.content(job.target.parquet),))
+        copy = SealedFile(file)
+        groups = [copy.read_records(group) for group in range(len(copy.groups))]
+    if not groups:
+        return False
+    with writing(scratch, "/parquet") as parquet, writing(scratch, "/index") as index:
+        output = RowOutput(parquet, index, (), copy.format_version, job.group_bytes, NO_PARSERS)
+        output.add(_forged(RecordRows.concatenated(groups), number))
+        output.finish(copy.manifest.undecodable)
+    disk.damage(job.target.parquet, scratch.content("/parquet"))
+    disk.damage(job.target.index, scratch.content("/index"))
+    return True
+
+
+def _forged(records: RecordRows, number: int) -> RecordRows:
+    name = _FORGED_COLUMNS[number % len(_FORGED_COLUMNS)]
+    column = records.columns[name]
+    fields = column.to_pylist()
+    row = number % len(fields)
+    fields[row] = fields[row] + 1 if isinstance(fields[row], int) else b"forged"
+    return records._replace(columns=records.columns | {name: pa.array(fields, column.type)})
