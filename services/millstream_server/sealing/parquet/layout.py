@@ -77,7 +77,7 @@ def to_stored(
     time_ms = numbers_of(rows[schema.TIMESTAMP]).clip(_TIME_MS_MIN, _TIME_MS_MAX)
     stored[schema.TIMESTAMP] = number_array(time_ms, _TIME)
     stored[schema.APPEND_TIME] = rows[schema.APPEND_TIME].view(_TIME)
-    stored[schema.LENGTH] = number_array(np.diff(strings_of(rows[schema.VALUE]).bounds), pa.int32())
+    stored[schema.LENGTH] = value_lengths(rows[schema.VALUE])
     for name in _EXACT_TIMES:
         exact_ms = numbers_of(rows[name])
         stored[name] = number_array(exact_ms, pa.int64(), exact_ms == time_ms)
@@ -88,6 +88,11 @@ def to_stored(
     nanos = numbers_of(derived[schema.NANOS])
     headers, used_headers = header_columns.to_stored_headers(records.headers, nanos, format_version)
     return stored | headers, frozenset(used | used_headers)
+
+
+def value_lengths(values: pa.Array) -> pa.Array:
+    """Return the column ``length`` for some values."""
+    return number_array(np.diff(strings_of(values).bounds), pa.int32())
 
 
 def stored_names(names: Iterable[str], used: Set[str]) -> set[str]:

@@ -54,7 +54,7 @@ def encode_values(values: pa.Array, level: int, *, is_paged: bool) -> EncodedGro
     bounds = _page_bounds(values) if is_paged else [0, len(values)]
     pages = [values[start:end] for start, end in pairwise(bounds)]
     encoded = EncodedGroup.only_one_of(value_file(pages, level))
-    return encoded._replace(pages=_page_table(encoded.chunks[0]))
+    return encoded._replace(pages=page_table(encoded.chunks[0]))
 
 
 def _page_bounds(values: pa.Array) -> list[int]:
@@ -68,7 +68,7 @@ def _page_bounds(values: pa.Array) -> list[int]:
     return [0, *(np.flatnonzero(np.diff(numbers)) + 1).tolist(), len(values)]
 
 
-def _page_table(chunk: bytes) -> bytes:
+def page_table(chunk: bytes) -> bytes:
     """Return ``RowGroup.pages`` for a column chunk without a dictionary."""
     entries = []
     start = 0

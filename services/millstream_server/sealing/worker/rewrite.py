@@ -52,6 +52,7 @@ from millstream_server.storage.batches.timestamp_types import has_append_time
 def rewrite(job: RewriteJob, files: Files) -> Rewritten:
     """Write, sync and check the three target files. Raises JobError."""
     assert all(before.end_offset == after.base_offset for before, after in pairwise(job.sources))
+    job = replace(job, format_version=_format_version(job, files))
     if job.has_copy:
         return _adopt_copy(job, files)
     with (
@@ -61,7 +62,6 @@ def rewrite(job: RewriteJob, files: Files) -> Rewritten:
     ):
         parsers = _parsers(job, files)
         columns = columns_for_job(job, files, parsers)
-        job = replace(job, format_version=_format_version(job, files))
         rows = RowOutput(parquet, index, columns, job.format_version, job.group_bytes, parsers)
         sealed = _write_segment(job, files, outline, rows)
     return _result(outline.size(), parquet.size(), index.size(), sealed)
@@ -75,8 +75,7 @@ def _adopt_copy(job: RewriteJob, files: Files) -> Rewritten:
         blaming(path, FailureKind.BAD_OUTPUT),
         closing(files.open(path, read_only=True)) as parquet,
     ):
-        rows = RowComparison(files, job.target, parquet)
-        job = replace(job, format_version=rows.copy.format_version)
+        rows = RowComparison(files, job.target, parquet, job.format_version)
         sealed = _write_segment(job, files, outline, rows)
         return _result(outline.size(), parquet.size(), rows.index_bytes, sealed)
 

@@ -8,12 +8,14 @@ be derived again, and need only their checksums.
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
-from millstream_server.logs.columns.buffers import numbers_of
+from millstream_server.logs.columns.buffers import headers_of, numbers_of
 from millstream_server.logs.fields.parsers.parser_set import NO_PARSERS
 from millstream_server.runtime.system.interfaces import File, Files
 from millstream_server.sealing.format.jobs import FailureKind, SealedPaths
 from millstream_server.sealing.format.manifest import CorruptFileError, RowGroup, UndecodableBatch
 from millstream_server.sealing.parquet.derived import read_index
+from millstream_server.sealing.parquet.layout import VALUE_LEAF, value_lengths
+from millstream_server.sealing.parquet.pages import page_table
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.groups import RecordRows, sliced
@@ -27,11 +29,15 @@ class RowComparison:
 
     parsers = NO_PARSERS
 
-    def __init__(self, files: Files, paths: SealedPaths, parquet: File) -> None:
+    def __init__(
+        self, files: Files, paths: SealedPaths, parquet: File, format_version: int
+    ) -> None:
         self._path = paths.parquet
         with self._reading_copy():
             self.copy = SealedFile(parquet)
             self.copy.verify_start()
+            if self.copy.format_version != format_version:  # The outline must have the same one.
+                raise CorruptFileError(f"the file has format {self.copy.format_version}")
             index, self.index_bytes = read_index(files, paths.index, self.copy, verify_all=True)
             if None in index:
                 raise CorruptFileError("the search index is missing, corrupt or outdated")
@@ -80,11 +86,17 @@ class RowComparison:
         number = next(self._groups, None)
         if number is None:
             raise CorruptFileError("the file lacks records that this replica has")
-        self.copy.read_all_chunks(number)
-        self._rows = self.copy.read(number, schema.RECORDS.names)
+        chunks = self.copy.read_all_chunks(number)
+        self._rows = self.copy.read(number, [*schema.RECORDS.names, schema.LENGTH])
         self._row_count = len(self._rows[schema.OFFSET])
-        if not (self._row_count and _describes(self.copy.groups[number], self._rows)):
+        group = self.copy.groups[number]
+        if not (self._row_count and _describes(group, self._rows)):
             raise CorruptFileError(f"the manifest does not describe row group {number}")
+        # A search finds single values by the table of pages and by the lengths.
+        if group.pages and group.pages != page_table(chunks[VALUE_LEAF]):
+            raise CorruptFileError(f"the manifest lists wrong pages for row group {number}")
+        if not self._rows[schema.LENGTH].equals(value_lengths(self._rows[schema.VALUE])):
+            raise CorruptFileError(f"the column {schema.LENGTH} is wrong in row group {number}")
 
     @contextmanager
     def _reading_copy(self) -> Iterator[None]:
@@ -97,9 +109,13 @@ def _describes(group: RowGroup, rows: Rows) -> bool:
     offsets = numbers_of(rows[schema.OFFSET])
     sort_ms = numbers_of(rows[schema.SORT_TIME])
     epochs = numbers_of(rows[schema.LEADER_EPOCH])
+    header_bounds = headers_of(rows[schema.HEADERS]).bounds
     return bool(
         (group.first_offset, group.next_offset) == (offsets[0], offsets[-1] + 1)
         and group.row_count == len(offsets)
         and (group.min_sort_ms, group.max_sort_ms) == (sort_ms.min(), sort_ms.max())
         and (group.leader_epoch is None or (epochs == group.leader_epoch).all())
+        # Searches and merges skip the keys and the headers that the manifest does not list.
+        and (group.has_keys or rows[schema.KEY].null_count == len(offsets))
+        and (group.has_headers or header_bounds[0] == header_bounds[-1])
     )
