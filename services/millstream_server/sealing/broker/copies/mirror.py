@@ -4,6 +4,7 @@ The follower writes its own outline, and compares every record with the copy, so
 leader only with the columns and the index. It does the work itself if the copy differs or is late.
 """
 
+import asyncio
 from functools import partial
 
 import structlog
@@ -28,6 +29,12 @@ from millstream_server.storage.model.seal_plan import RewriteKind
 
 _log = structlog.get_logger()
 _COPIED_KINDS = (RewriteKind.SEAL, RewriteKind.MERGE)
+# A download occupies a place for rewrites, and delays the erasures of its log.
+_DOWNLOAD_S_MAX = 30
+
+
+class _LateCopyError(Exception):
+    """The leader sends its files too slowly."""
 
 
 class SegmentMirror:
@@ -82,7 +89,11 @@ class SegmentMirror:
             return self._wait(log, plan, waits)
         covered = tuple(segment for segment in segments if segment.base_offset in offered)
         try:
-            return await self._copy(log, replace(plan, segments=covered), leader, found.segment)
+            copy = replace(plan, segments=covered)
+            return await self._copy(log, copy, leader, found.segment, waits)
+        except _LateCopyError:
+            self._context.counters.sealed_copies["late"] += 1
+            return _ending_like(plan, offered)
         except UnusableCopyError as error:
             # An erasure or a trim that only one of the replicas has applied yet is a usual cause.
             _log.info(
@@ -100,28 +111,39 @@ class SegmentMirror:
 
     def _wait(self, log: Log, plan: SealPlan, waits: CopyWaits) -> SealPlan | bool:
         context = self._context
-        first = plan.segments[0].base_offset
-        end = log.written_end_offset if plan.kind is RewriteKind.SEAL else first + 1
+        offsets = range(plan.segments[0].base_offset, log.written_end_offset)
         patience_ms = 0 if context.disk.is_tight else context.config.seal_ms
         now_ms = context.clock.monotonic_ms()
-        if waits.wait(plan.kind, range(first, end), now_ms, self._pause_ms, patience_ms):
+        if waits.wait(plan.kind, offsets, now_ms, self._pause_ms, patience_ms):
             return False
         context.counters.sealed_copies["late"] += 1
         return plan
 
     async def _copy(
-        self, log: Log, plan: SealPlan, leader: LeaderFiles, segment: pb.SealedSegmentFiles
+        self,
+        log: Log,
+        plan: SealPlan,
+        leader: LeaderFiles,
+        segment: pb.SealedSegmentFiles,
+        waits: CopyWaits,
     ) -> bool:
         run = partial(self._download_and_compare, leader, segment)
-        is_replaced = await self._rewriter.rewrite(log, plan, run)
-        self._context.counters.sealed_copies["copied"] += is_replaced
-        return is_replaced
+        if not await self._rewriter.rewrite(log, plan, run):
+            return False
+        self._context.counters.sealed_copies["copied"] += 1
+        for source in plan.segments:
+            waits.note_copy(RewriteKind.MERGE if source.name.is_sealed else RewriteKind.SEAL)
+        return True
 
     async def _download_and_compare(
         self, leader: LeaderFiles, segment: pb.SealedSegmentFiles, job: Job
     ) -> Result:
         assert isinstance(job, RewriteJob)
-        await leader.download(segment, job.target, with_outline=False)
+        try:
+            async with asyncio.timeout(_DOWNLOAD_S_MAX):
+                await leader.download(segment, job.target, with_outline=False)
+        except TimeoutError:
+            raise _LateCopyError from None
         try:
             result = await self._context.sealing.rewrites.run(replace(job, has_copy=True))
         except ServiceError as error:  # A malformed file may have crashed the worker.

@@ -90,6 +90,6 @@ class CopyWaits:
         self._by_kind[kind] = wait._replace(retry_ms=min(retry_ms, wait.began_ms + patience_ms))
         return True
 
-    def note_rewrite(self) -> None:
-        """Forget the wait for a merge, because the next merge may begin at the same offset."""
-        self._by_kind.pop(RewriteKind.MERGE, None)
+    def note_copy(self, kind: RewriteKind) -> None:
+        """Forget a wait, because the leader has delivered. Its next file gets the full time."""
+        self._by_kind.pop(kind, None)
