@@ -14,7 +14,13 @@ from millstream_server.sealing.worker.files.job_files import writing
 from millstream_server.sealing.worker.row_output import RowOutput
 from tests.fakes.memory_files import MemoryFiles
 
-_FORGED_COLUMNS = (schema.VALUE, schema.KEY, schema.TIMESTAMP, schema.LEADER_EPOCH)
+# The columns of each field. A file cannot store times that contradict each other.
+_FIELDS = (
+    (schema.VALUE,),
+    (schema.KEY,),
+    (schema.TIMESTAMP, schema.SORT_TIME, schema.CREATE_TIME),
+    (schema.LEADER_EPOCH,),
+)
 
 
 def forge_copy(disk: MemoryFiles, job: RewriteJob, number: int) -> bool:
@@ -37,9 +43,10 @@ def forge_copy(disk: MemoryFiles, job: RewriteJob, number: int) -> bool:
 
 
 def _forged(records: RecordRows, number: int) -> RecordRows:
-    name = _FORGED_COLUMNS[number % len(_FORGED_COLUMNS)]
-    column = records.columns[name]
-    fields = column.to_pylist()
-    row = number % len(fields)
-    fields[row] = fields[row] + 1 if isinstance(fields[row], int) else b"forged"
-    return records._replace(columns=records.columns | {name: pa.array(fields, column.type)})
+    columns = dict(records.columns)
+    for name in _FIELDS[number % len(_FIELDS)]:
+        cells = columns[name].to_pylist()
+        row = number % len(cells)
+        cells[row] = cells[row] + 1 if isinstance(cells[row], int) else b"forged"
+        columns[name] = pa.array(cells, columns[name].type)
+    return records._replace(columns=columns)
