@@ -6,11 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from millstream_metadata.metadata_version import SEALING_VERSION
+from millstream_metadata.metadata_version import SEALED_COPIES_VERSION, SEALING_VERSION
 from millstream_server.broker.resources.disk_shares import tight_below_bytes
-from millstream_server.sealing.broker import backlog
+from millstream_server.sealing.broker import backlog, scheduler
 from tests.fakes.broker_node import BrokerNode, with_config
 from tests.fakes.cluster import FakeMetadata
+from tests.fakes.memory_files import MemoryFiles
 from tests.fakes.sealing_worker import UnreliableWorker
 from tests.sealing import until_sealed
 from tests.unit.millstream_server.sealing.broker.test_sealing import (
@@ -106,3 +107,28 @@ async def test_a_growing_backlog_is_reported_with_its_partition(node, worker, mo
             log = await write(node, "logs")
     assert (lag.busy_topic_id, lag.busy_partition) == log.key
     assert (lag.workers, lag.remedy) == (2, "raise log.seal.workers.max")
+
+
+async def test_the_backlog_of_a_waiting_follower_is_not_its_own(metadata, monkeypatch):
+    monkeypatch.setattr(scheduler, "_INTERVAL_MS_MAX", 10)
+    set_version(metadata, SEALED_COPIES_VERSION)
+    leader, follower = (
+        BrokerNode(metadata, Path("/data"), node_id=node_id, files=MemoryFiles())
+        for node_id in (1, 2)
+    )
+    await leader.start(epoch=1)
+    await follower.start(epoch=2)
+    try:
+        reported = []
+        sealing = follower.app.sealing
+        monkeypatch.setattr(
+            sealing.backlog, "update", lambda logs, *_: reported.extend(logs.values())
+        )
+        metadata.create_topic("logs", [1], replicas=[(1, 2)])
+        await leader.until_leading("logs")
+        await write(leader, "logs")
+        await sealing.rewriter.roll(follower.replica("logs").log)
+        await until(lambda: any(log.is_due and log.awaits_leader for log in reported))
+    finally:
+        await follower.stop()
+        await leader.stop()
