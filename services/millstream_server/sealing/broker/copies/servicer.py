@@ -50,7 +50,7 @@ class SealedCopyServicer:
     ) -> pb.ReadSealedFileResponse:
         """Return a piece of a file, or the time for which the follower must wait."""
         context = self._context
-        path = _path_of(self._current_segment(request), request.kind)
+        path, file_bytes = _file_of(self._current_segment(request), request.kind)
         key = request.place.topic_id, request.place.partition
         limit = self._throttle.limit(context.cluster.image, key, request.follower_id, Lane.CATCH_UP)
         began_s = context.loop_time()
@@ -60,6 +60,7 @@ class SealedCopyServicer:
         if wait_ms:
             return pb.ReadSealedFileResponse(wait_ms=wait_ms)
         size = min(_PIECE_BYTES, self._throttle.push_bytes(limit)) if limit else _PIECE_BYTES
+        size = min(size, max(0, file_bytes - request.position))
         if limit:  # Other followers must not use the same allowance during the read.
             self._throttle.pushed(size)
         try:
@@ -100,15 +101,16 @@ def _description(segment: SealedSegment) -> pb.SealedSegmentFiles:
     )
 
 
-def _path_of(segment: SealedSegment, kind: pb.SealedFileKind.ValueType) -> str:
+def _file_of(segment: SealedSegment, kind: pb.SealedFileKind.ValueType) -> tuple[str, int]:
+    """Return the path and the size of one of a segment's files."""
     paths = segment.sealed_paths
     match kind:
         case pb.SEALED_FILE_KIND_OUTLINE:
-            return paths.outline
+            return paths.outline, segment.size
         case pb.SEALED_FILE_KIND_PARQUET:
-            return paths.parquet
+            return paths.parquet, segment.parquet_bytes
         case pb.SEALED_FILE_KIND_INDEX:
-            return paths.index
+            return paths.index, segment.search_index_bytes
     raise ServiceError(Reason.INVALID_REQUEST, f"kind: there is no file of the kind {kind}")
 
 
