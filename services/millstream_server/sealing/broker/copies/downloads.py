@@ -42,7 +42,7 @@ class LeaderFiles:
         self._peers = peers
         self._thread = thread
         self._log = log
-        self._leader_id, self.leader_epoch = leader
+        self.leader_id, self.leader_epoch = leader
 
     async def find(self, offset: int) -> pb.FindSealedSegmentResponse:
         """Describe the leader's segment that contains an offset."""
@@ -113,7 +113,7 @@ class LeaderFiles:
         state = image.partition(*self._log.key)
         if state is None or state.leader_epoch != self.leader_epoch:
             raise ServiceError(Reason.FENCED_LEADER_EPOCH, "the partition has a new leader epoch")
-        return self._peers.sealed_copy_stub(image, self._leader_id)
+        return self._peers.sealed_copy_stub(image, self.leader_id)
 
 
 class Leaders:

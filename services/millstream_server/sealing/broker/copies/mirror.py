@@ -31,6 +31,9 @@ _log = structlog.get_logger()
 _COPIED_KINDS = (RewriteKind.SEAL, RewriteKind.MERGE)
 # A download occupies a place for rewrites, and delays the erasures of its log.
 _DOWNLOAD_S_MAX = 30
+# A leader is not asked for this long after a timeout. A timeout for each of its partitions would
+# stall all sealing.
+_PAUSE_AFTER_TIMEOUT_MS = 30_000
 
 
 class _LateCopyError(Exception):
@@ -48,6 +51,8 @@ class SegmentMirror:
         self._leaders = leaders
         self._rewriter = rewriter
         self._pause_ms = pause_ms
+        # The monotonic time of each leader's latest timeout, by its node id.
+        self._timed_out_ms: dict[int, int] = {}
 
     def leader_of(self, log: Log) -> LeaderFiles | None:
         """Return the files that a log may copy, or None if it seals for itself."""
@@ -71,9 +76,8 @@ class SegmentMirror:
     ) -> SealPlan | bool:
         """Return the rewrite that this replica must do itself, or the result of ``rewrite``."""
         log = replica.log
-        try:
-            found = await leader.find(plan.segments[0].base_offset)
-        except ServiceError:
+        found = await self._find(leader, plan.segments[0].base_offset)
+        if found is None:
             return self._wait(log, plan, waits)
         if not found.HasField("segment"):
             return self._wait(log, plan, waits) if found.is_sealing else plan
@@ -108,6 +112,19 @@ class SegmentMirror:
             if error.reason is Reason.DISK_FULL:
                 return plan  # It may need less space, and reports the lack otherwise.
             return self._wait(log, plan, waits)
+
+    async def _find(self, leader: LeaderFiles, offset: int) -> pb.FindSealedSegmentResponse | None:
+        """Return None if the leader cannot be asked now."""
+        now_ms = self._context.clock.monotonic_ms
+        timed_out_ms = self._timed_out_ms.get(leader.leader_id)
+        if timed_out_ms is not None and now_ms() - timed_out_ms < _PAUSE_AFTER_TIMEOUT_MS:
+            return None
+        try:
+            return await leader.find(offset)
+        except ServiceError as error:
+            if error.reason is Reason.TIMED_OUT:
+                self._timed_out_ms[leader.leader_id] = now_ms()
+            return None
 
     def _wait(self, log: Log, plan: SealPlan, waits: CopyWaits) -> SealPlan | bool:
         context = self._context
