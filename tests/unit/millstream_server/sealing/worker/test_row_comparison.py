@@ -91,6 +91,15 @@ def test_a_file_without_rows_is_adopted():
     assert disk.contents(adopted(disk, offered, source)) == disk.contents(offered)
 
 
+@pytest.mark.parametrize("offset", [0, 8, 15])
+def test_a_file_is_adopted_if_both_replicas_have_erased_the_same_record(offset):
+    disk = Disk()
+    erased = ErasedOffsets.of_records([(offset, 1)])
+    offered = disk.seal(BATCHES, erased=erased)
+    parts = [disk.rewrite(part, erased=erased) for part in disk.divided(BATCHES, [1])]
+    adopted(disk, offered, *parts)
+
+
 def test_a_file_with_several_pages_of_values_is_adopted(monkeypatch):
     monkeypatch.setattr(pages, "_PAGE_BYTES", 100)
     disk = Disk()
