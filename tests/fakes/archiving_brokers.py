@@ -5,6 +5,7 @@ import json
 from pathlib import Path
 
 import pyarrow.parquet as pq
+import pytest
 from msgspec.structs import replace
 
 from millstream_metadata.commands.apply import apply_entry
@@ -21,6 +22,7 @@ from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeClusterView, FakeMetadata
 from tests.fakes.memory_store import MemoryBucket, MemoryStore
+from tests.fakes.older_leaders import send_only_batches
 from tests.sealing import until_sealed
 from tests.waiting import until
 
@@ -147,9 +149,15 @@ class ArchivingBrokers:
     async def add_follower(self, node_id: int) -> None:
         """Start a broker, which seals all existing records as one segment."""
         node = await self.start(node_id)
+        with pytest.MonkeyPatch.context() as patch:
+            send_only_batches(patch)
+            await self.assign(node_id)
+        await until_sealed(node.replica(TOPIC).log)
+
+    async def assign(self, node_id: int) -> None:
+        """Give a started broker a replica, and wait until it is in the ISR."""
         self.metadata.change_partition(TOPIC, 0, replicas=tuple(self.nodes))
         await until(lambda: node_id in self.metadata.image.partition(*self.key).isr)
-        await until_sealed(node.replica(TOPIC).log)
 
     async def elect(self, node_id: int) -> None:
         """Make a broker the only replica, in a new leader epoch."""

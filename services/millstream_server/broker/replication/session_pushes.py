@@ -134,7 +134,7 @@ class FollowerCursor(PushedPartition):
             *progress,
             producers,
             archived,
-            begins_segment,
+            begins_segment=begins_segment,
         )
         transfer.pushed(run.next_offset)
         self.is_new = False

@@ -11,6 +11,7 @@ from structlog.testing import capture_logs
 from millstream_metadata.metadata_version import SEALING_VERSION
 from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.broker_node import batch_of, produce_request, with_config
+from tests.fakes.older_leaders import send_only_batches
 from tests.fakes.sealing_worker import UnreliableWorker
 from tests.sealing import until_sealed
 from tests.waiting import until
@@ -21,7 +22,6 @@ MB = 10**6
 LIMIT = 2 * MB
 RETENTION = {"retention.bytes": str(LIMIT)}
 SAMPLE_MS = "millstream_server.sealing.broker.lasting_backlog._SAMPLE_MS"
-PROGRESS_MS = "millstream_server.broker.replication.catch_up_pace._PROGRESS_MS"
 config = partial(with_config, upkeep_interval_ms=10, retention_interval_ms=10, seal_ms=40)
 
 
@@ -90,27 +90,43 @@ async def assert_nothing_deleted(node):
     assert node.replica("logs").log.start_offset == 0
 
 
-async def test_a_new_replica_above_its_limit_waits_and_deletes_nothing(
+async def test_a_new_replica_that_copies_files_has_no_backlog(start_broker, metadata, monkeypatch):
+    leader = await with_history(start_broker, 20)
+    follower = await start_broker(2, config=config(disk_bytes_max=LIMIT))
+    stop_sealing(follower)
+    monkeypatch.setattr(SAMPLE_MS, 1)
+    metadata.change_partition("logs", 0, replicas=(1, 2))
+    await until_in_isr(metadata)
+    await assert_nothing_deleted(leader)
+    log = follower.replica("logs").log
+    assert (log.start_offset, log.end_offset, log.sealer.backlog().rolled_bytes) == (0, 20, 0)
+
+
+async def test_a_new_replica_whose_batches_exceed_its_limit_deletes_nothing(
     start_broker, metadata, monkeypatch
 ):
-    leader = await with_history(start_broker)
+    send_only_batches(monkeypatch)
+    leader = await with_history(start_broker, 20)
     follower = await start_broker(2, config=config(disk_bytes_max=LIMIT))
     resume = stop_sealing(follower)
+    metadata.hold_alter = asyncio.Event()
     with monkeypatch.context() as patch:
         patch.setattr(SAMPLE_MS, 1)
-        await assign_until_paused(metadata)
+        metadata.change_partition("logs", 0, replicas=(1, 2))
+        await until(lambda: sum(log.end_offset for log in follower.app.directory.all_logs()) == 20)
         await assert_nothing_deleted(leader)
-    resume()
+    metadata.hold_alter.set()
     await until_in_isr(metadata)
+    await assert_nothing_deleted(follower)
+    resume()
     await until_sealed(follower.replica("logs").log)
     await assert_nothing_deleted(leader)
 
 
-@pytest.mark.full
 async def test_a_new_replica_leaves_space_for_other_partitions_even_if_sealing_is_stuck(
     start_broker, metadata, monkeypatch
 ):
-    monkeypatch.setattr(PROGRESS_MS, 1)
+    send_only_batches(monkeypatch)
     leader, disk = await with_history(start_broker), SmallDisk()
     disk.node = follower = await start_broker(2, config=config(), files=disk)
     resume = stop_sealing(follower)
@@ -130,7 +146,7 @@ async def test_a_new_replica_leaves_space_for_other_partitions_even_if_sealing_i
 async def test_stuck_sealing_does_not_keep_a_replica_out_of_the_isr(
     start_broker, metadata, monkeypatch
 ):
-    monkeypatch.setattr(PROGRESS_MS, 1)
+    send_only_batches(monkeypatch)
     leader = await with_history(start_broker)
     stop_sealing(await start_broker(2, config=config(disk_bytes_max=LIMIT), files=LargeDisk()))
     metadata.change_partition("logs", 0, replicas=(1, 2))
@@ -147,7 +163,8 @@ async def test_a_follower_in_the_isr_never_waits_for_sealing(start_broker, metad
     assert follower.replica("logs").log.end_offset == 60
 
 
-async def test_a_new_leader_with_a_backlog_keeps_the_history(start_broker, metadata):
+async def test_a_new_leader_with_a_backlog_keeps_the_history(start_broker, metadata, monkeypatch):
+    send_only_batches(monkeypatch)
     await with_history(start_broker)
     configure(metadata, RETENTION)
     stop_sealing(follower := await start_broker(2, config=config(), files=LargeDisk()))

@@ -218,6 +218,18 @@ async def test_a_replica_that_ends_within_a_segment_copies_the_next_one(
     assert sealed_ranges(target)[3:] == [(50, 60)]
 
 
+async def test_a_follower_in_the_isr_acknowledges_only_after_its_copies(source, target, metadata):
+    verification = HeldVerification(target)
+    metadata.change_partition("logs", 0, replicas=(1, 2), isr=(1, 2))
+    await until(lambda: verification.held)
+    producing = asyncio.create_task(produce(source, batch_of(b"new")))
+    await until(lambda: log_of(source).synced_end_offset == 41)
+    assert source.replica("logs").state.high_watermark == 40
+    verification.released.set()
+    await producing
+    assert rows_of(log_of(target)) == rows_of(log_of(source))
+
+
 async def test_a_copy_does_not_wait_for_a_rewrite_of_the_log(source, target, metadata):
     verification = HeldVerification(target)
     assign(metadata)
