@@ -70,6 +70,13 @@ def test_records_survive_an_unreliable_archive_and_a_replaced_disk(tmp_path: Pat
         assert result["counts"][count] > 0
 
 
+def test_replicas_agree_after_kills_and_corrupt_files_during_copies(tmp_path: Path) -> None:
+    code, result, story = run(tmp_path, MINUTES="1", SEED="187", FAULTS="F25,F26,F27", RATE="60")
+    assert code == 0, story
+    assert result["sealed_copies"].keys() == {"copied", "rejected", "late"}
+    assert any(count.startswith(("copies-", "catch-ups-")) for count in result["counts"])
+
+
 @pytest.mark.parametrize(
     ("kind", "found"),
     [("lost", {"lost-write"}), ("duplicated", {"duplicate"}), ("missed-alert", {"alert-missed"})],

@@ -23,8 +23,8 @@ Variables:
 
 Ctrl-C stops the faults, heals the cluster, runs the checks and prints the result. A run is void,
 and fails, if it injected no fault, if less than a tenth of the offered records were acknowledged,
-if its processors committed no output, if no incident was acknowledged, if no job was accepted, or
-if no record was sealed or left only in the archive.
+if its processors committed no output, if no incident was acknowledged, if no job was accepted, if
+no record was sealed or left only in the archive, or if no follower copied a sealed segment.
 """
 
 import os
@@ -110,6 +110,9 @@ def _result(campaign: Campaign, verdict: Verdict, skipped: dict[str, str]) -> di
         void.append("no record was processed in a transaction")
     if not (verdict.sealed_segments or verdict.archived_records):
         void.append("no segment was sealed")
+    copies = campaign.copies.totals()
+    if not copies["copied"]:
+        void.append("no sealed segment was copied")
     if plan.archive and not verdict.evicted_records:
         void.append("no archived segment was evicted")
     if verdict.alerts and not verdict.alerts["incidents"]:
@@ -152,6 +155,7 @@ def _result(campaign: Campaign, verdict: Verdict, skipped: dict[str, str]) -> di
         "settled_s": round(verdict.settled_s, 1),
         "replica_bytes_compared": verdict.bytes_compared,
         "sealed_segments_compared": verdict.sealed_segments,
+        "sealed_copies": dict(copies),
         "archived_records_compared": verdict.archived_records,
         "evicted_records": verdict.evicted_records,
         "archive_requests": world.archive and world.archive.requests(world.nodes()),

@@ -4,8 +4,10 @@ machine."""
 from tools.campaigns.faults.archive_faults import DeposedUploader, UnreliableArchive
 from tools.campaigns.faults.client_faults import Clients, Membership
 from tools.campaigns.faults.disk_faults import (
+    CorruptSealedFile,
     FailedSync,
     FullDisk,
+    InterruptedCatchUp,
     NoDescriptorsOrReadOnly,
     PowerLoss,
     ReplacedDisk,
@@ -25,6 +27,7 @@ from tools.campaigns.faults.process_faults import (
     FileSize,
     Kill,
     KillAll,
+    KillDuringCopy,
     KillDuringOperation,
     KillLeader,
     KillWorkers,
@@ -56,6 +59,9 @@ CLASSES: dict[str, tuple[type[Fault], ...]] = {
     "F22": (UnreliableArchive,),
     "F23": (DeposedUploader,),
     "F24": (KillDuringOperation,),
+    "F25": (KillDuringCopy,),
+    "F26": (CorruptSealedFile,),
+    "F27": (InterruptedCatchUp,),
 }
 # These classes run only when they are named, because they need an otherwise healthy cluster.
 CLASSES_ALONE = ("F1-leader", "F1-all", "F4-leader")

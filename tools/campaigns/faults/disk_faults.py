@@ -1,12 +1,22 @@
-"""Disk faults: full, read-only, failing, slow or new disks, and power loss (F8-F11, F13, F16)."""
+"""Disk faults: full, read-only, failing, slow or new disks, corrupt files, and power loss (F8-F11,
+F13, F16, F26, F27)."""
 
 import os
 import shutil
 import signal
 import subprocess
+import time
+from pathlib import Path
 
 from tools.campaigns.faults.fault import Fault, NotPossibleNow
-from tools.campaigns.faults.process_faults import OpenFiles
+from tools.campaigns.faults.process_faults import OpenFiles, interrupt_copy
+from tools.campaigns.faults.sealed_files import (
+    SUFFIXES,
+    endangers_records,
+    flip_bit,
+    led_files,
+    sealed_files,
+)
 from tools.campaigns.faults.world import REPLICAS, World
 
 
@@ -73,13 +83,89 @@ class ReplacedDisk(Fault):
         return True
 
 
+class InterruptedCatchUp(ReplacedDisk):
+    """F27: a broker with an empty data folder copies sealed segments. It or a leader is killed
+    during a copy, or a file that it needs is corrupt."""
+
+    def begin(self) -> tuple[str, float]:
+        """Replace the disk."""
+        # With two bad replicas of a partition, the third must be in the ISR.
+        self._corrupts = self.random.random() < 0.5 and self.world.is_covered(REPLICAS)
+        text, lasting_s = super().begin()
+        self._is_disturbed = False
+        self._corrupt_file: Path | None = None
+        return f"{text}, then {'a corrupt file' if self._corrupts else 'a kill'}", lasting_s
+
+    def heal(self) -> bool:
+        """Restart the broker, and disturb its catch-up once."""
+        world = self.world
+        if not (self._is_disturbed or world.ending):
+            if self._corrupts:
+                self._corrupt_a_leader()
+            else:
+                self._is_disturbed = interrupt_copy(world, self._name, self.random, "catch-ups")
+        if endangers_records(self._corrupt_file):
+            world.restart(self._name)
+            return False
+        return super().heal()
+
+    def _corrupt_a_leader(self) -> None:
+        self._is_disturbed = True
+        world, suffix = self.world, self.random.choice(SUFFIXES)
+        paths = [
+            path
+            for name in world.free("broker")
+            for path in led_files(world, name, sealed_files(world, name, suffix), REPLICAS - 1)
+        ]
+        if paths and flip_bit(path := self.random.choice(paths), self.random):
+            self._corrupt_file = path
+            world.counts[f"catch-ups-corrupt{suffix}"] += 1
+
+
+class CorruptSealedFile(Fault):
+    """F26: a bit flips in a file that a leader has just sealed or merged, which its followers are
+    about to copy."""
+
+    def begin(self) -> tuple[str, float]:
+        """Wait up to 15 s for a new file."""
+        self._name = self.choose("broker")
+        _check_others_hold_everything(self.world)
+        self.hold(self._name)
+        self._suffix = self.random.choice(SUFFIXES)
+        self._old_files = sealed_files(self.world, self._name, self._suffix)
+        self._corrupt_file: Path | None = None
+        self._until_s = time.monotonic() + 15
+        return f"a bit flips in the next {self._suffix} file of {self._name}", 0.0
+
+    def heal(self) -> bool:
+        """Corrupt a file, and wait until the broker has noticed."""
+        if self._corrupt_file is None:
+            if time.monotonic() < self._until_s and not self.world.ending:
+                self._corrupt_new_file()
+                return False
+        elif endangers_records(self._corrupt_file):
+            return False
+        self.world.release(self._name)
+        return True
+
+    def _corrupt_new_file(self) -> None:
+        files = sealed_files(self.world, self._name, self._suffix)
+        new_files = {path: key for path, key in files.items() if path not in self._old_files}
+        self._old_files = files
+        paths = led_files(self.world, self._name, new_files, REPLICAS)
+        if paths and flip_bit(paths[0], self.random):
+            self._corrupt_file = paths[0]
+            self.world.counts[f"copies-corrupt{self._suffix}"] += 1
+
+
 def _check_others_hold_everything(world: World) -> None:
     """Raise NotPossibleNow unless the cluster can tolerate a disk failure.
 
     A replica whose disk fails leaves both the ISR and the ELR (invariant 6, eligible replicas).
     After two such failures in a row, only an unclean election could provide a leader.
     """
-    ending = {ReadOnlyDisk.__name__, FailedSync.__name__, ReplacedDisk.__name__}
+    faults = (ReadOnlyDisk, FailedSync, ReplacedDisk, InterruptedCatchUp, CorruptSealedFile)
+    ending = {fault.__name__ for fault in faults}
     if ending & set(world.held.values()) or not world.is_covered():
         raise NotPossibleNow("a partition has only one in-sync replica, or another disk is failing")
 

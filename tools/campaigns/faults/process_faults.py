@@ -1,4 +1,5 @@
-"""Process faults: kills, shutdowns, pauses and resource limits (F1-F3, F9, F12, F21, F24)."""
+"""Process faults: kills, shutdowns, pauses and resource limits (F1-F3, F9, F12, F21, F24,
+F25)."""
 
 import contextlib
 import os
@@ -7,10 +8,13 @@ import signal
 import time
 from abc import abstractmethod
 from pathlib import Path
+from random import Random
 
 from tests.cluster.process_status import descendants, is_asleep
+from tools.campaigns.faults import scrapes
 from tools.campaigns.faults.fault import Fault, NotPossibleNow
-from tools.campaigns.faults.world import FSYNC, LeaderLoss
+from tools.campaigns.faults.sealed_files import partitions_in_progress
+from tools.campaigns.faults.world import FSYNC, LeaderLoss, World
 
 _ROLES = ("broker", "metadata", "coordinator")
 _OPEN_FILES = resource.RLIMIT_NOFILE
@@ -117,6 +121,46 @@ class KillDuringOperation(Fault):
         world.restart(self._name)
         world.release(self._name)
         return True
+
+
+class KillDuringCopy(Fault):
+    """F25: kill -9 of a follower or its leader while the follower writes a sealed segment."""
+
+    def begin(self) -> tuple[str, float]:
+        """Wait up to 15 s for a copy."""
+        self._name = self.choose("broker")
+        self.hold(self._name)
+        self._until_s = time.monotonic() + 15
+        return f"kill -9 of {self._name} or its leader during a copy", 0.0
+
+    def heal(self) -> bool:
+        """Interrupt a copy, if one is in progress."""
+        world = self.world
+        is_over = world.ending or time.monotonic() > self._until_s
+        if not (is_over or interrupt_copy(world, self._name, self.random, "copies")):
+            return False
+        world.release(self._name)
+        return True
+
+
+def interrupt_copy(world: World, follower: str, random: Random, counter: str) -> bool:
+    """If a held broker is copying a segment, kill and restart it or the partition's leader, and
+    return True."""
+    keys = partitions_in_progress(world, follower)
+    if not keys:
+        return False
+    # The copy would otherwise finish while its leader is looked up.
+    world.signal(follower, signal.SIGSTOP)
+    others = [node for node in world.cluster.plan.with_role("broker") if node.name != follower]
+    leads = scrapes.leads(others, scrapes.PATIENT_S)
+    leaders = {leads[key].leader for key in keys if key in leads}
+    if leaders:
+        victim = random.choice([follower, *sorted(leaders.intersection(world.free()))])
+        world.cluster.kill(victim)
+        world.restart(victim)
+        world.counts[f"{counter}-{'follower' if victim == follower else 'leader'}-killed"] += 1
+    world.signal(follower, signal.SIGCONT)
+    return bool(leaders)
 
 
 class KillAll(Fault):

@@ -16,6 +16,7 @@ from tools.campaigns.faults.archive_checks import archive_backlog, awaited_evict
 from tools.campaigns.faults.backups.workload import Backups
 from tools.campaigns.faults.catalogue import CLASSES, CLASSES_WITHOUT_FAILOVER
 from tools.campaigns.faults.client_faults import complete_replicas, group_lag
+from tools.campaigns.faults.copy_counts import CopyCounts
 from tools.campaigns.faults.fault import Fault, NotPossibleNow
 from tools.campaigns.faults.queues.workload import Queue
 from tools.campaigns.faults.schedule import Plan, Planned, draw
@@ -61,6 +62,7 @@ class Campaign:
         self.world = World(
             self.folder, Random(plan.seed), plan.rate, plan.disks, plan.transactions, archive
         )
+        self.copies = CopyCounts(self.world)
         self.backups = Backups(self.world, plan.seed) if plan.backups else None
         self.alerts = Alerts(self.world, plan.seed) if plan.alerts else None
         self.queue = Queue(self.world, plan.seed) if plan.queues else None
@@ -72,6 +74,7 @@ class Campaign:
         try:
             world.start()
             elections.start()
+            self.copies.start()
             if backups:
                 backups.start()
             if alerts:
@@ -120,6 +123,7 @@ class Campaign:
             return verdict
         finally:
             elections.stop()
+            self.copies.stop()
             if backups:
                 backups.stop()
             world.stop()

@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from millstream_server.local_cluster import NodePlan
 
 _TIMEOUT_S = 1.0
+# For the scrapes in which a broker that is only busy must not count as unavailable.
+PATIENT_S = 5.0
 _LAG = re.compile(
     r'^millstream_replica_lag_records\{partition="(\d+)",replica="\d+",topic="([^"]+)"\}'
     r'|^millstream_replica_lag_records\{topic="([^"]+)",partition="(\d+)",replica="\d+"\}',
@@ -20,6 +22,7 @@ _IN_SYNC = re.compile(
 _LABEL = re.compile(r'(\w+)="([^"]*)"')
 _CONTROLLER = re.compile(r"^millstream_active_controller 1", re.MULTILINE)
 
+_SEAL_COPIES = re.compile(r'^millstream_seal_copies_total\{result="(\w+)"\} (\S+)', re.MULTILINE)
 _OFFLINE = re.compile(r"^millstream_log_dir_offline\{[^}]*\} 1", re.MULTILINE)
 
 Key = tuple[str, int]
@@ -33,12 +36,12 @@ class Lead:
     in_sync: int
 
 
-def leads(brokers: Iterable[NodePlan]) -> dict[Key, Lead]:
+def leads(brokers: Iterable[NodePlan], timeout_s: float = _TIMEOUT_S) -> dict[Key, Lead]:
     """Return the partitions that have a leader. A broker that does not respond counts as leading
     none. If two brokers claim a partition, the one that reports the larger ISR wins."""
     found: dict[Key, Lead] = {}
     for broker in brokers:
-        text = _metrics(broker)
+        text = _metrics(broker, timeout_s)
         led = set()
         for match in _LAG.finditer(text):
             topic, number = match[2] or match[3], match[1] or match[4]
@@ -65,8 +68,14 @@ def is_offline(broker: NodePlan) -> bool:
     return _OFFLINE.search(_metrics(broker)) is not None
 
 
-def _metrics(node: NodePlan) -> str:
-    connection = http.client.HTTPConnection("127.0.0.1", node.admin_port, timeout=_TIMEOUT_S)
+def seal_copies(broker: NodePlan) -> dict[str, int]:
+    """Return a broker's copies of sealed segments by result, or nothing if it does not respond."""
+    found = _SEAL_COPIES.findall(_metrics(broker, PATIENT_S))
+    return {result: int(float(count)) for result, count in found}
+
+
+def _metrics(node: NodePlan, timeout_s: float = _TIMEOUT_S) -> str:
+    connection = http.client.HTTPConnection("127.0.0.1", node.admin_port, timeout=timeout_s)
     try:
         connection.request("GET", "/metrics")
         return connection.getresponse().read().decode()

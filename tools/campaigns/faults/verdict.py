@@ -23,6 +23,7 @@ from tools.campaigns.faults.alerts.incidents import (
 )
 from tools.campaigns.faults.alerts.workload import Alerts
 from tools.campaigns.faults.archive_checks import archived_entries
+from tools.campaigns.faults.backups.leaks import SEALED
 from tools.campaigns.faults.backups.workload import Backups
 from tools.campaigns.faults.queues.workload import Queue
 from tools.campaigns.faults.schedule import Plan
@@ -225,7 +226,8 @@ def _compare_replicas(verdict: Verdict, world: World, history: History) -> None:
             ends[key] = max(ends[key], send.offset + 1)
     folders = world.data_folders()
     archived = _check_archive(verdict, world, history) if world.archive else {}
-    for topic, count in world.topics.items():
+    erased_topics = {SEALED: 1} if SEALED in world.ids else {}
+    for topic, count in (world.topics | erased_topics).items():
         for number in range(count):
             # Only the fsync topics guarantee that every acknowledged record survives.
             end = ends[topic, number] if topic in FSYNC_TOPICS else 0

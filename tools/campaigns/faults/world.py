@@ -57,6 +57,8 @@ CONFIG = {
     # The campaign keeps the processors busy, and must still seal and merge within a minute.
     "log.seal.ms": "3000",
     "log.seal.niceness": "0",
+    # A fault that corrupts a file lasts until its broker has noticed.
+    "log.scrub.interval.ms": "20000",
 }
 
 
@@ -372,11 +374,11 @@ class World:
         found = scrapes.leads(self.cluster.plan.with_role("broker"))
         return {key: lead for key, lead in found.items() if key[0] in self.topics}
 
-    def is_covered(self) -> bool:
-        """Return whether every partition has at least two in-sync replicas."""
-        leads = self.leads()
+    def is_covered(self, in_sync_min: int = 2) -> bool:
+        """Return whether every partition has at least this many in-sync replicas."""
+        leads = scrapes.leads(self.cluster.plan.with_role("broker"), scrapes.PATIENT_S)
         keys = [(topic, number) for topic, count in self.topics.items() for number in range(count)]
-        return all(key in leads and leads[key].in_sync >= 2 for key in keys)
+        return all(key in leads and leads[key].in_sync >= in_sync_min for key in keys)
 
     def leader(self, key: Key) -> str | None:
         """Return the leader of a partition."""
@@ -456,7 +458,7 @@ class World:
     def _unsettled(self) -> list[str]:
         plan = self.cluster.plan
         missing = [node.name for node in plan.nodes if not self.is_ready(node.name)]
-        leads = self.leads()
+        leads = scrapes.leads(plan.with_role("broker"), scrapes.PATIENT_S)
         for topic, count in self.topics.items():
             for number in range(count):
                 lead = leads.get((topic, number))

@@ -13,10 +13,10 @@ from tools.campaigns.faults.world import REPLICAS, World
 
 # Every secret begins with this text.
 SECRET = "hunter2zqxj"
-TIERED = "leaks.tiered"
+SEALED, TIERED = "leaks.sealed", "leaks.tiered"
 TOPICS = {
     "leaks.plain": {},
-    "leaks.sealed": {"seal.enable": "true"},
+    SEALED: {"seal.enable": "true"},
     TIERED: {"seal.enable": "true"},
 }
 _ONLY_ARCHIVED = {"remote.storage.enable": "true", "local.retention.ms": "0"}
@@ -50,6 +50,7 @@ class Leaks:
         """Create a topic for each kind of storage."""
         with Admin(bootstrap_servers=self._commands.servers) as admin:
             admin.create_topics([NewTopic(name, 1, REPLICAS, TOPICS[name]) for name in TOPICS])
+            self._world.ids[SEALED] = admin.describe_topics([SEALED])[0].topic_id
             if self._world.archive:
                 admin.alter_configs({TIERED: _ONLY_ARCHIVED})
                 self._world.ids[TIERED] = admin.describe_topics([TIERED])[0].topic_id
