@@ -15,7 +15,8 @@ from tools.campaigns.simulation.mutants import (
 from tools.campaigns.simulation.player import Player
 
 MUTANTS = all_mutants()
-# The invariants of metadata, replication, producers, recovery, the archive, backups and queues.
+# The invariants of metadata, replication, producers, recovery, the archive, backups, queues
+# and sealed copies.
 RULES = {
     *(str(number) for number in range(1, 23)),
     "34",
@@ -23,6 +24,7 @@ RULES = {
     "57",
     "58",
     "59",
+    *map(str, range(61, 64)),
 }
 # The mutants that every test run checks. If a change to the simulator alters the schedules, ``make
 # mutants ONLY=<name>`` prints a new seed.

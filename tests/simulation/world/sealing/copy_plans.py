@@ -27,7 +27,7 @@ _INTERRUPTIONS = (
 
 def _recreated(at: float) -> list[Fault]:
     """The faults that delete the replica of C, and assign an empty one to it a second later."""
-    return [Fault(at, "reassign", amount=0.0), Fault(at + 1.0, "reassign", amount=0.9)]
+    return [Fault(at, "reassign", amount=0.3), Fault(at + 1.0, "reassign", amount=0.9)]
 
 
 def _interruptions(random: Random, stage: str, *times: float) -> list[Fault]:
@@ -78,8 +78,8 @@ def _erasure_in_copies(random: Random) -> Plan:
     """Erasures begin during copies of both kinds, while one broker is slow to apply them. A replica
     is created before them and another after them."""
     slow = Fault(2.5, "slow_disk", random.randrange(3), amount=random.uniform(0, 0.1), lasts_s=3.0)
-    faults = [*_recreated(1.5), slow, *_recreated(9.0)]
-    faults += [Fault(2.5, "erase", stage=CATCH_UP), Fault(4.0, "erase", stage=MIRROR)]
+    faults = [*_recreated(1.5), slow, *_recreated(10.0)]
+    faults += [Fault(2.5, "erase", stage=CATCH_UP), Fault(3.0, "erase", stage=MIRROR)]
     return sealed(scene_plan(faults, _WRITER))
 
 
