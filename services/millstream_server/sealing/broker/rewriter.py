@@ -69,8 +69,8 @@ class SegmentRewriter:
         await self._write(log, log.sealer.roll)
 
     def turn(self, log: Log) -> asyncio.Lock:
-        """Return the lock with which the rewrites, copies and erasures of a log take turns, because
-        each removes the temporary files of the one before."""
+        """Return the lock with which the rewrites and erasures of a log take turns, because each
+        removes the temporary files of the one before."""
         return self._turns.setdefault(log, asyncio.Lock())
 
     async def rewrite(self, log: Log, plan: SealPlan, run: RunJob | None = None) -> bool:
