@@ -97,7 +97,7 @@ def _trims_in_copies(random: Random) -> Plan:
 def _transactions_in_catch_ups(random: Random) -> Plan:
     """Faults interrupt the catch-up of segments with open and aborted transactions."""
     plan = SEALING_SCENES["sealed-transactions"](random)
-    faults = [*plan.faults, *_interruptions(random, CATCH_UP, 2.0, 5.0)]
+    faults = [*plan.faults, *_recreated(5.0), *_interruptions(random, CATCH_UP, 5.0, 5.0)]
     return plan.with_faults(tuple(sorted(faults, key=lambda fault: fault.at)))
 
 
