@@ -5,7 +5,9 @@ leader only with the columns and the index. It does the work itself if the copy 
 """
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from functools import partial
+from typing import Protocol
 
 import structlog
 from msgspec.structs import replace
@@ -21,7 +23,6 @@ from millstream_server.sealing.broker.copies.downloads import (
     UnusableCopyError,
 )
 from millstream_server.sealing.broker.copies.rules import CopyWaits, OwnSegment, Step, step_for
-from millstream_server.sealing.broker.rewriter import SegmentRewriter
 from millstream_server.sealing.format.jobs import Failed, Job, Result, RewriteJob
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.log_sealer import SealPlan
@@ -36,6 +37,18 @@ _DOWNLOAD_S_MAX = 30
 _PAUSE_AFTER_TIMEOUT_MS = 30_000
 
 
+class Rewriter(Protocol):
+    """The methods of ``SegmentRewriter`` with which a follower changes its log."""
+
+    async def roll(self, log: Log) -> None:
+        """Roll the active segment."""
+
+    async def rewrite(
+        self, log: Log, plan: SealPlan, run: Callable[[Job], Awaitable[Result]] | None = None
+    ) -> bool:
+        """Write the planned segment with ``run`` or the worker, and swap it in."""
+
+
 class _LateCopyError(Exception):
     """The leader sends its files too slowly."""
 
@@ -44,7 +57,7 @@ class SegmentMirror:
     """Its methods raise the errors of ``SegmentRewriter``."""
 
     def __init__(
-        self, context: BrokerContext, leaders: Leaders, rewriter: SegmentRewriter, pause_ms: int
+        self, context: BrokerContext, leaders: Leaders, rewriter: Rewriter, pause_ms: int
     ) -> None:
         """``pause_ms`` is the shortest time between two questions about one log."""
         self._context = context
