@@ -39,10 +39,19 @@ _PADDING = b"." * 1_000
 class Load(threading.Thread):
     """A client that writes records at a fixed rate until it is stopped."""
 
-    def __init__(self, servers: str, per_second: int, **options: Any) -> None:
+    def __init__(
+        self,
+        servers: str,
+        per_second: int,
+        topic: str = TOPIC,
+        partition_count: int = PARTITIONS,
+        **options: Any,
+    ) -> None:
         """``options`` are passed to the producer."""
         super().__init__(daemon=True)
         self._options = {"bootstrap_servers": servers, **options}
+        self._topic = topic
+        self._partition_count = partition_count
         self._pause_s = 1 / per_second
         self._stopping = threading.Event()
         self.acknowledged: set[int] = set()
@@ -57,7 +66,8 @@ class Load(threading.Thread):
             while not self._stopping.is_set():
                 settle = partial(self._settle, number, time.monotonic())
                 value = b"%d %b" % (number, _PADDING)
-                producer.produce(TOPIC, value, partition=number % PARTITIONS, on_delivery=settle)
+                partition = number % self._partition_count
+                producer.produce(self._topic, value, partition=partition, on_delivery=settle)
                 producer.poll(self._pause_s)
                 number += 1
             producer.flush()

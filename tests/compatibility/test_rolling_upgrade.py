@@ -14,6 +14,7 @@ from millstream_server.local_cluster.supervisor import serve_command
 from tests.cluster.released import unpack_release
 from tests.cluster.rolling_restart import PARTITIONS, TOPIC, Load, lost_records, restart
 from tests.compatibility.pushed_topic import PushedTopic
+from tests.compatibility.sealed_topic import SEALING_CONFIG, SealedTopic
 from tests.compatibility.searched_topic import SearchedTopic
 from tests.waiting import wait_until
 
@@ -92,3 +93,44 @@ def test_no_write_is_lost_or_refused(release: str, tmp_path: Path) -> None:
                 assert admin.preview_retention().pending == ()
             if searched is not None:
                 searched.check()
+
+
+def test_replicas_agree_on_a_topic_that_is_sealed_during_the_upgrade(tmp_path: Path) -> None:
+    """The replicas of 0.5.0 each seal for themselves, and those of later versions copy."""
+    versions = Versions(unpack_release(tmp_path, RELEASES["0.5.0"]))
+    with ReservedPorts() as ports:
+        plan = plan_cluster(
+            tmp_path / "cluster",
+            ports.take_all([0] * port_count(3, 3, 2)),
+            cluster_id="upgraded",
+            config=SEALING_CONFIG,
+        )
+        with LocalCluster(plan, command=versions.command) as cluster:
+            cluster.start()
+            assert versions.count_released(cluster) == len(plan.nodes)
+            topic = SealedTopic(cluster)
+            load = Load(cluster.bootstrap_servers, 50, topic.name, topic.partition_count)
+            load.start()
+            try:
+                topic.wait_for_new_segments()
+                versions.upgrade()
+                for node in plan.nodes:
+                    restart(cluster, node, keep_disk=True)
+                    if node.role == "broker":
+                        topic.wait_for_new_segments()
+                assert versions.count_released(cluster) == 0
+                with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+                    wait_until(
+                        lambda: admin.describe_quorum().metadata_version == LATEST_VERSION,
+                        "the raise",
+                    )
+                topic.wait_for_copies()
+            finally:
+                load.stop()
+            assert load.failures == []
+            first, *others = [topic.read_from(node) for node in plan.with_role("broker")]
+            assert sorted(int(record.value.split()[0]) for record in first) == sorted(
+                load.acknowledged
+            )
+            assert others == [first, first]
+            topic.check_rejected_copies()
