@@ -112,6 +112,8 @@ class SegmentMirror:
             self._context.counters.sealed_copies["late"] += 1
             return _ending_like(plan, offered)
         except UnusableCopyError as error:
+            if not set(covered).issubset(log.segments.all):
+                return False  # Retention or an eviction has removed the records to compare.
             # An erasure or a trim that only one of the replicas has applied yet is a usual cause.
             _log.info(
                 "the leader's sealed segment differs, so this replica seals its own records",

@@ -342,6 +342,22 @@ async def test_a_leaders_file_does_not_bring_back_deleted_records(cluster: Clust
     await assert_sealed_itself(follower, LINES[3:], rejected=1)
 
 
+async def test_a_copy_whose_records_are_deleted_meanwhile_does_not_count_as_rejected(
+    cluster: Cluster,
+) -> None:
+    leader, follower = await cluster.start_with_sealed_leader()
+    follower.worker.may_run.clear()
+    await follower.roll()
+    await until(lambda: follower.worker.running)
+    source_path = follower.log.segments.all[0].store.path
+    deletion = pb.RecordDeletion(topic="logs", partition=0, before_offset=len(LINES))
+    await leader.stub.DeleteRecords(pb.DeleteRecordsRequest(deletions=[deletion]))
+    await until(lambda: not follower.files.exists(source_path))
+    follower.worker.may_run.set()
+    await cluster.seal_on_both()
+    await until(lambda: follower.copies() == {"copied": 1})
+
+
 async def test_a_follower_seals_itself_if_its_leader_never_delivers(cluster: Cluster) -> None:
     _, follower = await cluster.start(IMPATIENT_MS)
     await cluster.write()
