@@ -78,7 +78,7 @@ class CopyWaits:
         """Wait for the segment at the start of ``offsets``, unless ``patience_ms`` has passed.
 
         All of ``offsets`` share the wait. Otherwise, a follower whose leader never delivers would
-        wait anew for each segment, and could not keep up.
+        wait again for each segment, and could not keep up.
         """
         wait = self._by_kind.get(kind)
         if wait is None or offsets.start >= wait.end_offset:
