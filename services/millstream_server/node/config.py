@@ -537,8 +537,8 @@ class NodeConfig(BaseModel):
         ge=0,
         le=19,
     )
-    log_seal_workers_max: int = _key(
-        "log.seal.workers.max",
+    log_seal_workers: int = _key(
+        "log.seal.workers",
         _BROKER_DEFAULTS.seal_workers_max,
         "The most partitions that a broker seals at once while sealing falls behind. Each needs a "
         "free processor, and about 200 MB of memory. Together they take at most a quarter of the "

@@ -283,7 +283,7 @@ def broker_config(
         seal_ms=config.log_seal_ms,
         seal_file_bytes=config.log_seal_file_bytes,
         seal_niceness=config.log_seal_niceness,
-        seal_workers_max=config.log_seal_workers_max,
+        seal_workers_max=config.log_seal_workers,
         processors=processors,
         memory_bytes=memory_bytes,
         archive=ArchiveConfig(

@@ -112,7 +112,7 @@ def worker_limit(
     """Return the lowest limit that the setting and the broker's resources impose. New records keep
     a processor to themselves, and rewrites that must borrow disk space run one at a time."""
     limits = {
-        "raise log.seal.workers.max": config.seal_workers_max,
+        "raise log.seal.workers": config.seal_workers_max,
         "add processors": config.processors - receives_records,
         "add memory": config.memory_bytes // _WORKERS_MEMORY_PARTS // _WORKER_MEMORY_BYTES,
     }

@@ -59,9 +59,9 @@ def lag_text(*facts):
 
 
 def test_a_sealing_backlog_of_many_partitions_calls_for_more_workers():
-    assert lag_text(4, "raise log.seal.workers.max") == (
+    assert lag_text(4, "raise log.seal.workers") == (
         "on broker 1, the sealing backlog has grown to 1.0 GB, and the broker seals 4 partitions "
-        "at a time: raise log.seal.workers.max, or lower log.seal.niceness if the processors are "
+        "at a time: raise log.seal.workers, or lower log.seal.niceness if the processors are "
         "busy"
     )
 

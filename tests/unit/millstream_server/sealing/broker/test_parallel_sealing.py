@@ -106,7 +106,7 @@ async def test_a_growing_backlog_is_reported_with_its_partition(node, worker, mo
         while (lag := figures.lag) is None:
             log = await write(node, "logs")
     assert (lag.busy_topic_id, lag.busy_partition) == log.key
-    assert (lag.workers, lag.remedy) == (2, "raise log.seal.workers.max")
+    assert (lag.workers, lag.remedy) == (2, "raise log.seal.workers")
 
 
 async def test_the_backlog_of_a_waiting_follower_is_not_its_own(metadata, monkeypatch):

@@ -63,8 +63,8 @@ def test_each_kind_of_rewrite_backs_off_up_to_a_limit() -> None:
 @pytest.mark.parametrize(
     ("processors", "memory_mib", "receives_records", "has_ample_space", "limit"),
     [
-        (16, 8192, True, True, (4, "raise log.seal.workers.max")),
-        (5, 8192, True, True, (4, "raise log.seal.workers.max and add processors")),
+        (16, 8192, True, True, (4, "raise log.seal.workers")),
+        (5, 8192, True, True, (4, "raise log.seal.workers and add processors")),
         (2, 8192, False, True, (2, "add processors")),
         (2, 8192, True, True, (1, "add processors")),
         (1, 8192, True, True, (1, "add processors")),
