@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
+from itertools import filterfalse
 
 import structlog
 
@@ -72,19 +73,27 @@ class RuleRunner:
         """Describe the rule, with at most this many groups."""
         series = self._series
         warnings = [] if series is None else series.warnings
-        is_doubtful = series is not None and any(map(series.shows_mistake, warnings))
+        is_doubtful = bool(self._doubts(warnings))
         warnings += [warning.text for warning in self._current_arrival_warnings()]
         if self.owner_warning:
             warnings.append(self.owner_warning)
         return status_of(self.machine, warnings, listed_max, is_doubtful=is_doubtful)
 
     def may_await_rare_lines(self) -> bool:
-        """Return True if rare lines could explain all the warnings that show a mistake."""
+        """Return True if rare lines could explain all the doubts about the rule."""
         series = self._series
         if series is None or series.reader is None:
             return False
-        mistakes = filter(series.shows_mistake, series.warnings)
-        return all(map(series.reader.diagnosis.may_await_rare_lines, mistakes))
+        doubts = self._doubts(series.warnings)
+        return all(map(series.reader.diagnosis.may_await_rare_lines, doubts))
+
+    def _doubts(self, warnings: list[str]) -> list[str]:
+        """Return the warnings that suggest that the rule cannot match any line."""
+        series = self._series
+        if series is None or series.reader is None:
+            return []
+        mistakes = filter(series.shows_mistake, warnings)
+        return list(filterfalse(series.reader.diagnosis.spares_some_topics, mistakes))
 
     def tick(
         self, tasks: asyncio.TaskGroup, now_ms: int, up_since_ms: int, *, is_held: bool

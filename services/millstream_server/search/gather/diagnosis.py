@@ -172,6 +172,10 @@ class FieldDiagnosis:
         unmet = [need for need, _ in self._unmet if need.kind != "match"]
         return {need.shown_name for need in (*unmet, *filter(self._lacks_matches, self._probes))}
 
+    def spares_some_topics(self, warning: str) -> bool:
+        """True if a warning names the topics without levels, and the query works on the others."""
+        return any(named and text == warning for (_, named), text in self._unmet.items())
+
     def may_await_rare_lines(self, warning: str) -> bool:
         """True if a warning may only mean that the wanted lines are rare, such as slow queries:
         no line has had a field yet, and the field's name does not look misspelt."""

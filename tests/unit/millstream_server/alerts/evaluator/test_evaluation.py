@@ -360,6 +360,21 @@ def test_a_misspelt_field_is_not_ok(site):
     wait_until(lambda: "(typo)" in site.finding("ALERT_RULES_DOUBTFUL"))
 
 
+def test_a_rule_on_levels_is_ok_once_any_of_its_topics_has_levels(site):
+    plain = f"{site.topic}.plain"
+    site.admin.create_topics([NewTopic(plain, 1)])
+    for _ in range(20):
+        site.producer.send_and_wait(plain, b"Accepted a key")
+    site.create("errors", "level>=error", above=0)
+    assert site.evaluated("errors").state == "unknown"
+
+    site.log(level="info")
+    info = site.evaluated("errors", 1000)
+    assert info.state == "ok"
+    assert f"of {plain} has a known level" in info.warnings[0]
+    wait_until(lambda: not site.finding("ALERT_RULES_DOUBTFUL"))
+
+
 @pytest.mark.parametrize(
     "fields",
     [
