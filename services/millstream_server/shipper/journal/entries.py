@@ -26,6 +26,8 @@ _SINGLE_VALUED = ("PRIORITY", "SYSLOG_IDENTIFIER", "CONTAINER_NAME")
 # change when journald moves the entry from /run to /var.
 _LASTING_CURSOR_PARTS = ("b=", "m=", "t=", "x=")
 _SEQUENCE_NUMBER = re.compile(r"\bi=([0-9a-f]+)")
+# The id of the sequence, and the boot.
+_SEQUENCE_CURSOR_PARTS = ("s=", "b=")
 _LABEL_CHARS_MAX = 255
 
 # A binary value is a list of bytes, and a repeated field is a list of values.
@@ -74,8 +76,7 @@ def parse_entry(printed: bytes) -> JournalEntry:
 
 def is_same_entry(cursor: str, other: str) -> bool:
     """Return True if two cursors name the same entry, possibly in different journal files."""
-    lasting = _lasting_parts(cursor)
-    return cursor == other or (bool(lasting) and lasting == _lasting_parts(other))
+    return cursor == other or _share(_LASTING_CURSOR_PARTS, cursor, other)
 
 
 def is_consecutive(cursor: str, following: str) -> bool:
@@ -85,8 +86,12 @@ def is_consecutive(cursor: str, following: str) -> bool:
     have their own. The sequence ids are ignored, because journald numbers the system's journal and
     those of the users with one counter, but can give them different ids.
     """
-    first, second = (_SEQUENCE_NUMBER.search(each) for each in (cursor, following))
-    return bool(first and second and int(second[1], 16) == int(first[1], 16) + 1)
+    return _distance(cursor, following) == 1
+
+
+def has_hole(cursor: str, following: str) -> bool:
+    """Return True if other entries were written between two entries of one boot and sequence."""
+    return _distance(cursor, following) > 1 and _share(_SEQUENCE_CURSOR_PARTS, cursor, following)
 
 
 def labels_of(entry: JournalEntry) -> dict[str, bytes]:
@@ -117,5 +122,15 @@ def _text(value: object) -> str:
     return bytes(value).decode("utf-8", "backslashreplace")
 
 
-def _lasting_parts(cursor: str) -> list[str]:
-    return [part for part in cursor.split(";") if part.startswith(_LASTING_CURSOR_PARTS)]
+def _distance(cursor: str, following: str) -> int:
+    """Return the difference of the sequence numbers, or 0 if a cursor has none."""
+    first, second = (_SEQUENCE_NUMBER.search(each) for each in (cursor, following))
+    return int(second[1], 16) - int(first[1], 16) if first and second else 0
+
+
+def _share(prefixes: tuple[str, ...], *cursors: str) -> bool:
+    """Return True if two cursors have the same parts with these prefixes, and at least one."""
+    first, second = (
+        [part for part in cursor.split(";") if part.startswith(prefixes)] for cursor in cursors
+    )
+    return bool(first) and first == second

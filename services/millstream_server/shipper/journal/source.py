@@ -4,8 +4,9 @@ During an outage, the journal is the buffer. The stored cursor never passes an e
 or unacknowledged, so a restart can duplicate entries, but never skips one.
 
 journalctl silently skips the files that a vacuum removes before it has read them. A jump in the
-sequence numbers does not prove this, so the entry before a jump is looked up again. A vacuum
-removes the oldest files first, so the jump is reported only if that entry is gone too.
+sequence numbers shows this only within one boot and one sequence, as when a user's file was removed
+and the system's file was not. After any other jump, the entry before it is looked up again. A
+vacuum removes the oldest files first, so that jump is reported only if the entry is gone too.
 """
 
 import os
@@ -24,6 +25,7 @@ from millstream_server.shipper.files.store import PositionStore
 from millstream_server.shipper.journal import journalctl
 from millstream_server.shipper.journal.entries import (
     JournalEntry,
+    has_hole,
     is_consecutive,
     is_same_entry,
     labels_of,
@@ -66,7 +68,10 @@ class JournalSource:
         self._printed_cursor = ""
         # The entry before the oldest jump that is still unchecked.
         self._jump_cursor = ""
+        self._has_hole = False
         self._jump_checked_s = 0.0
+        # A first run does not report the entries that were removed before it began.
+        self._holes_since_ms = self._started_ms
         self._is_flowing = False
         self._is_finished = False
         self._active_s = 0.0
@@ -135,6 +140,8 @@ class JournalSource:
             return False
         self._acknowledged_cursor = self._stored_cursor = cursor
         self._read_cursor = "" if context.again else cursor
+        if self._read_cursor:
+            self._holes_since_ms = 0
         context.report.has_resumed |= bool(self._read_cursor) and not context.from_end
         self._space = entry_space(context.sink, self._key, self._headers)
         parsers = ParserSource(context.current_parsers, self._headers)
@@ -175,8 +182,13 @@ class JournalSource:
         self._context.report.gap(f"{cause}; continuing from {start}", is_certain=False)
 
     def _check_jump(self) -> None:
-        """Report a jump in the sequence numbers, unless the entry before it still exists."""
+        """Report the unchecked jumps in the sequence numbers, if they indicate a vacuum."""
         cursor, self._jump_cursor = self._jump_cursor, ""
+        if self._has_hole:
+            self._has_hole = False
+            text = "the journal lacks some entries between those that were read, as after a vacuum"
+            self._context.report.gap(text, is_certain=False)
+            return
         try:
             found = journalctl.entry_at(cursor)
         except CommandError as error:
@@ -224,6 +236,8 @@ class JournalSource:
                 continue
             if previous and not is_consecutive(previous, entry.cursor):
                 self._jump_cursor = self._jump_cursor or previous
+                if entry.time_ms >= self._holes_since_ms and has_hole(previous, entry.cursor):
+                    self._has_hole = True
             self._read_cursor = entry.cursor
             line = b"" if entry.is_from_shipper(self._pid, self._started_ms) else entry.line()
             if len(line) >= self._space:

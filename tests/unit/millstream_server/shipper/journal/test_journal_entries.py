@@ -7,6 +7,7 @@ import pytest
 from millstream_server.installer import systemd
 from millstream_server.shipper.journal.entries import (
     OWN_UNIT,
+    has_hole,
     is_consecutive,
     is_same_entry,
     parse_entry,
@@ -73,6 +74,21 @@ def test_entries_are_consecutive_if_their_hexadecimal_sequence_numbers_are():
     assert not is_consecutive("s=a1;i=9;b=1", "s=a1;i=10;b=1")
     assert not is_consecutive(CURSOR, CURSOR)
     assert not is_consecutive(CURSOR, "another format")
+
+
+@pytest.mark.parametrize(
+    ("following", "is_hole"),
+    [
+        ("s=a1;i=11;b=1", True),
+        ("s=a1;i=10;b=1", False),
+        ("s=a1;i=2;b=1", False),
+        ("s=b2;i=11;b=1", False),
+        ("s=a1;i=11;b=2", False),
+        ("another format", False),
+    ],
+)
+def test_only_a_forward_jump_within_a_boot_and_a_sequence_is_a_hole(following, is_hole):
+    assert has_hole("s=a1;i=f;b=1", following) == is_hole
 
 
 def test_the_unit_may_read_the_journal():

@@ -82,6 +82,11 @@ def machine(tmp_path, journal):
     machine.crash()
 
 
+def replace_stream(journal, script):
+    """Replace the journalctl that prints the entries, but not the lookups."""
+    journal.replace_program(f'case "$*" in *--lines*) exec {journal.command};; esac\n{script}')
+
+
 def test_each_run_sends_only_the_new_entries_with_their_own_times(machine, journal):
     journal.write("a", '{"time":"2001-01-01T00:00:00Z"}')
     assert len(machine.run()) == 2
@@ -159,6 +164,19 @@ def test_a_vacuum_that_overtakes_journalctl_is_reported(machine, journal):
     assert machine.messages.count("possible gap: a vacuum removed entries") == 1
 
 
+def test_a_vacuum_of_only_a_users_file_is_reported_unless_it_preceded_the_first_run(
+    machine, journal
+):
+    # journald numbers the entries of all files with one counter, so the other files have holes.
+    replace_stream(journal, f"{journal.command} | grep -v removed")
+    journal.write("a", "removed", "b")
+    assert machine.run() == ["a", "b"]
+    assert machine.messages == ""
+    journal.write("c", "removed", "d")
+    assert machine.run() == ["c", "d"]
+    assert machine.messages.count("possible gap: the journal lacks some entries") == 1
+
+
 def test_a_jump_that_is_still_unchecked_is_checked_at_the_exit(machine, journal, monkeypatch):
     monkeypatch.setattr("millstream_server.shipper.journal.source._JUMP_CHECK_S", float("inf"))
     first = journal.write("a")
@@ -230,9 +248,8 @@ def test_an_entry_that_exceeds_a_record_is_split_in_its_place(machine, journal):
 
 def fail_after(journal, size, command):
     """Let the journalctl that prints the entries stop after some bytes."""
-    lookups = f'case "$*" in *--lines*) exec {journal.command};; esac'
     entries = journal.command.replace('"$@"', "--output=json")
-    journal.replace_program(f"{lookups}\n{entries} | head -c {size}; {command}")
+    replace_stream(journal, f"{entries} | head -c {size}; {command}")
 
 
 def test_a_journalctl_that_exits_is_reported_and_restarted_after_the_last_entry(machine, journal):
