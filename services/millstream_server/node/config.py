@@ -14,6 +14,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationInfo, field_validat
 
 from millstream._units import is_number, unit_of
 from millstream_metadata.security.log_topics import DEFAULT_TRACE_TOPIC
+from millstream_metadata.topics.topic_config import RECORD_BYTES_MAX
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.logs.formats.time_zones import zone_named
 from millstream_server.logs.ingestion.templates import check_key_template, check_topic_template
@@ -621,7 +622,7 @@ class NodeConfig(BaseModel):
         1024 * 1024,
         "Default max.message.bytes of topics: the maximum size of a record.",
         ge=1024,
-        le=15 * 1024 * 1024,
+        le=RECORD_BYTES_MAX,
     )
     request_max_bytes: int = _key(
         "request.max.bytes",

@@ -17,6 +17,7 @@ from millstream import (
     UnknownTopicError,
     UnsupportedError,
 )
+from millstream._client.config import RECORD_BYTES_MAX
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.logs.entries.containers import Headers, headers_bytes
@@ -30,7 +31,7 @@ _ENTRY_BYTES_MIN = 64
 _SETTINGS = {
     "compression.type": "zstd",
     "linger.ms": 20,
-    "max.request.size": 15 * 1024 * 1024,
+    "max.request.size": RECORD_BYTES_MAX,
     "delivery.timeout.ms": _FOREVER,
     "metadata.max.age.ms": _FOREVER,
 }

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 
 import typer
 
+from millstream._client.config import RECORD_BYTES_MAX
 from millstream.record.queue_headers import NOT_BEFORE
 from millstream_server.cli.commands.records.graceful_stop import GracefulStop
 from millstream_server.cli.commands.records.input_advice import with_advice
@@ -28,8 +29,6 @@ from millstream_server.logs.entries.decompression import compression_of
 
 _CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 _ACKS = ("all", "-1", "1", "0")
-# The largest value that a topic allows, so that the topic's max.message.bytes is the only limit.
-RECORD_BYTES_MAX = 15 * 1024 * 1024
 
 
 def produce(
@@ -165,7 +164,7 @@ def produce(
     json_reader = JsonReader()
     config: dict[str, object] = {"acks": acks, "compression.type": codec}
     if "message.max.bytes" not in invocation.properties:
-        config["max.request.size"] = RECORD_BYTES_MAX
+        config["max.request.size"] = RECORD_BYTES_MAX  # Only the topic's limit applies.
     with InputSource.open(file) as source, GracefulStop(invocation, source) as stop:
         if file != "-" and source.size and not (raw or from_json):
             _reject_compressed_file(file, topic)
