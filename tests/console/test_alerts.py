@@ -167,6 +167,7 @@ def test_a_group_that_waits_for_its_delay_is_shown_as_pending(page, enter, admin
     admin.create_alert(replace(patient, destinations=()))
     enter("alerts?filter=patient")
     expect(rows(page, "rules")).to_contain_text("Pending: path=")
+    expect(rows(page, "rules").locator(".alert-badges")).to_have_text("Pending")
     link(page, "patient").click()
     expect(rows(page, "pending")).to_have_count(2)
     expect(definition(page, "Fires after")).to_have_text("50 min")

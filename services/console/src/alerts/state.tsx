@@ -18,10 +18,11 @@ export function stateOf({ status }: Alert) {
 
 export function StateBadges({ alert }: { alert: Alert }) {
   const { title, tone } = stateOf(alert);
+  const isPending = !!alert.status?.pendingTotal;
   return (
     <span className="alert-badges">
-      <Badge tone={tone}>{title}</Badge>
-      {!!alert.status?.pendingTotal && <Badge tone="warning">Pending</Badge>}
+      {!(isPending && tone === "ok") && <Badge tone={tone}>{title}</Badge>}
+      {isPending && <Badge tone="warning">Pending</Badge>}
       {alert.mutedUntilMs > 0 && <Badge tone="neutral">Muted</Badge>}
     </span>
   );
