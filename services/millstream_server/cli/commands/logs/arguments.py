@@ -70,6 +70,8 @@ def log_topics_advice(typed: Sequence[str]) -> str:
     """Return the advice for a search without topics: the typed command with ``@logs``, and without
     the secrets of ``-X``."""
     program, command, *rest = typed
+    if rest[:1] == [LOG_TOPICS.removeprefix("@")]:  # The user means the logs, and not that word.
+        del rest[0]
     shown = (
         _SECRET_SETTING.sub(r"\1...", word) if previous == "-X" or word.startswith("-X") else word
         for previous, word in pairwise([command, *rest])
