@@ -298,7 +298,7 @@ class NodeConfig(BaseModel):
         (),
         "Further origins at which browsers open the console, each as scheme://host[:port], such as "
         "a DNS name or a proxy. IP addresses, localhost and the host of advertised.listeners need "
-        "no entry.",
+        "no entry, unless a proxy adds TLS.",
     )
     console_url: str = _key(
         "console.url",
