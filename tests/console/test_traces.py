@@ -137,7 +137,9 @@ def test_the_lines_have_only_failed_spans_until_the_user_asks_for_all(page):
     expect(panel(page, "Fields of the hits")).to_contain_text("span_kind")
     expect(panel(page, "Fields of the hits")).not_to_contain_text("db.statement")
     assert len(run_copied_command(page)) == 5
-    expect(field(open_dialog(page, "Create an alert"), "Query")).to_have_value(re.compile("^NOT "))
+    alert_query = field(open_dialog(page, "Create an alert"), "Query")
+    expect(alert_query).to_have_value(re.compile("^NOT "))
+    expect(alert_query).to_have_accessible_description(re.compile("leaves out the spans"))
     page.keyboard.press("Escape")
     link(page, "Show all spans").click()
     expect(heading(page, "16 hits")).to_be_visible()

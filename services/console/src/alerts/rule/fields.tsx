@@ -2,6 +2,7 @@
 
 import { AlertKind } from "@millstream/v1/alert_service_pb";
 import { type ChangeEvent, type Ref, useState } from "react";
+import { spanFilterHint } from "../../logs/model/spans";
 import { oneLine } from "../../text/escapes";
 import { Input, Select, TextArea } from "../../ui/fields";
 import { type Draft, hasField, type TextField } from "./form";
@@ -95,6 +96,7 @@ export function Condition(props: Props) {
         <Query
           label="Query"
           {...bound(props, "query")}
+          hint={spanFilterHint(draft.query)}
           placeholder={draft.kind === AlertKind.NEW_PATTERN ? "level>=error" : "All lines"}
         />
       </div>

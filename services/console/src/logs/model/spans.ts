@@ -30,6 +30,12 @@ export function queryForCommand(query: string, shown: ShownSpans): string {
   return shown === "failed" ? narrowed(query, schema.spanFilter) : query;
 }
 
+/** Explains the condition that `queryForCommand` adds, if a query has it. */
+export function spanFilterHint(query: string): string | undefined {
+  const hint = "The condition NOT (span_kind=* …) leaves out the spans that did not fail.";
+  return query.includes(schema.spanFilter) ? hint : undefined;
+}
+
 /** Returns the query with which a panel finds the lines of a page. A panel follows the default. */
 export function queryForPanel(query: string, shown: ShownSpans): string {
   if (!shown || leavesOutSpans(query) === (shown === "failed")) return query;
