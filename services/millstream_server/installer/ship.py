@@ -101,7 +101,7 @@ def input_variables(
     variables = {}
     if patterns or journal:
         variables["LOG_FILES"] = shlex.join(patterns)
-    elif is_assigned(previous, "LOG_FILES"):
+    elif is_assigned(previous, "LOG_FILES") or is_assigned(previous, "LOG_JOURNAL"):
         return {}
     else:
         journal = not is_journal_copied

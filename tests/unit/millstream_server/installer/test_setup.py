@@ -86,8 +86,8 @@ def test_the_default_inputs_have_the_journal_unless_rsyslog_copies_it_to_them(pr
         ([], True, {"LOG_FILES": "", "LOG_JOURNAL": "--journal"}),
     ],
 )
-def test_named_inputs_are_kept_until_others_are_named(patterns, journal, variables):
-    previous = 'LOG_FILES="/a.log"\n'
+@pytest.mark.parametrize("previous", ['LOG_FILES="/a.log"\n', "LOG_JOURNAL=--journal\n"])
+def test_named_inputs_are_kept_until_others_are_named(patterns, journal, variables, previous):
     assert (
         input_variables(patterns, previous, journal=journal, is_journal_copied=False) == variables
     )
