@@ -14,8 +14,9 @@ check: build/checked ## Compile with -Xlint and run Checkstyle
 test: build/tested ## Run the unit tests
 driver: build/driver ## Make the program that tests/sdks talks to
 
+# With the profile used-stubs, Maven does not notice changed stubs, so their classes are removed.
 build/generated: pom.xml $(PROTOS)
-	@rm -rf target/generated-sources
+	@rm -rf target/generated-sources target/classes target/test-classes
 	@$(MVN) generate-sources
 	@mkdir -p build && touch $@
 
