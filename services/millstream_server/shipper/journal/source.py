@@ -230,6 +230,7 @@ class JournalSource:
                 entry = parse_entry(printed)
             except ValueError as error:
                 report.gap(f"cannot parse an entry of journalctl ({error})", is_certain=True)
+                self._printed_cursor = ""  # The jump over this entry is not a vacuum.
                 continue
             previous, self._printed_cursor = self._printed_cursor, entry.cursor
             if not previous and is_same_entry(entry.cursor, self._read_cursor):

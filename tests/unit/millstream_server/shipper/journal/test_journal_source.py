@@ -278,6 +278,15 @@ def test_a_corrupt_line_of_journalctl_is_a_gap(machine, journal):
     assert "millstream: gap: cannot parse an entry" in machine.messages
 
 
+def test_a_corrupt_line_is_not_also_taken_for_a_vacuum(machine, journal):
+    journal.write("a")
+    machine.run()
+    journal.write("corrupt", "b")
+    replace_stream(journal, f"{journal.command} | sed 's/.*corrupt//'")
+    assert machine.run() == ["b"]
+    assert machine.messages.count("gap") == 1
+
+
 # systemd 252 prints these.
 HINT = "Hint: You are currently not seeing messages from other users and the system."
 DENIED = "No journal files were opened due to insufficient permissions."
