@@ -63,7 +63,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         from millstream_server.cli.commands.logs.arguments import log_topics_advice
 
         separator = " " if error.message.endswith("?") else "; "
-        _print_error(f"{error.message}{separator}{log_topics_advice([PROGRAM, *given])}")
+        advice = log_topics_advice([PROGRAM, *given], error.argument)
+        _print_error(f"{error.message}{separator}{advice}")
         return error.exit_code
     except CommandError as error:
         _print_error(error.message)

@@ -79,6 +79,10 @@ class MissingTopicsError(UsageError):
     """The first argument of a search is not a topic, and may be the beginning of the query. The
     entry point adds the corrected command to the message."""
 
+    def __init__(self, message: str, argument: str) -> None:
+        super().__init__(message)
+        self.argument = argument
+
 
 class Finished(Exception):
     """Stops a command with an exit code and without a message."""

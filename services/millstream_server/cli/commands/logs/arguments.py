@@ -66,12 +66,12 @@ def looks_like_query(argument: str) -> bool:
     return any(_QUERY_SIGN.search(entry) for entry in argument.split(","))
 
 
-def log_topics_advice(typed: Sequence[str]) -> str:
+def log_topics_advice(typed: Sequence[str], rejected: str) -> str:
     """Return the advice for a search without topics: the typed command with ``@logs``, and without
-    the secrets of ``-X``."""
+    the secrets of ``-X``. ``rejected`` is the argument that is not a topic."""
     program, command, *rest = typed
-    if rest[:1] == [LOG_TOPICS.removeprefix("@")]:  # The user means the logs, and not that word.
-        del rest[0]
+    if f"@{rejected}" == LOG_TOPICS:  # The user means the logs, and not that word.
+        rest.remove(rejected)
     shown = (
         _SECRET_SETTING.sub(r"\1...", word) if previous == "-X" or word.startswith("-X") else word
         for previous, word in pairwise([command, *rest])

@@ -197,7 +197,7 @@ def open_search(
     """Like ``open_session``, for a command whose arguments are ``TOPICS [QUERY...]``. Raises
     MissingTopicsError if they seem to begin with the query."""
     if looks_like_query(topics):
-        raise MissingTopicsError(f"{topics!r} is not a topic")
+        raise MissingTopicsError(f"{topics!r} is not a topic", topics)
     try:
         with open_session(invocation, screen, topics_of(topics), query) as session:
             yield session
@@ -206,7 +206,8 @@ def open_search(
         rejected = error.details.get("topic") or error.details.get("resource")
         if rejected != topics or not _WORD.fullmatch(topics) or session.progress.partitions_total:
             raise
-        raise MissingTopicsError(error.message + suggestion_for(invocation, error)) from error
+        message = error.message + suggestion_for(invocation, error)
+        raise MissingTopicsError(message, topics) from error
 
 
 class _Warnings(logging.Handler):

@@ -17,7 +17,6 @@ import pytest
 import millstream
 from millstream import Admin, NewTopic, Producer, SearchFailure, SearchHit, SearchProgress
 from millstream.testing import Cluster
-from millstream_server.cli.commands.logs.arguments import log_topics_advice
 from millstream_server.cli.main import main
 
 pytestmark = pytest.mark.slow
@@ -174,9 +173,8 @@ def test_a_query_without_topics_gets_the_command_for_all_logs(piped, address, co
     assert "create" not in err
 
 
-def test_the_advice_takes_the_word_logs_for_the_log_topics():
-    advice = log_topics_advice(["millstream", "search", "logs", "timeout"])
-    assert advice.endswith("run: millstream search @logs timeout")
+def test_the_advice_takes_the_word_logs_for_the_log_topics(piped, address):
+    assert piped("logs", "timeout")[2].endswith(f"search @logs -b {address} timeout\n")
 
 
 def test_a_misspelt_topic_still_gets_a_suggestion(piped):
