@@ -16,7 +16,7 @@ from opentelemetry.proto.collector.logs.v1 import logs_service_pb2, logs_service
 from playwright.sync_api import expect
 from websockets.sync.client import connect
 
-from millstream import Producer
+from millstream import Producer, search
 from millstream.testing import Cluster
 from millstream_server.cli.main import main
 from millstream_server.local_cluster import ReservedPorts
@@ -56,6 +56,7 @@ class Site(NamedTuple):
     url: str
     ca: Path
     token_file: Path
+    cluster: Cluster
 
     @property
     def login(self):
@@ -113,14 +114,13 @@ def behind_nginx(folder, path="", omitted=""):
         (folder / "nginx.conf").write_text(MAIN_CONFIG % values)
         subprocess.run([*nginx, "-t"], check=True)
         with (
-            Cluster(config=secure_settings(folder)[0] | settings),
+            Cluster(config=secure_settings(folder)[0] | settings) as cluster,
             subprocess.Popen(nginx) as process,
         ):
             try:
                 wait_until((folder / "nginx.pid").read_text, "nginx to listen")
-                yield Site(
-                    address, f"https://{address}{path}", authority.ca, folder / "admin.token"
-                )
+                url = f"https://{address}{path}"
+                yield Site(address, url, authority.ca, folder / "admin.token", cluster)
             finally:
                 process.terminate()
 
@@ -165,6 +165,23 @@ def test_a_websocket_passes(site):
     url = f"wss{site.url.removeprefix('https')}/loki/api/v1/tail?{query}"
     with connect(url, ssl=site.trust, additional_headers=site.login, proxy=None) as client:
         assert "live" in client.recv(LIMIT_S)
+
+
+def test_a_killed_broker_is_named_as_the_cause_and_a_tail_continues(tmp_path, capfd):
+    with behind_nginx(tmp_path) as site:
+        client = {"ssl_ca_location": str(site.ca), "token_file": site.token_file}
+        site.post("/v1/lines", content="before", headers=site.login).raise_for_status()
+        with search("logs", since="1h", follow=True, bootstrap_servers=site.url, **client) as tail:
+            hits = iter(tail)
+            assert next(hits).value == b"before"
+            site.cluster.kill(1)
+            assert site.run("whoami", "--timeout", "1s") != 0
+            site.cluster.restart(1)
+            site.post("/v1/lines", content="after", headers=site.login).raise_for_status()
+            assert next(hits).value == b"after"
+    error = capfd.readouterr().err
+    assert "502, so it is probably a proxy whose broker is down" in error
+    assert "millstream up" not in error
 
 
 @pytest.mark.full

@@ -28,6 +28,8 @@ _S = grpc.StatusCode
 _EOF = grpc.aio.EOF
 # The status of a call whose stream the server has reset (gRPC over HTTP/2, "Errors").
 _CODE_BY_RESET = {
+    # The specification says INTERNAL, but nginx sends this code when it loses its broker.
+    ErrorCode.INTERNAL_ERROR: _S.UNAVAILABLE,
     ErrorCode.REFUSED_STREAM: _S.UNAVAILABLE,
     ErrorCode.CANCEL: _S.CANCELLED,
     ErrorCode.ENHANCE_YOUR_CALM: _S.RESOURCE_EXHAUSTED,

@@ -68,7 +68,7 @@ _CAUSE_BY_HTTP = dict.fromkeys(
     (b"404", b"405", b"415"),
     ", so it is probably a proxy that does not pass gRPC: connect to a broker's own port, or make "
     "the proxy forward gRPC over HTTP/2, as deploy/nginx.conf does with grpc_pass",
-)
+) | dict.fromkeys((b"502", b"504"), ", so it is probably a proxy whose broker is down")
 
 
 def encode_fields(fields: Iterable[tuple[bytes, bytes]]) -> bytes:

@@ -114,7 +114,7 @@ def sentence_of(error: "MillstreamError", bootstrap_servers: str, suggestion: st
                 return _flat(error.message)
             return f"the cluster at {bootstrap_servers} is not ready: {_flat(error.message)}"
         # In these cases, a server is listening at the address.
-        if "setting" in error.details or re.search(r"no HTTP/2 settings|\[SSL", error.message):
+        if "setting" in error.details or re.search(r"HTTP/2|HTTP status|\[SSL", error.message):
             return f"cannot reach the cluster at {bootstrap_servers}: {_flat(error.message)}"
         return (
             f"cannot reach the cluster at {bootstrap_servers}; start one with `millstream up`, or "
