@@ -20,7 +20,11 @@ mkdir elsewhere && cd elsewhere
 until millstream topic create logs -r 3; do sleep 0.2; done
 millstream token create shipper --write logs --save-to ../shipper.token
 """
-DENIED = "millstream: User:shipper does not have the permission READ on topic 'logs'"
+DENIED = (
+    "millstream: User:shipper does not have the permission READ on topic 'logs'; the first "
+    "argument names the topics, so to search all logs, run: millstream search @logs line "
+    "--token-file shipper.token"
+)
 
 
 def on_loopback(text, first_port):
