@@ -31,8 +31,8 @@ from millstream_server.cli.invocation.failures import (
 from millstream_server.cli.invocation.invocation import Invocation, suggestion_for
 
 T = TypeVar("T")
-# Unlike a list, a pattern or `@logs`, such an argument may be a word of the query.
-_WORD = re.compile(r"[^@,*?[]+")
+# Unlike a list, a pattern, `@logs` or `logs.shop`, such an argument may be a word of the query.
+_WORD = re.compile(r"(?!logs\.)[^@,*?[]+")
 
 
 class SearchSession:
