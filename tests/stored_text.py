@@ -1,6 +1,6 @@
 """Finds a text in files, however they compress it.
 
-The search does not rely on manifests or on file names, so it also covers files that no log uses.
+The search does not rely on manifests or on the names of segments, so it also covers unused files.
 """
 
 import os
@@ -16,6 +16,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from millstream.record import iterate_frames, parse_header
+from millstream_server.node import ballast
 from millstream_server.storage.batches.payloads import uncompressed
 from millstream_server.storage.sealed.placeholders import is_placeholder
 
@@ -32,7 +33,11 @@ def files_with(text: str, *folders: Path) -> list[Path]:
     """Return the files that have the text in plain bytes, batches, Parquet, zstd or gzip."""
     found = []
     for path in [
-        Path(root, name) for top in folders for root, _, names in os.walk(top) for name in names
+        Path(root, name)
+        for top in folders
+        for root, _, names in os.walk(top)
+        for name in names
+        if name != ballast.FILE_NAME  # Its random bytes may contain a short text by chance.
     ]:
         with suppress(FileNotFoundError):
             if path.is_file() and any(text.encode() in form for form in _forms(path.read_bytes())):

@@ -43,7 +43,9 @@ def address():
     ) as cluster:
         address = cluster.bootstrap_servers
         push(address, "shop", [[at(1, 7), PAID, {"trace": "a"}], [at(60), FAILED], [at(61), SLOW]])
-        long_lines = [[at(200, number), line] for number, line in enumerate(LONG)]
+        # These lines must be in the last hour, and T may be as old as a whole run of the suite.
+        recent_ns = time.time_ns() - 60 * NS
+        long_lines = [[str(recent_ns + number), line] for number, line in enumerate(LONG)]
         push(address, "long", long_lines, {"X-Scope-OrgID": "team"})
         line = json.dumps({"time": (T + 2) * 1000, "level": "info", "message": "started"})
         assert post(address, "service=cron&host=web-1", line)[0] == 200

@@ -4,7 +4,7 @@ import json
 import re
 from itertools import groupby
 
-from tests.kafka.clients.client import Client, Record
+from tests.kafka.clients.client import TIMEOUT_S, Client, Record
 from tests.kafka.clients.commands import CommandError, properties, repeated, run
 from tests.kafka.clients.confluent import member_settings
 from tests.kafka.clients.members import ProcessMember
@@ -52,6 +52,8 @@ class Kcat(Client):
     def produce(self, topic, records, settings):
         for headers, some in groupby(records, lambda one: one.headers):
             options = repeated("-H", (f"{name}={value.decode()}" for name, value in headers))
+            if "transactional.id" in settings:  # By default, a commit waits only five seconds.
+                options += ["-m", TIMEOUT_S]
             lines = b"".join(b"%b\t%b\n" % (one.key or b"", one.value or b"") for one in some)
             # -E: continue when the only broker disconnects. -Z: treat empty keys and values as
             # null.
