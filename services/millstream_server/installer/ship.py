@@ -16,7 +16,7 @@ from millstream_server.cli.commands.security import files
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.installer import systemd
-from millstream_server.installer.assignments import is_assigned, set_variables
+from millstream_server.installer.assignments import is_assigned, set_variables, with_variables
 from millstream_server.installer.invitation import Invitation, check_topic
 
 _UNIT = "millstream-ship.service"
@@ -98,14 +98,22 @@ def input_variables(
 ) -> dict[str, str]:
     """Return the variables to set for the service's inputs. ``previous`` is the text of its
     environment file. The unit has the default files."""
-    variables = {}
     if patterns or journal:
-        variables["LOG_FILES"] = shlex.join(patterns)
-    elif is_assigned(previous, "LOG_FILES") or is_assigned(previous, "LOG_JOURNAL"):
+        return {"LOG_FILES": shlex.join(patterns), "LOG_JOURNAL": "--journal" if journal else ""}
+    if is_assigned(previous, "LOG_FILES") or _is_journal_set_by_hand(previous):
         return {}
-    else:
-        journal = not is_journal_copied
-    return variables | {"LOG_JOURNAL": "--journal" if journal else ""}
+    return _detected_journal("" if is_journal_copied else "--journal")
+
+
+def _detected_journal(option: str) -> dict[str, str]:
+    """The service does not read the second variable. It reveals a later edit of the first."""
+    return {"LOG_JOURNAL": option, "LOG_JOURNAL_DETECTED": option}
+
+
+def _is_journal_set_by_hand(text: str) -> bool:
+    return is_assigned(text, "LOG_JOURNAL") and all(
+        with_variables(text, _detected_journal(option)) != text for option in ("", "--journal")
+    )
 
 
 def _checked_pattern(pattern: str) -> str:

@@ -73,8 +73,25 @@ def test_variables_are_escaped_and_others_are_kept():
 def test_the_default_inputs_have_the_journal_unless_rsyslog_copies_it_to_them(previous):
     for is_copied, option in ((False, "--journal"), (True, "")):
         variables = input_variables([], previous, journal=False, is_journal_copied=is_copied)
-        assert variables == {"LOG_JOURNAL": option}
+        assert variables == {"LOG_JOURNAL": option, "LOG_JOURNAL_DETECTED": option}
     assert "--journal" not in systemd.unit_text("millstream-ship.service").partition("[Unit]")[2]
+
+
+@pytest.mark.parametrize(
+    ("was_copied", "before", "after"), [(False, "--journal", ""), (True, "", "--journal")]
+)
+def test_a_repeated_run_notices_a_change_of_rsyslog_unless_the_file_was_edited(
+    was_copied, before, after
+):
+    def run(text, is_copied):
+        variables = input_variables([], text, journal=False, is_journal_copied=is_copied)
+        return with_variables(text, variables)
+
+    first = run("", was_copied)
+    assert f'LOG_JOURNAL="{before}"' in first
+    assert f'LOG_JOURNAL="{after}"' in run(first, not was_copied)
+    edited = with_variables(first, {"LOG_JOURNAL": after})
+    assert run(edited, was_copied) == edited
 
 
 @pytest.mark.parametrize(
