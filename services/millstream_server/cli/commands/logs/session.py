@@ -29,10 +29,10 @@ from millstream_server.cli.invocation.failures import (
     UsageError,
 )
 from millstream_server.cli.invocation.invocation import Invocation, suggestion_for
+from millstream_server.runtime.text.log_topics import LogTopics
 
 T = TypeVar("T")
-# Unlike a list, a pattern, `@logs` or `logs.shop`, such an argument may be a word of the query.
-_WORD = re.compile(r"(?!logs\.)[^@,*?[]+")
+_SINGLE_NAME = re.compile(r"[^@,*?[]+")
 
 
 class SearchSession:
@@ -204,10 +204,17 @@ def open_search(
     except (UnknownTopicError, PermissionDeniedError) as error:
         # With ACLs, the cluster does not reveal whether a forbidden topic exists.
         rejected = error.details.get("topic") or error.details.get("resource")
-        if rejected != topics or not _WORD.fullmatch(topics) or session.progress.partitions_total:
+        if rejected != topics or not _may_be_a_word(topics) or session.progress.partitions_total:
             raise
         message = error.message + suggestion_for(invocation, error)
         raise MissingTopicsError(message, topics) from error
+
+
+def _may_be_a_word(topics: str) -> bool:
+    """Return False for a list, a pattern, ``@logs``, and the usual names of log topics. The
+    exception is ``logs``, because the advice for it names ``@logs``."""
+    is_usual_name = topics != "logs" and LogTopics().includes(topics)
+    return _SINGLE_NAME.fullmatch(topics) is not None and not is_usual_name
 
 
 class _Warnings(logging.Handler):

@@ -181,6 +181,7 @@ def test_a_misspelt_topic_still_gets_a_suggestion(piped):
     assert "did you mean 'logs.a'? the first argument" in piped("Logs.a")[2]
     assert "@logs" not in piped("lgos.*")[2]
     assert "@logs" not in piped("logs.missing")[2]
+    assert "@logs" not in piped("otlp-traces")[2]
 
 
 def test_the_corrected_command_has_no_secrets(piped):
