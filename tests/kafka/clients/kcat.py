@@ -53,7 +53,7 @@ class Kcat(Client):
         for headers, some in groupby(records, lambda one: one.headers):
             options = repeated("-H", (f"{name}={value.decode()}" for name, value in headers))
             if "transactional.id" in settings:  # By default, a commit waits only five seconds.
-                options += ["-m", TIMEOUT_S]
+                options += ["-m", TIMEOUT_S // 2]
             lines = b"".join(b"%b\t%b\n" % (one.key or b"", one.value or b"") for one in some)
             # -E: continue when the only broker disconnects. -Z: treat empty keys and values as
             # null.
