@@ -45,7 +45,10 @@ def copyable_segment(log: Log, offset: int) -> SealedSegment | None:
 def has_sealable_backlog(context: BrokerContext, replica: Replica) -> bool:
     """Return True if a segment is due to be sealed, and needs no further records for that."""
     log = replica.log
-    oldest = next(segment for segment in log.segments.all if not segment.name.is_sealed)
-    if oldest is log.segments.active:
+    segments = log.segments.all
+    oldest = next((segment for segment in segments if not segment.name.is_sealed), None)
+    if oldest is None:  # The writer thread is in the middle of a truncation, or of adding a copy.
+        return False
+    if oldest is segments[-1]:
         return oldest.size >= context.config.seal_bytes and not log.unstable.starts
     return oldest.tail.next_offset <= min(replica.last_stable_offset, log.recovery_point)

@@ -6,6 +6,7 @@ import pytest
 
 from millstream_server.broker.replicas.unsealed import has_sealable_backlog
 from tests.fakes.broker_node import with_config
+from tests.fakes.sealing import seal
 from tests.fakes.storage import Appender, make_batch
 from tests.fakes.transactional_logs import marker, transactional
 
@@ -35,3 +36,13 @@ def test_a_small_segment_must_be_rolled_and_below_the_recovery_point():
     assert not is_sealable(appender.log, 1000)
     appender.log.flush()
     assert is_sealable(appender.log, 1000)
+
+
+def test_a_log_that_briefly_lacks_an_active_segment_has_no_backlog():
+    appender = Appender()
+    appender.append(make_batch([b"value"]))
+    seal(appender.log)
+    # The event loop sees this list while the writer thread adds a copy of the leader's segment.
+    appender.log.segments.all = appender.log.segments.all[:-1]
+    assert appender.log.segments.active.name.is_sealed
+    assert not is_sealable(appender.log)
