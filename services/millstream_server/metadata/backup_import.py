@@ -16,6 +16,7 @@ from millstream_server.backup.restoring.cluster import ClusterImport
 from millstream_server.backup.restoring.topics import PointRestore
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.controller import Controller
+from millstream_server.runtime.system.background_tasks import BackgroundTasks
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
@@ -40,7 +41,7 @@ class BackupImport:
         self._config = config
         self._clock = clock
         self._store = store
-        self._task: asyncio.Task[None] | None = None
+        self._tasks = BackgroundTasks()
         own = config.restore
         self._wanted = ImportBackup(url=own.url, backup=own.backup, brokers=own.brokers)
         self._failure = ""
@@ -51,14 +52,14 @@ class BackupImport:
         """Import a node's backup unless this node names its own, and return the status."""
         if not self._config.restore.url:
             self._wanted = wanted
-        if self._task is None or self._task.done():
+        if not self._tasks:
             self._activity_changed(True)
         return self._obstacle() or self._failure or "its metadata is being imported"
 
     def _activity_changed(self, active: bool) -> None:
-        if self._task is not None:
-            self._task.cancel()
-        self._task = asyncio.get_running_loop().create_task(self._run()) if active else None
+        self._tasks.cancel()
+        if active:
+            self._tasks.start("controller-imports-backup", self._run)
 
     async def _run(self) -> None:
         controller = self._controller

@@ -31,6 +31,7 @@ from millstream_server.metadata.metrics import MetadataMetrics
 from millstream_server.metadata.replicated_image import ReplicatedImage
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial
+from millstream_server.runtime.system.background_tasks import BackgroundTasks
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
@@ -69,7 +70,7 @@ class Controller:
         # Epoch in which this node decides; None while it is not the active controller.
         self._epoch: int | None = None
         self._producer_id_base = 0
-        self._take_over: asyncio.Task[None] | None = None
+        self._take_over = BackgroundTasks()
         self._deciding = asyncio.Lock()
         self._executes_pending = 0
         self._defaults = config.defaults
@@ -287,9 +288,8 @@ class Controller:
                 self._begin_take_over()
 
     def _begin_take_over(self) -> None:
-        if self._take_over is not None:
-            self._take_over.cancel()
-        self._take_over = asyncio.get_running_loop().create_task(self._become_active())
+        self._take_over.cancel()
+        self._take_over.start("controller-takes-over", self._become_active)
 
     async def _become_active(self) -> None:
         while self._consensus.is_leader:
@@ -321,9 +321,8 @@ class Controller:
         return True
 
     def _deactivate(self) -> None:
-        if self._take_over is not None and self._take_over is not _current_task():
+        if _current_task() not in self._take_over:
             self._take_over.cancel()
-            self._take_over = None
         if self._epoch is None:
             return
         _log.info("no longer the active controller", controller_epoch=self._epoch)

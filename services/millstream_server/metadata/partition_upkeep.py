@@ -26,6 +26,7 @@ from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.metrics import MetadataMetrics
 from millstream_server.metadata.replicated_image import ReplicatedImage
+from millstream_server.runtime.system.background_tasks import BackgroundTasks
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
@@ -55,7 +56,7 @@ class PartitionUpkeep:
         self._archive_usable = archive_usable
         self._config = config
         self._metrics = metrics
-        self._tasks: list[asyncio.Task[None]] = []
+        self._tasks = BackgroundTasks()
         self._clock = clock
         self._handovers = PendingHandovers()
         # Leaders could not report while there was no controller.
@@ -73,11 +74,7 @@ class PartitionUpkeep:
 
     async def stop(self) -> None:
         """Stop the periodic work."""
-        tasks = self._tasks
-        self._tasks = []
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await self._tasks.stop()
 
     async def balance_leaders(self) -> None:
         """Return leadership to preferred leaders that are in the ISR. Raises ServiceError."""
@@ -130,7 +127,7 @@ class PartitionUpkeep:
                 return
 
     def _spawn(self, interval_ms: int, act: Callable[[], Awaitable[None]]) -> None:
-        self._tasks.append(asyncio.get_running_loop().create_task(self._run(interval_ms, act)))
+        self._tasks.start("controller-maintains-partitions", partial(self._run, interval_ms, act))
 
     async def _run(self, interval_ms: int, act: Callable[[], Awaitable[None]]) -> None:
         while True:

@@ -11,6 +11,7 @@ from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.replicated_image import ReplicatedImage
+from millstream_server.runtime.system.background_tasks import BackgroundTasks
 
 _log = structlog.get_logger()
 
@@ -24,15 +25,15 @@ class VersionUpgrade:
     ) -> None:
         self._controller = controller
         self._interval_ms = interval_ms
-        self._task: asyncio.Task[None] | None = None
+        self._tasks = BackgroundTasks()
         self._nodes_changed = asyncio.Event()
         controller.on_activity(self._activity_changed)
         replicated.subscribe(self._image_changed)
 
     def _activity_changed(self, active: bool) -> None:
-        if self._task is not None:
-            self._task.cancel()
-        self._task = asyncio.get_running_loop().create_task(self._run()) if active else None
+        self._tasks.cancel()
+        if active:
+            self._tasks.start("controller-raises-version", self._run)
 
     async def _run(self) -> None:
         controller = self._controller

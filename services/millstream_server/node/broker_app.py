@@ -83,6 +83,7 @@ from millstream_server.queues.broker.feature import BrokerQueues
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, dial_plaintext
 from millstream_server.runtime.rpc.table import CallTable
+from millstream_server.runtime.system.background_tasks import BackgroundTasks
 from millstream_server.runtime.system.interfaces import Clock, Executor, Files, run_in_turn
 from millstream_server.runtime.system.production import ThreadExecutor, ThreadTeam, let_threads_run
 from millstream_server.runtime.system.soon import Soon
@@ -184,7 +185,7 @@ class BrokerApp:
         # the remaining steps after a failure, because such a shutdown must not be marked as clean.
         self._shutdown_steps: list[Callable[[], Awaitable[None]]] = []
         self._executors: list[Executor] = []
-        self._tasks: list[asyncio.Task[None]] = []
+        self._tasks = BackgroundTasks()
         self._unsubscribe: list[Unsubscribe] = []
         # The error of the last attempt to record the node epoch.
         self._epoch_error = ""
@@ -484,7 +485,8 @@ class BrokerApp:
         )
 
     def _start_loops(self, loops: Loops) -> None:
-        self._tasks += [asyncio.create_task(run(), name=name) for name, run in loops.items()]
+        for name, run in loops.items():
+            self._tasks.start(name, run)
 
     def _notice_restore(self, _delta: object) -> None:
         self._start_loops(self.archive.notice_restore())
@@ -585,9 +587,7 @@ class BrokerApp:
         await self.policies.close()
         await self._erasure.close()
         await self._evaluation.close()
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._tasks.stop()
         await self._followed.close()
         stopping = ServiceError(
             Reason.NODE_SHUTTING_DOWN, "the broker is stopping", indeterminate=True

@@ -31,6 +31,7 @@ from millstream_server.queues.state.settings import QueueConfig
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.rpc.table import CallTable
+from millstream_server.runtime.system.background_tasks import BackgroundTasks
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
@@ -108,7 +109,7 @@ class CoordinatorApp:
             config,
         )
         self._unsubscribe: list[Unsubscribe] = []
-        self._tasks: list[asyncio.Task[None]] = []
+        self._tasks = BackgroundTasks()
 
     def register(self, table: CallTable) -> None:
         """Add the services that other nodes call to a table of calls."""
@@ -125,11 +126,10 @@ class CoordinatorApp:
         )
         self._unsubscribe = [self._cluster.subscribe(follow) for follow in followers]
         self._metrics.attach(self.shards, self._end_offsets, self._count_shards)
-        loop = asyncio.get_running_loop()
-        self._tasks = [loop.create_task(self._truncated_logs.run())]
+        self._tasks.start("coordinator-checks-truncations", self._truncated_logs.run)
         if self._config.lag_interval_ms:
-            self._tasks.append(loop.create_task(self._sample_lag()))
-            self._tasks.append(loop.create_task(self._sample_queues()))
+            self._tasks.start("coordinator-samples-lag", self._sample_lag)
+            self._tasks.start("coordinator-samples-queues", self._sample_queues)
 
     async def wait_until_it_serves(self, timeout_ms: int) -> None:
         """Return once all shards of this node are loaded, or after ``timeout_ms``."""
@@ -142,9 +142,7 @@ class CoordinatorApp:
 
     async def stop(self) -> None:
         """Store all accepted changes, hand over the shards, and stop."""
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._tasks.stop()
         await asyncio.gather(
             self.shards.drain(), self.transactions.shards.drain(), self.queues.shards.drain()
         )

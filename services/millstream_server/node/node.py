@@ -46,6 +46,7 @@ from millstream_server.runtime.network.channels import dialling_itself_at
 from millstream_server.runtime.network.tls import TlsError
 from millstream_server.runtime.rpc.grpc_server import READY, STARTUP, GrpcServer
 from millstream_server.runtime.rpc.overload import OverloadMetrics
+from millstream_server.runtime.system.background_tasks import BackgroundTasks
 from millstream_server.runtime.system.descriptors import DescriptorWatch
 from millstream_server.runtime.system.interfaces import Files, MachineClock
 from millstream_server.runtime.system.platform import (
@@ -109,7 +110,7 @@ class Node:
         self._folder = DataFolder(config.data_dir, files)
         self._clock_marker = ClockMarker(self._folder, files)
         self._ballast = Ballast(self._folder.path, files)
-        self._ballast_task: asyncio.Task[None] | None = None
+        self._tasks = BackgroundTasks()
         self._voters_file = VotersFile(self._folder.path, files)
         self._ready = False
         self._started = False
@@ -293,8 +294,7 @@ class Node:
         if self._provider is not None:
             self._provider.stop()
         self._descriptors.stop()
-        if self._ballast_task is not None:
-            self._ballast_task.cancel()
+        self._tasks.cancel()
         await self._clock_marker.stop()
         await self._admin.stop()
         self._folder.unlock()
@@ -600,7 +600,7 @@ class Node:
         if self._jwts is not None:
             self._jwts.keys.start()
         self._descriptors.start()
-        self._ballast_task = asyncio.create_task(self._ballast.maintain())
+        self._tasks.start("node-maintains-ballast", self._ballast.maintain)
         await server.start()
         if self._metadata is not None:
             await self._metadata.start()

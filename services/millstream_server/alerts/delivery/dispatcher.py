@@ -8,6 +8,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from functools import partial
 from random import Random
 
 import msgspec
@@ -24,6 +25,7 @@ from millstream_server.alerts.delivery.payloads.kinds import DESTINATION_KINDS
 from millstream_server.alerts.delivery.payloads.notification import Destination, Notification
 from millstream_server.alerts.delivery.refreshes import RefreshSchedule
 from millstream_server.alerts.delivery.sender import NotificationSender
+from millstream_server.runtime.system.background_tasks import BackgroundTasks
 from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import Clock
 
@@ -64,7 +66,7 @@ class NotificationDispatcher:
         self._random = random
         self._sender = NotificationSender(ca_file, is_leader)
         self._queues: dict[str, _DestinationQueue] = {}
-        self._tasks: dict[str, asyncio.Task[None]] = {}
+        self._tasks = BackgroundTasks()
 
     def send(self, destination: str, notification: Notification) -> None:
         """Queue a notification, unless its id is already queued."""
@@ -101,9 +103,7 @@ class NotificationDispatcher:
 
     async def close(self) -> None:
         """Stop without further outcomes. The next evaluator sends the pending notifications."""
-        for task in self._tasks.values():
-            task.cancel()
-        await asyncio.gather(*self._tasks.values(), return_exceptions=True)
+        await self._tasks.stop()
 
     def _needs_refreshes(self, name: str) -> bool:
         destination = self._destination_of(name)
@@ -114,7 +114,7 @@ class NotificationDispatcher:
             self._queues[name] = _DestinationQueue(
                 NotificationOutbox(name, Backoff(*_BACKOFF_MS, self._random))
             )
-            self._tasks[name] = asyncio.create_task(self._serve(name), name="alert-delivery")
+            self._tasks.start("alert-delivery", partial(self._serve, name))
         return self._queues[name]
 
     async def _serve(self, name: str) -> None:
@@ -133,7 +133,7 @@ class NotificationDispatcher:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(_POLL_S):
                         await queue.has_work.wait()
-        del self._queues[name], self._tasks[name]
+        del self._queues[name]
         now_ms = self._clock.monotonic_ms()
         self._report(queue.outbox.drop_all("the destination was deleted", now_ms))
 

@@ -3,5 +3,5 @@
 from collections.abc import Callable, Coroutine
 
 #: Functions that run until they are cancelled, by the name of their task. The broker starts them in
-#: this order, and cancels them when it stops.
+#: this order, calls them again after an exception, and cancels them when it stops.
 Loops = dict[str, Callable[[], Coroutine[None, None, None]]]

@@ -146,8 +146,9 @@ class Reconciler:
         """Apply the queued changes until the task is cancelled."""
         try:
             await self._apply_changes()
-        finally:
+        except asyncio.CancelledError:
             await self._context.backups.stop_restores()
+            raise
 
     async def _apply_changes(self) -> None:
         while True:

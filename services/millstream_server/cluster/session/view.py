@@ -2,9 +2,8 @@
 
 import asyncio
 import random
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any
 
 import structlog
 
@@ -28,6 +27,7 @@ from millstream_server.cluster.session.request_sessions import RequestSessions
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, dial_plaintext
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.system.background_tasks import BackgroundTasks
 
 _log = structlog.get_logger()
 _POLL_S = 0.02
@@ -86,7 +86,7 @@ class ClusterView:
         # When this node was first asked to stop, monotonic milliseconds.
         self._asked_to_stop_ms: int | None = None
         self._followed.subscribe(self._note_controller)
-        self._tasks: list[asyncio.Task[None]] = []
+        self._tasks = BackgroundTasks()
 
     @property
     def image(self) -> Image:
@@ -105,17 +105,14 @@ class ClusterView:
 
     async def start(self) -> None:
         """Start to follow the image and to register; waits for neither."""
-        self._spawn(self._follower.run())
+        self._tasks.start("node-follows-image", self._follower.run)
         if self._session is not None:
-            self._spawn(self._session.run())
+            self._tasks.start("node-holds-session", self._session.run)
 
     async def stop(self) -> None:
         """End the session and the watch without draining. Safe to call twice."""
         self._followed.stop()
-        tasks, self._tasks = self._tasks, []
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await self._tasks.stop()
         await self._channels.close()
 
     def subscribe(self, subscriber: Subscriber) -> Unsubscribe:
@@ -244,6 +241,3 @@ class ClusterView:
 
     def _timeout_ms(self, timeout_ms: int | None) -> int:
         return self._config.request_timeout_ms if timeout_ms is None else timeout_ms
-
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        self._tasks.append(asyncio.get_running_loop().create_task(work))

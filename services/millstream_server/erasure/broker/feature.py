@@ -15,6 +15,7 @@ from millstream_server.erasure.broker.context import ErasureContext
 from millstream_server.erasure.broker.parts import ErasureParts
 from millstream_server.erasure.broker.servicer import ErasureServicer
 from millstream_server.runtime.rpc.table import CallTable
+from millstream_server.runtime.system.background_tasks import BackgroundTasks
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.runtime.system.worker_pool import WorkerPool
 from millstream_server.sealing.broker.feature import BrokerSealing
@@ -31,7 +32,7 @@ class BrokerErasure:
 
     def __init__(self, random: Random) -> None:
         self._random = random
-        self._task: asyncio.Task[None] | None = None
+        self._tasks = BackgroundTasks()
 
     def attach(
         self,
@@ -70,9 +71,8 @@ class BrokerErasure:
         """Start the passes if an erasure is pending, and the follow-ups that lack a query."""
         if self._context.image.backups.erasures:
             self._parts.follow_ups.resume()
-        is_idle = self._task is None or self._task.done()
-        if is_idle and self._context.image.backups.pending_erasures():
-            self._task = asyncio.create_task(self._erase(), name="broker-erases", context=Context())
+        if not self._tasks and self._context.image.backups.pending_erasures():
+            self._tasks.start("broker-erases", self._erase, Context())
 
     async def _erase(self) -> None:
         await self._parts.passes.run()
@@ -81,10 +81,10 @@ class BrokerErasure:
 
     async def close(self) -> None:
         """Stop all tasks, after the subscription to the image has ended."""
-        tasks = [self._task] if self._task else []
-        if self._context.image.backups.erasures:
-            tasks += self._parts.follow_ups.tasks()
-            tasks += filter(None, [self._parts.version_checks.task])
+        await self._tasks.stop()
+        if not self._context.image.backups.erasures:
+            return
+        tasks = [*self._parts.follow_ups.tasks(), *filter(None, [self._parts.version_checks.task])]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)

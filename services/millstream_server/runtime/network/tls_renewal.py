@@ -24,6 +24,7 @@ from millstream_server.runtime.network.tls import (
     load_listener_tls,
     read_files,
 )
+from millstream_server.runtime.system.background_tasks import BackgroundTasks
 
 _log = structlog.get_logger()
 _PERIOD_S = 5.0
@@ -43,7 +44,7 @@ class RenewedListenerTls:
         self._period_s = period_s
         # The reason why the newest files are unusable, and how many consecutive checks found it.
         self._refusal = ("", 0)
-        self._following: asyncio.Task[None] | None = None
+        self._tasks = BackgroundTasks()
         self._tls = self._load()
         self._use(self._tls)
 
@@ -59,12 +60,11 @@ class RenewedListenerTls:
 
     def start(self) -> None:
         """Start to check the files for changes."""
-        self._following = asyncio.get_running_loop().create_task(self._follow(), name="tls files")
+        self._tasks.start("listener-renews-tls", self._follow)
 
     def stop(self) -> None:
         """Stop checking the files."""
-        if self._following is not None:
-            self._following.cancel()
+        self._tasks.cancel()
 
     async def reload(self) -> None:
         """Load the files if they changed and are usable."""

@@ -10,6 +10,7 @@ from functools import partial
 from typing import TypeVar
 
 from millstream.transport.resolver import split_address
+from millstream_server.runtime.system.background_tasks import BackgroundTasks
 from millstream_server.runtime.transport.connection_limiter import ConnectionLimiter
 from millstream_server.runtime.transport.peers import address_of
 
@@ -72,7 +73,7 @@ class TcpListener:
         self._tls = tls
         self._on_refused = on_refused
         self._sockets = bind_sockets(address, socket.SOCK_STREAM)
-        self._accept_tasks: list[asyncio.Task[None]] = []
+        self._accept_tasks = BackgroundTasks()
         self._set_up_tasks: set[asyncio.Task[None]] = set()
         self._limiter: ConnectionLimiter | None = None
         self.port: int = self._sockets[0].getsockname()[1]
@@ -90,18 +91,17 @@ class TcpListener:
             limiter.allow_for_tls()
         set_up = partial(self._set_up, new_connection, on_failed)
         for listener in self._sockets:
-            self._accept_tasks.append(asyncio.create_task(self._accept(listener, set_up)))
+            self._accept_tasks.start("listener-accepts", partial(self._accept, listener, set_up))
 
     async def close(self) -> None:
         """Release the port. Established connections stay open."""
-        for task in self._accept_tasks:
-            task.cancel()
+        await self._accept_tasks.stop()
         # Without TLS, a set-up never waits for the client, and it must finish: if it is cancelled,
         # uvloop closes the transport without notifying the protocol.
         if self._tls is not None:
             for task in self._set_up_tasks:
                 task.cancel()
-        await asyncio.gather(*self._accept_tasks, *self._set_up_tasks, return_exceptions=True)
+        await asyncio.gather(*self._set_up_tasks, return_exceptions=True)
         for listener in self._sockets:
             listener.close()
 

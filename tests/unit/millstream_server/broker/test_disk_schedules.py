@@ -113,8 +113,10 @@ async def test_a_stop_does_not_hang_on_an_epoch_that_is_being_begun(
     files.going.clear()
     metadata.change_partition("logs", 0, leader_epoch=2)
     await until(lambda: replica.log.epoch_pending)
+    tasks = list(node.app._tasks._running)
+    assert tasks
     stopping = asyncio.create_task(node.stop())
-    await until(lambda: bool(node.app._tasks) and all(task.done() for task in node.app._tasks))
+    await until(lambda: all(task.done() for task in tasks))
     files.going.set()
     await asyncio.wait_for(stopping, 10)
 

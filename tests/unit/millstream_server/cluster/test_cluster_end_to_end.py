@@ -86,11 +86,11 @@ async def test_a_node_without_heartbeats_is_fenced_and_registers_again() -> None
         other = await cluster.node(2)
         epoch = await node.view.wait_registered()
         await other.view.wait_registered()
-        for task in node.view._tasks[1:]:
-            task.cancel()  # stops only the heartbeats, like a hung process whose port still listens
+        _, session = node.view._tasks._running
+        session.cancel()  # stops only the heartbeats, like a hung process whose port still listens
         await until(other.view, lambda image: image.nodes[1].fenced)
         await until(node.view, lambda image: image.nodes[1].fenced)
-        node.view._spawn(node.view._own_session().run())
+        node.view._tasks.start("session", node.view._own_session().run)
         await until(node.view, lambda image: not image.nodes[1].fenced)
         assert node.view.image.nodes[1].epoch == epoch
         assert node.epochs == [epoch]
@@ -345,13 +345,14 @@ async def test_a_node_whose_image_is_not_updated_loses_its_session() -> None:
         node, other = await cluster.node(1), await cluster.node(2)
         await node.view.wait_registered()
         await other.view.wait_registered()
-        node.view._tasks[0].cancel()  # stops the image updates, but not the heartbeats
+        follower, _ = node.view._tasks._running
+        follower.cancel()  # stops the image updates, but not the heartbeats
         await other.view.execute(create("logs", 1))
         async with asyncio.timeout(15):
             while node.view.in_session():  # noqa: ASYNC110 - there is no event for it
                 await asyncio.sleep(0.02)
         assert not other.view.image.nodes[1].fenced
-        node.view._spawn(node.view._follower.run())
+        node.view._tasks.start("follower", node.view._follower.run)
         async with asyncio.timeout(15):
             while not node.view.in_session():  # noqa: ASYNC110 - there is no event for it
                 await asyncio.sleep(0.02)

@@ -64,10 +64,11 @@ class ArchivedReads:
                 while True:
                     await asyncio.sleep(_SHRINK_S)
                     self.access.cache.shrink()
-        finally:
+        except asyncio.CancelledError:
             await self._downloads.close()
             await self.access.cache.close()
             await self.access.sources.close()
+            raise
 
     def forget(self) -> None:
         """Drop all downloaded records, because some have been erased."""
