@@ -73,10 +73,10 @@ def _interrupted_commits(random: Random) -> Plan:
 
 
 def _refused_commits(random: Random) -> Plan:
-    """Commits fail for so long that some waiting segments are never merged again. Only a retry can
-    archive these segments."""
+    """While commits fail, a waiting segment becomes too large for another merge. Only a retry can
+    archive that segment."""
     refusing = Fault(random.uniform(2, 4), "archive_refuses_manifests", lasts_s=10.0)
-    return tiered(scene_plan([refusing], _WRITER), 1)
+    return tiered(scene_plan([refusing], replace(_WRITER, bytes_max=6_000)), 1)
 
 
 def _disk_replaced(random: Random) -> Plan:
