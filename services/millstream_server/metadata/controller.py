@@ -292,7 +292,7 @@ class Controller:
         self._take_over.start("controller-takes-over", self._become_active)
 
     async def _become_active(self) -> None:
-        while self._consensus.is_leader:
+        while self._consensus.is_leader and self._epoch is None:
             elected = command_pb.ControllerElected(
                 node_id=self._identity.node_id,
                 expected_epoch=self.image.controller_epoch,

@@ -36,6 +36,7 @@ from millstream_server.metadata.node_sessions import NodeSessions
 from millstream_server.metadata.timekeeper import Timekeeper
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.reconnect_probe import ReconnectProbe
+from millstream_server.runtime.system.background_tasks import BackgroundTasks
 from millstream_server.runtime.system.interfaces import MachineClock
 
 _log = structlog.get_logger()
@@ -119,18 +120,20 @@ class NodeLiveness:
         # Node id -> ``archive_usable`` of the node's last heartbeat, if it was set.
         self.archive_usable: dict[int, bool] = {}
         self._tasks: set[asyncio.Task[object]] = set()
+        self._session_watch = BackgroundTasks()
         self._gathered: asyncio.Task[int] | None = None
         controller.on_activity(self._activity_changed)
 
     def start(self) -> None:
         """Start to check the sessions for timeouts."""
-        self._spawn(self._watch_sessions())
+        self._session_watch.start("controller-watches-sessions", self._watch_sessions)
 
     async def stop(self) -> None:
         """End all streams and stop checking."""
         self._end_streams(
             ServiceError(Reason.NODE_SHUTTING_DOWN, "the metadata node is shutting down")
         )
+        await self._session_watch.stop()
         for task in tuple(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)

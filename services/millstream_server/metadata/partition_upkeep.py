@@ -127,7 +127,7 @@ class PartitionUpkeep:
                 return
 
     def _spawn(self, interval_ms: int, act: Callable[[], Awaitable[None]]) -> None:
-        self._tasks.start("controller-maintains-partitions", partial(self._run, interval_ms, act))
+        self._tasks.start(f"controller-{act.__name__}", partial(self._run, interval_ms, act))
 
     async def _run(self, interval_ms: int, act: Callable[[], Awaitable[None]]) -> None:
         while True:

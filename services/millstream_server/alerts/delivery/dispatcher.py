@@ -133,9 +133,9 @@ class NotificationDispatcher:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(_POLL_S):
                         await queue.has_work.wait()
-        del self._queues[name]
         now_ms = self._clock.monotonic_ms()
         self._report(queue.outbox.drop_all("the destination was deleted", now_ms))
+        del self._queues[name]
 
     async def _send(self, destination: Destination, queue: _DestinationQueue) -> bool:
         """Send the next notifications. Returns False if none is due."""

@@ -152,16 +152,14 @@ class Reconciler:
 
     async def _apply_changes(self) -> None:
         while True:
-            await self._wake.wait()
-            self._wake.clear()
-            removed = self._removed
-            self._removed = []
-            for topic in removed:
-                await self._delete(topic)
+            for _ in range(len(self._removed)):
+                await self._delete(self._removed.pop(0))
             while some := self._take_some():
                 await self._create_logs(some)
                 await asyncio.gather(*map(self._try_to_align, some))
             self._report_orphans()
+            await self._wake.wait()
+            self._wake.clear()
 
     def _take_some(self) -> list[_Key]:
         some = list(islice(self._changed, _TOGETHER))

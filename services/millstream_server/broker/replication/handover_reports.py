@@ -49,13 +49,13 @@ class HandoverReports:
     async def run(self) -> None:
         """Send reports until the task is cancelled."""
         while True:
-            await self._wake.wait()
-            self._wake.clear()
             backoff = Backoff(_POLL_MS, _POLL_MS_MAX)
             while self._pending:
                 await asyncio.sleep(backoff.next_s())
                 if reports := list(islice(self._due_reports(), PARTITIONS_PER_REQUEST_MAX)):
                     await self._send(reports)
+            await self._wake.wait()
+            self._wake.clear()
 
     async def wait_for_followers(self, led: Sequence[Partition]) -> None:
         """Let the followers catch up, for a broker that must stop without the controller."""

@@ -113,7 +113,12 @@ class InSyncKeeper:
                 next_look_s = now_s + interval_s
                 self.look_at_all()
             while batch := self._collect():
-                await self._propose(batch)
+                try:
+                    await self._propose(batch)
+                except Exception:  # A restarted task must repeat these proposals.
+                    for proposal in batch:
+                        self._failed(proposal, definite=False)
+                    raise
 
     def look_at_all(self) -> None:
         """Update the lag of the followers of every partition that this broker leads."""

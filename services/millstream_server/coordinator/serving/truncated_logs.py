@@ -47,14 +47,14 @@ class TruncatedLogs:
     async def run(self) -> None:
         """Check the noted partitions until the task is cancelled."""
         while True:
-            await self._wake.wait()
-            self._wake.clear()
             while self._doubtful:
                 bounds = await self._ask()
                 for shard in list(self._shards.serving()):
                     shard.change(partial(_move_offsets_back, bounds))
                 if self._doubtful:
                     await asyncio.sleep(_RETRY_S)
+            await self._wake.wait()
+            self._wake.clear()
 
     async def _ask(self) -> Bounds:
         """Fetch the bounds of the noted logs. A log stays noted until its new leader responds."""

@@ -32,8 +32,8 @@ class BackgroundTasks:
     def start(
         self, name: str, run: Callable[[], Awaitable[None]], context: Context | None = None
     ) -> None:
-        """Call ``run`` in a new task, and again after each exception. It must therefore release
-        its owner's resources only when it is cancelled."""
+        """Call ``run`` in a new task, and again after each exception. ``run`` must therefore
+        release its owner's resources only when it is cancelled."""
         task = asyncio.create_task(self._keep_running(name, run), name=name, context=context)
         self._running[task] = None
 
@@ -53,16 +53,19 @@ class BackgroundTasks:
         task = asyncio.current_task()
         assert task is not None
         backoff = Backoff(_FIRST_RESTART_MS, _RESTART_MS_MAX)
-        while True:
-            try:
-                await run()
-            except Exception:  # noqa: BLE001 - the node must not continue without this work
-                # An exception during the clean-up replaces the cancellation.
-                if task not in self._running:
-                    _log.exception("a background task failed while it was stopping", task=name)
-                    return
-                _log.exception("a background task failed and will be restarted", task=name)
+        try:
+            while True:
+                try:
+                    return await run()
+                except (Exception, asyncio.CancelledError) as error:
+                    # A task also gets a CancelledError from awaiting a cancelled future.
+                    if isinstance(error, asyncio.CancelledError) and task.cancelling():
+                        raise
+                    # An exception during the clean-up replaces the cancellation.
+                    if task not in self._running:
+                        _log.exception("a background task failed while it was stopping", task=name)
+                        return None
+                    _log.exception("a background task failed and will be restarted", task=name)
                 await asyncio.sleep(backoff.next_s())
-            else:
-                self._running.pop(task, None)
-                return
+        finally:
+            self._running.pop(task, None)

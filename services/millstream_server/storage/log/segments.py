@@ -21,7 +21,10 @@ DELETED_SUFFIX = ".deleted"
 
 
 class SegmentList:
-    """The segments of one log. There is always at least one, and the last is the active segment."""
+    """The segments of one log. There is always at least one, and the last is the active segment.
+
+    Another thread may briefly see a sealed segment at the end, before ``roll_if_sealed``.
+    """
 
     def __init__(
         self, files: OpenFiles, folder: str, segments: Iterable[Segment], *, unsynced: bool = False

@@ -17,15 +17,22 @@ async def fail_in_a_task_group():
         group.create_task(fail())
 
 
+async def await_a_cancelled_future():
+    future = asyncio.get_running_loop().create_future()
+    future.cancel()
+    await future
+
+
 async def test_a_task_is_restarted_after_each_failure_until_it_returns():
-    tasks, attempts = BackgroundTasks(), [fail, fail_in_a_task_group, lambda: asyncio.sleep(0)]
+    tasks = BackgroundTasks()
+    attempts = [fail, await_a_cancelled_future, fail_in_a_task_group, lambda: asyncio.sleep(0)]
     with capture_logs() as lines:
         tasks.start("sweeper", lambda: attempts.pop(0)())
         await until(lambda: not tasks)
     assert not attempts
     assert [(line["event"], line["task"], line["exc_info"]) for line in lines] == [
         ("a background task failed and will be restarted", "sweeper", True)
-    ] * 2
+    ] * 3
 
 
 async def test_a_stop_waits_for_the_clean_up_and_ends_a_task_whose_clean_up_fails():

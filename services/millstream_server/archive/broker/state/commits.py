@@ -42,10 +42,14 @@ class PointerCommitter:
         while True:
             await self._has_waiting.wait()
             self._has_waiting.clear()
-            batch = list(self._waiting.values())
-            self._waiting = {}
-            errors = await self._send([pending.commit for pending in batch])
-            for pending, error in zip(batch, errors, strict=True):
+            batch, self._waiting = self._waiting, {}
+            try:
+                errors = await self._send([pending.commit for pending in batch.values()])
+            except Exception:  # A restarted task must repeat these commits.
+                self._waiting = batch | self._waiting
+                self._has_waiting.set()
+                raise
+            for pending, error in zip(batch.values(), errors, strict=True):
                 if not pending.result.done():
                     pending.result.set_result(error)
 

@@ -20,6 +20,7 @@ from millstream_server.backup.broker.restoring.seeder import LogSeeder
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.cluster.backup_calls import report_restores
+from millstream_server.runtime.system.background_tasks import BackgroundTasks
 from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.model.config import LogConfig
@@ -52,7 +53,7 @@ class ReplicaRestorer:
         self._unseeded: dict[LogKey, LogConfig] = {}
         self._remaining_bytes: dict[LogKey, int] = {}
         self._tasks: dict[LogKey, asyncio.Task[None]] = {}
-        self._reporter: asyncio.Task[None] | None = None
+        self._reporter = BackgroundTasks()
         self._reporting = asyncio.Lock()
         # Internal topics have their own limit, because the others may wait for ``__erasures``.
         self._seeding = {internal: asyncio.Semaphore(_SEEDED_AT_ONCE) for internal in (False, True)}
@@ -66,13 +67,14 @@ class ReplicaRestorer:
                 self._unseeded[key] = config
             if key not in self._tasks:
                 self._tasks[key] = asyncio.create_task(self._restore(key), name="broker-restores")
-            if self._reporter is None or self._reporter.done():
-                self._reporter = asyncio.create_task(self._report(), name="broker-reports-restores")
+            if not self._reporter:
+                self._reporter.start("broker-reports-restores", self._report)
         return key in self._unseeded
 
     async def close(self) -> None:
         """Stop all work. The next start continues it."""
-        tasks = [*self._tasks.values(), *filter(None, [self._reporter])]
+        await self._reporter.stop()
+        tasks = list(self._tasks.values())
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)

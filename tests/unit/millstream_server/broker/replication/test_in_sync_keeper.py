@@ -131,6 +131,17 @@ async def test_a_proposal_of_unknown_fate_stands_until_the_image_passes_it(
     assert {proposal.partition_epoch for proposal in proposals(node)} == {1}
 
 
+async def test_a_proposal_is_repeated_after_an_internal_error(node, joiner, monkeypatch):
+    def fail_once(*_, **__):
+        monkeypatch.undo()
+        raise RuntimeError("a bug")
+
+    monkeypatch.setattr(node.view, "execute", fail_once)
+    await begin(node, joiner)
+    await until(lambda: members(node) == (1, 2, 3))
+    assert node.view.execute is not fail_once
+
+
 @pytest.mark.parametrize("reason", ["INVALID_UPDATE_VERSION", "FENCED_LEADER_EPOCH"])
 async def test_a_refusal_that_an_unheard_success_explains_withdraws_nothing(
     node: BrokerNode, joiner: ScriptedFollower, reason: str
