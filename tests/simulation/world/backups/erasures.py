@@ -20,6 +20,8 @@ from tests.simulation.world.world import World
 
 _RETRY_S = 0.3
 _TIMEOUT_S = 10.0
+# The command line sets no deadline for a scan. A slow disk with all leaders needs over ten seconds.
+_SCAN_TIMEOUT_S = 40.0
 
 
 class Erasures:
@@ -73,7 +75,7 @@ class Erasures:
     async def _plan_and_confirm(self, stub: ErasureServiceStub) -> None:
         secrets, elections = self._world.secrets.acknowledged(), len(self._revived)
         call = stub.PlanErasure(
-            pb.PlanErasureRequest(topics=["*"], query=QUERY), timeout=_TIMEOUT_S
+            pb.PlanErasureRequest(topics=["*"], query=QUERY), timeout=_SCAN_TIMEOUT_S
         )
         plan = [response async for response in call][-1].plan
         topics = sorted(plan.record_counts)
