@@ -320,8 +320,9 @@ class LocalCluster:
             self._starter.submit(process.start).result()
 
     def _write_connection(self) -> None:
-        pids = {node.name: self.pid(node.name) for node in self.plan.nodes}
-        write_connection(self.plan, pids)
+        with self._lock:
+            pids = {node.name: self.pid(node.name) for node in self.plan.nodes}
+            write_connection(self.plan, pids)
 
     def _failure(self, node: NodePlan, what: str) -> str:
         with self._lock:

@@ -8,6 +8,7 @@ import sys
 import textwrap
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -109,6 +110,20 @@ def test_kill_ends_a_node_and_restart_starts_it_again(cluster: LocalCluster):
     cluster.restart("broker-1")
     assert cluster.is_running("broker-1")
     assert cluster.pid("broker-1") != before
+
+
+def test_several_threads_may_restart_nodes(cluster: LocalCluster):
+    def restart_repeatedly(name):
+        for _ in range(20):
+            cluster.kill(name)
+            cluster.restart(name)
+
+    cluster.start()
+    names = [node.name for node in cluster.plan.nodes]
+    with ThreadPoolExecutor(len(names)) as threads:
+        list(threads.map(restart_repeatedly, names))
+    stored = json.loads((cluster.plan.folder / CONNECTION_FILE).read_text())
+    assert [node["pid"] for node in stored["nodes"]] == list(map(cluster.pid, names))
 
 
 def test_restart_of_a_running_node_is_refused(cluster: LocalCluster):
