@@ -21,6 +21,8 @@ from tests.fakes.journal_folder import START_MS, JournalFolder
 from tests.fakes.shipping_machine import Machine
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 GOLDEN = Path(__file__).parent / "positions_v1_journal"
 
 
