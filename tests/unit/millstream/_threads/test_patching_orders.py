@@ -1,6 +1,7 @@
 """The clients and the logging handler in every order of importing, forking and patching."""
 
 import json
+import re
 import subprocess
 import sys
 import uuid
@@ -35,6 +36,13 @@ _QUICK = [
     "import_sdk create use patch",
     "import_sdk patch create use fork",
 ]
+# Under Python 3.13, gevent 26.9 prints this at a fork if any thread started before its patch. It
+# does so in programs without the SDK too.
+_GEVENT_DEFECT = re.compile(
+    r"Exception ignored in: <bound method _ForkHooks\.after_fork_in_child .*\n"
+    r"Traceback .*\n(  .*\n)+"
+    r"TypeError: _ThreadHandle\._set_done\(\) takes no keyword arguments\n"
+)
 
 
 @pytest.fixture(scope="module")
@@ -49,7 +57,7 @@ def test_clients_work_and_let_other_greenlets_run(address, order):
     topic = uuid.uuid4().hex
     command = [sys.executable, _PROGRAM, address, topic, *order.split()]
     done = subprocess.run(command, capture_output=True, text=True, timeout=50)
-    assert (done.returncode, done.stderr) == (0, ""), done.stderr
+    assert (done.returncode, _GEVENT_DEFECT.sub("", done.stderr)) == (0, ""), done.stderr
 
     expected = [f"use {number + 1}" for number in range(int(done.stdout))]
     messages = []
