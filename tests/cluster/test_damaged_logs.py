@@ -63,7 +63,8 @@ def test_a_damaged_sole_copy_leads_again_only_by_an_order_that_names_it(
         cluster.wait_ready()
         servers = cluster.bootstrap_servers
         with Admin(bootstrap_servers=servers) as admin:
-            admin.create_topics([NewTopic(TOPIC, 1, 1)])
+            # Sealing could replace the segment that this test corrupts.
+            admin.create_topics([NewTopic(TOPIC, 1, 1, configs={"seal.enable": "false"})])
             topic_id = admin.describe_topics([TOPIC])[0].topic_id
         written = [b"%d" % number + b"." * 1000 for number in range(300)]
         with Producer(bootstrap_servers=servers) as producer:

@@ -81,6 +81,9 @@ def test_a_partition_moves_to_other_brokers_and_back_to_its_preferred_leader(
         writer.wait_for_more(200)
     check_nothing_lost(cluster, writer)
     assert millstream(cluster, "partition", "reassignments")["reassignments"] == []
+    elected = sample(cluster, "metadata-1", "millstream_leader_elections_total", kind="preferred")
+    assert elected is not None
+    assert elected >= 1
 
 
 @pytest.mark.full
@@ -100,9 +103,6 @@ def test_a_decommissioned_broker_is_emptied_while_records_are_written(
     check_nothing_lost(cluster, writer)
     (row,) = [one for one in millstream(cluster, "broker", "list") if one["nodeId"] == leaving]
     assert (row["replicaCount"], row["leaderCount"], row["decommissioning"]) == (0, 0, True)
-    elected = sample(cluster, "metadata-1", "millstream_leader_elections_total", kind="preferred")
-    assert elected is not None
-    assert elected >= 1
 
 
 @pytest.mark.full
