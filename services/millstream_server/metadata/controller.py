@@ -292,7 +292,7 @@ class Controller:
         self._take_over.start("controller-takes-over", self._become_active)
 
     async def _become_active(self) -> None:
-        while self._consensus.is_leader and self._epoch is None:
+        while self._consensus.is_leader:
             elected = command_pb.ControllerElected(
                 node_id=self._identity.node_id,
                 expected_epoch=self.image.controller_epoch,
@@ -316,8 +316,7 @@ class Controller:
         self._epoch = epoch
         self._producer_id_base = _draw_producer_id_base(self._random)
         _log.info("became the active controller", controller_epoch=epoch)
-        for callback in self._on_activity:
-            callback(True)
+        self._notify_activity(True)
         return True
 
     def _deactivate(self) -> None:
@@ -327,8 +326,14 @@ class Controller:
             return
         _log.info("no longer the active controller", controller_epoch=self._epoch)
         self._epoch = None
+        self._notify_activity(False)
+
+    def _notify_activity(self, active: bool) -> None:
         for callback in self._on_activity:
-            callback(False)
+            try:
+                callback(active)
+            except Exception:  # noqa: BLE001 - the other parts must still start or stop
+                _log.exception("handling a change of the controller failed", is_active=active)
 
 
 def _current_task() -> asyncio.Task[Any] | None:

@@ -34,6 +34,21 @@ async def test_a_controller_elected_elsewhere_ends_this_one(bench: ControllerBen
     await bench.controller.execute(create("logs"))
 
 
+async def test_a_failing_callback_neither_hides_a_take_over_nor_repeats_it(bench):
+    def fail(_):
+        raise RuntimeError("a bug")
+
+    await bench.live(1)
+    changes = []
+    bench.controller.on_activity(fail)
+    bench.controller.on_activity(changes.append)
+    bench.consensus.depose(OTHER)
+    bench.consensus.lead()
+    await bench.active()
+    assert changes == [False, True]
+    assert bench.controller.image.controller_epoch == 2
+
+
 async def test_unknown_outcomes_are_reported_as_unknown(bench: ControllerBench) -> None:
     await bench.live(1)
     bench.consensus.outcomes_to_lose = 1
