@@ -78,7 +78,8 @@ def format_folders(plan: ClusterPlan) -> None:
 
 
 class LocalCluster:
-    """The processes of a plan. Any thread may call the methods, but only one at a time.
+    """The processes of a plan. Any thread may call the methods. Only ``kill`` and ``restart``
+    may be called by several threads at once.
 
     Without ``outlive_parent``, every node is killed when this process exits for any reason.
     """

@@ -67,7 +67,7 @@ class LogReports:
     async def run(self) -> None:
         """Send reports until cancelled."""
         backoff = Backoff(_FIRST_RETRY_MS, _RETRY_MS_MAX)
-        self._wake.set()  # A restarted task may find reports.
+        self._wake.set()  # Reports may be pending after a restart.
         while True:
             await self._wake.wait()
             self._wake.clear()

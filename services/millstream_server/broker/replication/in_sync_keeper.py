@@ -115,7 +115,7 @@ class InSyncKeeper:
             while batch := self._collect():
                 try:
                     await self._propose(batch)
-                except Exception:  # A restarted task must repeat these proposals.
+                except BaseException:  # A restarted task must retry these proposals.
                     for proposal in batch:
                         self._failed(proposal, definite=False)
                     raise

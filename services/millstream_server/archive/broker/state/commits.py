@@ -28,30 +28,39 @@ class PointerCommitter:
     async def commit(self, commit: PointerCommit) -> None:
         """Wait until this node's image has the pointer. Raises ServiceError if it was rejected."""
         result: asyncio.Future[ServiceError | None] = asyncio.get_running_loop().create_future()
-        key = commit.topic_id, commit.partition
+        self._enqueue(_PendingCommit(commit, result))
+        if error := await result:
+            raise error
+
+    def _enqueue(self, pending: _PendingCommit) -> None:
+        """Queue a commit, and reject an earlier one of the same partition."""
+        key = pending.commit.topic_id, pending.commit.partition
         former = self._waiting.get(key)
         if former is not None and not former.result.done():
             former.result.set_result(ServiceError(Reason.NOT_LEADER, "the leader epoch is over"))
-        self._waiting[key] = _PendingCommit(commit, result)
+        self._waiting[key] = pending
         self._has_waiting.set()
-        if error := await result:
-            raise error
 
     async def run(self) -> None:
         """Send the commits until the task is cancelled."""
         while True:
             await self._has_waiting.wait()
             self._has_waiting.clear()
-            batch, self._waiting = self._waiting, {}
+            batch = self._take_waiting()
             try:
-                errors = await self._send([pending.commit for pending in batch.values()])
-            except Exception:  # A restarted task must repeat these commits.
-                self._waiting = batch | self._waiting
-                self._has_waiting.set()
+                errors = await self._send([pending.commit for pending in batch])
+            except BaseException:  # A restarted task must retry these commits.
+                for pending in batch + self._take_waiting():
+                    self._enqueue(pending)
                 raise
-            for pending, error in zip(batch.values(), errors, strict=True):
+            for pending, error in zip(batch, errors, strict=True):
                 if not pending.result.done():
                     pending.result.set_result(error)
+
+    def _take_waiting(self) -> list[_PendingCommit]:
+        waiting = list(self._waiting.values())
+        self._waiting = {}
+        return waiting
 
     async def _send(self, commits: list[PointerCommit]) -> list[ServiceError | None]:
         """Retry until the outcome is known, so that a lost response causes no second upload."""

@@ -78,6 +78,7 @@ class ReplicaRestorer:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+        self._tasks.clear()
 
     def _source(self, key: LogKey) -> pb.RestoreSource | None:
         image = self._context.cluster.image

@@ -131,7 +131,7 @@ async def test_a_proposal_of_unknown_fate_stands_until_the_image_passes_it(
     assert {proposal.partition_epoch for proposal in proposals(node)} == {1}
 
 
-async def test_a_proposal_is_repeated_after_an_internal_error(node, joiner, monkeypatch):
+async def test_a_proposal_is_retried_after_an_internal_error(node, joiner, monkeypatch):
     def fail_once(*_, **__):
         monkeypatch.undo()
         raise RuntimeError("a bug")
