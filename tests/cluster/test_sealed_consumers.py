@@ -62,7 +62,9 @@ def records(node, native):
 
 @pytest.mark.full
 @pytest.mark.parametrize(
-    "commit", ["f6c3630", "27fb9a8", "deac5b1e"], ids=["0.1.0", "0.2.0", "0.3.0"]
+    "commit",
+    ["f6c3630", "27fb9a8", "deac5b1e", "04c06ba85"],
+    ids=["0.1.0", "0.2.0", "0.3.0", "0.6.0"],
 )
 def test_a_released_sdk_begins_inside_a_merged_batch(node, records, tmp_path, commit):
     command = [*python(unpack_release(tmp_path, commit)), "-c", RELEASED_CONSUMER]

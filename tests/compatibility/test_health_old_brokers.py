@@ -15,8 +15,13 @@ from tests.waiting import wait_until
 pytestmark = pytest.mark.full
 
 
-@pytest.mark.parametrize("commit", ["27fb9a8", "deac5b1e"], ids=["0.2.0", "0.3.0"])
-def test_advice_and_failures_are_distinguished(commit, tmp_path, capsys):
+@pytest.mark.parametrize(
+    ("commit", "count_without_quorum"),
+    # Without a quorum, brokers up to 0.3.0 reject a new client, so there are no counts.
+    [("27fb9a8", None), ("deac5b1e", None), ("04c06ba85", 1)],
+    ids=["0.2.0", "0.3.0", "0.6.0"],
+)
+def test_advice_and_failures_are_distinguished(commit, count_without_quorum, tmp_path, capsys):
     old = unpack_release(tmp_path, commit)
 
     def prepare(plan):
@@ -45,5 +50,5 @@ def test_advice_and_failures_are_distinguished(commit, tmp_path, capsys):
             cluster.kill(second_broker.name)
             wait_until(lambda: check("is down") == (1, 1), "the killed broker")
             cluster.kill(voter.name)
-            # Without a quorum, these brokers reject a new client, so there are no counts.
-            wait_until(lambda: check("the metadata quorum") == (1, None), "the lost quorum")
+            expected = 1, count_without_quorum
+            wait_until(lambda: check("the metadata quorum") == expected, "the lost quorum")

@@ -198,7 +198,7 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
         node.stop()
 
 
-@pytest.mark.parametrize("name", cases(WITH_BACKUPS, default=["17baa92"]))
+@pytest.mark.parametrize("name", cases(WITH_BACKUPS, default=["17baa92", "04c06ba"]))
 def test_a_stored_backup_is_restored_whole(name: str, tmp_path: Path) -> None:
     unpack(name, tmp_path / "original")
     stored, url = stored_by(name), (tmp_path / "original" / "archive").as_uri()

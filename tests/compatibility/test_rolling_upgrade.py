@@ -20,7 +20,13 @@ from tests.waiting import wait_until
 
 SOURCES = ("client_sdk/python", "services", "metadata_raft", "protos/python")
 # The upgrade from 0.1.0 is tested in tests/cluster/test_upgrade.py.
-RELEASES = {"0.2.0": "27fb9a8", "0.3.0": "deac5b1e", "0.4.0": "efb2eb77", "0.5.0": "17baa92e"}
+RELEASES = {
+    "0.2.0": "27fb9a8",
+    "0.3.0": "deac5b1e",
+    "0.4.0": "efb2eb77",
+    "0.5.0": "17baa92e",
+    "0.6.0": "04c06ba85",
+}
 
 pytestmark = pytest.mark.full
 
@@ -95,9 +101,12 @@ def test_no_write_is_lost_or_refused(release: str, tmp_path: Path) -> None:
                 searched.check()
 
 
-def test_replicas_agree_on_a_topic_that_is_sealed_during_the_upgrade(tmp_path: Path) -> None:
+@pytest.mark.parametrize("release", ["0.5.0", "0.6.0"])
+def test_replicas_agree_on_a_topic_that_is_sealed_during_the_upgrade(
+    release: str, tmp_path: Path
+) -> None:
     """The replicas of 0.5.0 each seal for themselves, and those of later versions copy."""
-    versions = Versions(unpack_release(tmp_path, RELEASES["0.5.0"]))
+    versions = Versions(unpack_release(tmp_path, RELEASES[release]))
     with ReservedPorts() as ports:
         plan = plan_cluster(
             tmp_path / "cluster",

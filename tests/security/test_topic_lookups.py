@@ -76,7 +76,9 @@ def test_audit_mode_neither_hides_settings_nor_logs_a_lookup(tmp_path, monkeypat
 
 @pytest.mark.full
 @pytest.mark.parametrize(
-    "commit", ["f6c3630", "27fb9a8", "deac5b1e"], ids=["0.1.0", "0.2.0", "0.3.0"]
+    "commit",
+    ["f6c3630", "27fb9a8", "deac5b1e", "04c06ba85"],
+    ids=["0.1.0", "0.2.0", "0.3.0", "0.6.0"],
 )
 def test_a_released_sdk_reports_append_times_without_describe_configs(secured, tmp_path, commit):
     secured.admin.metadata.CreateTopic(pb.CreateTopicRequest(name=commit, configs=SETTINGS))

@@ -164,7 +164,7 @@ if TYPE_CHECKING:
     from millstream._search.traces import Trace, TraceRow, async_search_trace, search_trace
     from millstream._search.usage import LogUsage, UsageGroup, async_search_usage, search_usage
 
-__version__ = "0.6.0.dev0"
+__version__ = "0.7.0.dev0"
 
 # The module of each name. A test compares this with `__all__` and the imports above.
 _MODULES = {

@@ -151,7 +151,9 @@ def test_waiting_readers_continue_when_the_transaction_ends(cluster, channel, ka
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("commit", ["f6c3630", "27fb9a8"], ids=["0.1.0", "0.2.0"])
+@pytest.mark.parametrize(
+    "commit", ["f6c3630", "27fb9a8", "04c06ba85"], ids=["0.1.0", "0.2.0", "0.6.0"]
+)
 def test_a_released_sdk_skips_markers_and_aborted_records(cluster, tmp_path, commit):
     command = [*python(unpack_release(tmp_path, commit)), "-c", RELEASED_CONSUMER]
     printed = subprocess.check_output([*command, cluster.bootstrap_servers], timeout=LIMIT_S)
