@@ -18,23 +18,21 @@ from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.columns.texts import matching
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.version_1.corrections import (
-    Correction,
-    any_spelling,
-    corrections_of,
-)
+from millstream_server.logs.fields.corrections.correction import Correction, any_spelling
+from millstream_server.logs.fields.corrections.steps import corrections_since
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 
 
 def corrected_cells(
-    stored: FieldTable, lines: RawLines, is_changed: Booleans, recorded: ParserSet
+    stored: FieldTable, lines: RawLines, is_changed: Booleans, version: int, recorded: ParserSet
 ) -> dict[str, Booleans]:
-    """Return the outdated rows of each column. The corrections apply to the ``recorded``
-    parsers, and ``is_changed`` has the rows that the current table or parsers may read differently.
-    Irregular cells are outdated too, because the summaries may have values for them."""
+    """Return the outdated rows of each column, which a parser ``version`` has derived with the
+    ``recorded`` parsers. ``is_changed`` has the rows that the current table or parsers may read
+    differently. Irregular cells are outdated too, because the summaries may have values for them.
+    """
     is_candidate = is_changed.copy()
     for name, cells in stored.columns.items():
-        is_candidate |= _candidates(corrections_of(name, recorded), cells, lines)
+        is_candidate |= _candidates(corrections_since(version, name, recorded), cells, lines)
     outdated = {name: cells.irregular() for name, cells in stored.columns.items()}
     rows = np.flatnonzero(is_candidate)
     if len(rows) and outdated:
@@ -45,9 +43,9 @@ def corrected_cells(
     return outdated
 
 
-def corrected_times(lines: RawLines) -> Booleans:
-    """Return the rows whose nanoseconds may be outdated."""
-    return matching(lines.values, any_spelling(corrections_of("time")))
+def corrected_times(lines: RawLines, version: int) -> Booleans:
+    """Return the rows whose nanoseconds, as a parser version has derived them, may be outdated."""
+    return matching(lines.values, any_spelling(corrections_since(version, "time")))
 
 
 def _candidates(corrections: Sequence[Correction], cells: Cells, lines: RawLines) -> Booleans:

@@ -29,7 +29,7 @@ from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.layers.relaxed_patterns import relaxed
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.version_1.corrections import HIDDEN_WORD, NO_BREAK_SPACE
+from millstream_server.logs.fields.corrections.correction import HIDDEN_WORD, NO_BREAK_SPACE
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS
 from millstream_server.sealing.format_changes.changes import TableChange, Word
 from millstream_server.sealing.format_changes.examined_texts import examined_texts

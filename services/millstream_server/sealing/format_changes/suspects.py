@@ -32,8 +32,8 @@ from numpy.typing import NDArray
 
 from millstream_server.logs.columns.cells import Booleans, CellReadings, MatchVerdict
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
+from millstream_server.logs.fields.corrections.steps import has_corrections
 from millstream_server.logs.fields.spelling.requirements import Requirements
-from millstream_server.logs.fields.version_1.corrections import has_corrections
 from millstream_server.logs.parsers.definitions.rule import ParserRule
 from millstream_server.logs.parsers.matching.conditions import required_texts
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
@@ -174,7 +174,8 @@ class SuspectColumns:
         self.groups = groups
         self._parsers = parsers
         self._group_count = len(file.groups)
-        self._is_corrected = has_corrections(file.manifest.parser.version)
+        self._version = file.manifest.parser.version
+        self._is_corrected = has_corrections(self._version)
         # The outdated rows of each examined row group and column, or None if there are none.
         self._outdated: dict[tuple[int, FieldColumn | None], NDArray[np.uint8] | None] = {}
 
@@ -214,14 +215,14 @@ class SuspectColumns:
         lines = _lines_in(file, group).with_parsers(self._parsers)
         is_changed = self.groups.outdated_in(file, group, lines)
         if None in columns:
-            yield None, is_changed | corrected_times(lines)
+            yield None, is_changed | corrected_times(lines, self._version)
         if fields := [column for column in columns if column]:
             arrays = file.read(group, stored_names(fields))
             stored = from_arrow(fields, pa.Table.from_arrays([*arrays.values()], [*arrays]))
             _, rules, recorded = self.groups.file_changes
             if rules:  # The summaries that have ruled out a rule may be outdated themselves.
                 is_changed = is_changed | affected_rows(rules, lines)
-            outdated = corrected_cells(stored, lines, is_changed, recorded)
+            outdated = corrected_cells(stored, lines, is_changed, self._version, recorded)
             yield from ((column, outdated[column.field]) for column in fields)
 
 

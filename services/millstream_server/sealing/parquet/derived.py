@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from msgspec import json, msgpack
 
+from millstream_server.logs.fields.corrections.steps import has_corrections
 from millstream_server.logs.fields.version import PARSER_VERSION
-from millstream_server.logs.fields.version_1.corrections import has_corrections
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.columns.cell_blocks import BLOCK_LAYOUT_VERSION
 from millstream_server.sealing.columns.derived_blocks import RULES_VERSION

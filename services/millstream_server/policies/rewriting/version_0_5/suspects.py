@@ -13,12 +13,13 @@ from millstream_server.logs.columns.texts import matching
 from millstream_server.logs.derived_fields.fields import DerivedField, DurationField, RouteField
 from millstream_server.logs.derived_fields.routes import PATH, ROUTE_SOURCES
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines, has_cells
+from millstream_server.logs.fields.corrections.correction import any_spelling
+from millstream_server.logs.fields.corrections.steps import corrections_since
 from millstream_server.logs.fields.keys import MESSAGE
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.names import TOPIC
 from millstream_server.logs.fields.numbers import number_in
 from millstream_server.logs.fields.places import Source
-from millstream_server.logs.fields.version_1.corrections import corrected_spelling
 from millstream_server.logs.formats.level_names import LEVELS
 from millstream_server.policies.rewriting.version_0_5.values import has_new_alias
 from millstream_server.search.scan.selected_rows import HANDFUL, SelectedRows
@@ -28,6 +29,8 @@ from millstream_server.search.terms.levels import ComparesLevel
 from millstream_server.search.terms.operators import AllOf, AnyOf, Not
 from millstream_server.search.terms.term import Term
 
+# The parser version of release 0.5.0.
+_PARSER_VERSION = 1
 # Parsers now know these levels, and a known level can change which text is the message.
 _TRUNCATED_LEVEL = r"(?i:warnin?|criti(?:ca?)?)\b"
 _ROUTE_KEYS = "|".join(name.rpartition(".")[2] for name in ROUTE_SOURCES)
@@ -50,7 +53,9 @@ def _with_other_layers(rows: SelectedRows, suspects: Iterable[Booleans]) -> Bool
     parsers = rows.context.parsers
     if len(rows) <= HANDFUL or any(rule.writes_json for rule in parsers.compiled):
         return np.ones(len(rows), bool)
-    spelling = f"{corrected_spelling(MESSAGE, parsers)}|{_TRUNCATED_LEVEL}"
+    corrections = corrections_since(_PARSER_VERSION, MESSAGE, parsers)
+    corrected = any_spelling(each for each in corrections if not each.is_for_headers)
+    spelling = f"{corrected}|{_TRUNCATED_LEVEL}"
     return reduce(np.logical_or, suspects, matching(rows.values, spelling))
 
 

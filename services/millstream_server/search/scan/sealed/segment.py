@@ -35,10 +35,10 @@ from millstream_server.logs.fields.bulk.origins import (
     with_labels,
 )
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.corrections.steps import has_corrections
 from millstream_server.logs.fields.keys import SERVICE
 from millstream_server.logs.fields.streams import JSON_PREFIX
 from millstream_server.logs.fields.version import PARSER_VERSION
-from millstream_server.logs.fields.version_1.corrections import has_corrections
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
 from millstream_server.runtime.system.cache_budget import LruCache
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names

@@ -11,9 +11,9 @@ from msgspec.structs import astuple
 
 from millstream_server.logs.columns.cells import IRREGULAR
 from millstream_server.logs.fields.cells import cell_of
+from millstream_server.logs.fields.corrections import steps
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.version import PARSER_VERSION
-from millstream_server.logs.fields.version_1 import corrections
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names
 from millstream_server.sealing.format_changes import corrected_cells
@@ -105,7 +105,7 @@ async def test_the_text_index_of_an_earlier_version_rules_out_row_groups(tmp_pat
 
 
 def test_a_later_version_does_not_rely_on_the_corrections(monkeypatch):
-    monkeypatch.setattr(corrections, "PARSER_VERSION", PARSER_VERSION + 1)
+    monkeypatch.setattr(steps, "PARSER_VERSION", PARSER_VERSION + 1)
     disk = Disk()
     assert not opened(disk, golden(disk, "parser-1", len(VALUES))).columns_for(["level"])
 

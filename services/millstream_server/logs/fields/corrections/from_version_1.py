@@ -1,35 +1,22 @@
-"""Describes the lines that parser version 1, of releases 0.4.0 and 0.5.0, has read differently.
+"""The step from parser version 1, of releases 0.4.0 and 0.5.0, to version 2.
 
-For example, version 1 gave ``GET /?level=error`` a level. One *correction* of ``level`` therefore
+For example, version 1 gave ``GET /?level=error`` a level. One correction of ``level`` therefore
 has a pattern for such a parameter. If no correction applies to a line, and version 1 counted it
-under at most one value, both versions give it the same cell. A correction may apply to more lines
-than it affects. Archived files and stored policies both rely on this module.
+under at most one value, both versions give it the same cell.
 """
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import lru_cache
-from typing import NamedTuple
+from collections.abc import Iterable, Iterator, Sequence
 
-from millstream_server.logs.fields.keys import BYTES_KEY
+from millstream_server.logs.fields.corrections.correction import NO_BREAK_SPACE, Correction
 from millstream_server.logs.fields.layer_levels import CODED_LEVELS
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.members import NESTED
 from millstream_server.logs.fields.places import ZERO_IDS
-from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.logs.formats.rows import ACCESS_FIELDS
 from millstream_server.logs.formats.table import ACCESS_FORMATS
-from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
-
-#: What may hide a word: an escape of one of its characters, a colour code, the Kelvin sign, whose
-#: lower case is k, and journald's array of bytes.
-HIDDEN_WORD = (
-    r"\\u00(?:1[bB]|2[^67]|3[^cdeCDE]|[4-7])|\x1b|#033|\xe2\x84\xaa|\\u212[aA]"
-    rf'|{BYTES_KEY}\\*"[^"]*\['
-)
-#: A no-break space, which a format may read as a space.
-NO_BREAK_SPACE = r"\xc2\xa0|\xe2\x80\xaf|\\u(?:00[aA]0|202[fF])"
+from millstream_server.logs.parsers.matching.parser_set import ParserSet
 
 # These parts also match within any number of JSON strings.
 _GAP = r"(?:\s|\\+(?:[nrt]|u000.))*"
@@ -41,18 +28,6 @@ _NAME = r"[\w.\\\x80-\xff-]*"
 _OBJECT_START = rf"^[^\w\[<]*\{{{_GAP}\""
 _NO_MEMBER = rf'\s+\{{|{_GAP}(?:$|[^\s"\\{{]|\\+[^"\\]|{_QUOTE}(?:[^\w@]|$))'
 _SEVERE_PRIORITIES = "|".join(str(priority) for priority in range(192) if priority % 8 <= 4)
-
-
-class Correction(NamedTuple):
-    """One difference between the versions, for one field."""
-
-    #: An RE2 pattern that the bytes of an affected line match, unless they match ``HIDDEN_WORD``.
-    spelling: str
-    #: Accepts the texts of the cell that version 1 has given an affected line.
-    accepts: Callable[[Sequence[str]], bool] = lambda texts: True
-    #: The pattern is for the joined names of the record's headers instead.
-    is_for_headers: bool = False
-
 
 _OF_ALL_FIELDS = (
     # A no-break space hid the format.
@@ -67,26 +42,9 @@ _OF_ALL_FIELDS = (
 )
 
 
-def has_corrections(version: int) -> bool:
-    """True if this module lists all differences between a parser version and the current one."""
-    return (version, PARSER_VERSION) == (1, 2)
-
-
-@lru_cache(maxsize=256)  # The size is arbitrary.
-def corrections_of(name: str, parsers: ParserSet = NO_PARSERS) -> Sequence[Correction]:
+def corrections(field: LineField, parsers: ParserSet) -> Sequence[Correction]:
     """Return the corrections of a field that can have a column."""
-    field = LineField(name)
     return (*_OF_ALL_FIELDS, *_of_field(field), *_of_parsers(field, parsers))
-
-
-def any_spelling(corrections: Iterable[Correction]) -> str:
-    """Return one RE2 pattern for the bytes to which any of some corrections may apply."""
-    return "(?s)" + "|".join(dict.fromkeys([HIDDEN_WORD, *(each.spelling for each in corrections)]))
-
-
-def corrected_spelling(name: str, parsers: ParserSet = NO_PARSERS) -> str:
-    """Return ``any_spelling`` for those corrections of a field that are not for headers."""
-    return any_spelling(each for each in corrections_of(name, parsers) if not each.is_for_headers)
 
 
 def _of_field(field: LineField) -> Iterator[Correction]:
