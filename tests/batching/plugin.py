@@ -50,6 +50,7 @@ ROWS = [
 _ROWS_BY_TEST = defaultdict(list)
 for _row in ROWS:
     _ROWS_BY_TEST[f"tests/{_row.test}"].append(_row)
+_HAS_PASSED = pytest.StashKey[bool]()
 
 
 @pytest.hookimpl(trylast=True)
@@ -66,7 +67,7 @@ def pytest_generate_tests(metafunc):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
-    """Repeat only the first of a test's cases that `make test` runs."""
+    """Repeat only the first of a test's cases that is not ``full``."""
     repeated = set()
 
     def is_kept(item):
@@ -93,5 +94,14 @@ def _batch_size(request):
                 size = WatchedSize(size, reported.append)
             replace_size(patch, row.constant, size)
         yield
-    missed = [row.constant for row in amounts if not row.is_crossed(amounts[row])]
-    assert not missed, f"the test's data does not cross {missed}"
+    # A test that was skipped, or has failed, may have had no data.
+    if request.node.stash.get(_HAS_PASSED, False):
+        missed = [row.constant for row in amounts if not row.is_crossed(amounts[row])]
+        assert not missed, f"the test's data does not cross {missed}"
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item):
+    result = yield
+    item.stash[_HAS_PASSED] = True
+    return result
