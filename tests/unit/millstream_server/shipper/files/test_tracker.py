@@ -1,11 +1,13 @@
 """Real files are written, rotated and shipped, with a simulated clock and cluster."""
 
+import ctypes
 import gzip
 import os
 import random
 import shutil
 import sqlite3
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
@@ -241,16 +243,29 @@ def test_binary_and_incomplete_files_are_reported_and_the_rest_is_sent(machine):
     assert [line for line in machine.stored if line in TIMED] == TIMED
 
 
-@pytest.mark.skipif(os.geteuid() == 0, reason="root can read everything")
+def drop_capabilities():
+    """Make the permissions of files apply to this thread, even for root. See capset(2)."""
+    version_3 = 0x20080522
+    header, empty_sets = (ctypes.c_uint32 * 2)(version_3, 0), (ctypes.c_uint32 * 6)()
+    assert ctypes.CDLL(None).capset(header, empty_sets) == 0
+
+
 def test_unreadable_files_and_folders_are_reported_and_retried(machine):
     (machine.folder / "private").mkdir()
     machine.write(["a"])
     machine.write(["b"], "private/b.log")
-    machine.start("**/*.log")
-    for mode in (0, 0o700):
-        for name in ("app.log", "private"):
-            (machine.folder / name).chmod(mode)
-        machine.poll()
+
+    def ship():
+        drop_capabilities()
+        machine.start("**/*.log")
+        for mode in (0, 0o700):
+            for name in ("app.log", "private"):
+                (machine.folder / name).chmod(mode)
+            machine.poll()
+        machine.crash()
+
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(ship).result()
     assert sorted(machine.stored) == ["a", "b"]
     assert machine.messages.count("Permission denied") == 2
 
