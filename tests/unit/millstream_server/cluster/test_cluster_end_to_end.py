@@ -128,18 +128,18 @@ async def test_a_registration_that_replaced_another_begins_without_a_session() -
         node = await cluster.node(1)
         await node.view.wait_registered()
         session = node.view._own_session()
-        held = asyncio.Event()
+        while_storing = asyncio.get_running_loop().create_future()
 
         async def hold(epoch: int) -> None:
-            held.set()
+            # Look before any other task runs. The test leaves the former stream open, and the
+            # response to its next heartbeat renews the session.
+            while_storing.set_result((node.view.in_session(), node.sessions_lost))
             await asyncio.Event().wait()
 
         registration = pb.Registered(node_epoch=session.node_epoch + 1, version=1)
         session._registration = replace(session._registration, on_registered=hold)
         adopting = asyncio.ensure_future(session._adopt(registration, cluster.address))
-        await held.wait()
-        assert not node.view.in_session()
-        assert node.sessions_lost == 1
+        assert await while_storing == (False, 1)
         adopting.cancel()
 
 
