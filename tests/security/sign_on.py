@@ -17,11 +17,10 @@ STATE = "s" * 16
 EXIT_INVALID_REQUEST = 67
 
 
-@contextmanager
-def cluster_with_single_sign_on(folder, provider, brokers=1, config=None):
-    """Run a secured cluster with two topics, of which the group ``shop`` may read one."""
+def sign_on_settings(folder, provider):
+    """Write the client's secret into a folder, and return the settings for a provider."""
     (folder / "client.secret").write_text(f"{CLIENT_SECRET}\n")
-    settings = {
+    return {
         "console.enable": True,
         "jwt.issuer": provider.issuer,
         "jwt.principal.claim": "email",
@@ -29,7 +28,13 @@ def cluster_with_single_sign_on(folder, provider, brokers=1, config=None):
         "sso.client.id": "millstream",
         "sso.client.secret.file": str(folder / "client.secret"),
     }
-    with secured_cluster(folder, brokers, settings | (config or {})) as secured:
+
+
+@contextmanager
+def cluster_with_single_sign_on(folder, provider, brokers=1, config=None):
+    """Run a secured cluster with two topics, of which the group ``shop`` may read one."""
+    settings = sign_on_settings(folder, provider) | (config or {})
+    with secured_cluster(folder, brokers, settings) as secured:
         provider.register([f"http://{one}/" for one in secured.addresses])
         secured.create_topic("logs.shop")
         secured.create_topic("payroll")
