@@ -13,7 +13,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 # Creates the environment $(1) if necessary, and installs Millstream into it with the extras $(2).
 define install
-@test -x $(1)/bin/python || { for one in $(PYTHONS); do \
+@test -x $(1)/bin/pip || { for one in $(PYTHONS); do \
     $$one -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null \
       && exec $$one -m venv $(1); \
   done; echo "Millstream needs Python 3.11 or newer: name one with PYTHON=" >&2; exit 1; }
@@ -72,7 +72,7 @@ dist: $(SMALL_VENV)/.installed ## Build and check the packages of a release, and
 check: setup ## Run every static check, and compare the generated files with their sources
 	@tools/checks/run $(BIN)
 
-test: $(call named,test,suite) ## Run the test suite, one package, or the fast NAME=unit: NAME ONLY WORKERS
+test: $(call named,test,$(if $(ONLY),path,quick)) ## Run the quick suite, the tests of a package, or another suite: NAME ONLY WORKERS
 
 ## Stress and measure
 
@@ -84,8 +84,8 @@ sim: setup ## Simulate a cluster under faults: SEEDS FIRST_SEED MINUTES JOBS REP
 faults: setup ## Inject faults into a cluster: MINUTES SEED FAULTS RATE TRANSACTIONS ARCHIVE EDN FOLDER
 	@$(BIN)/python -m tools.campaigns.faults
 
-mutants: setup ## Plant bugs for the simulation to find: SEEDS QUIET_SEEDS FIRST_SEED JOBS ONLY RESUME
-	@$(BIN)/python -m tools.campaigns.simulation.mutants
+mutants: setup ## Plant bugs for the tests to find: SEEDS QUIET_SEEDS FIRST_SEED JOBS ONLY RESUME
+	@$(BIN)/python -m tools.campaigns.mutants
 
 overload: setup ## Send ten times the peak load: ONLY NODES SECONDS SENDERS JUDGE REQUESTS
 	@$(BIN)/python -m tools.campaigns.overload
@@ -138,7 +138,7 @@ generate/release-protos: setup ## Save the protos of a release, which `make chec
 # One pytest run executes the files in the order of `testpaths` in pyproject.toml. Each file stays on
 # one worker, because its tests share clusters. Tests of real processes wait much of the time, so it
 # takes four workers to keep two cores busy.
-PYTEST := $(BIN)/python -m pytest --dist loadfile --no-loadscope-reorder -rfE
+PYTEST := $(BIN)/python -m pytest --dist loadfile --no-loadscope-reorder -rfE -p tests.progress -o console_output_style=classic
 SUITE := $(PYTEST) --numprocesses $(or $(WORKERS),4)
 # ONLY names tests, or a package of the source, whose tests are in the same path below tests/unit.
 tests_of = $(patsubst services/%,tests/unit/%,$(patsubst metadata_raft/%,tests/unit/%,$(patsubst client_sdk/python/%,tests/unit/%,$(1))))
@@ -148,16 +148,26 @@ SELECTED := $(call tests_of,$(ONLY))
 COLLECT := $(BIN)/python -m pytest --collect-only >/dev/null
 COMPILE := [ -d tests/unit/__pycache__ ] || { $(COLLECT) tests/unit & $(COLLECT) --ignore-glob 'tests/unit/*'; wait; }
 
-test/suite: setup ## Run the test suite (the default), or all tests of a path: ONLY WORKERS
-	@$(if $(ONLY),,$(COMPILE))
-	@$(SUITE) -m 'not campaign$(if $(ONLY),, and not full)' $(SELECTED)
+test/quick: setup ## Run the tests that need no other programs, and cover every feature (the default): WORKERS
+	@$(COMPILE)
+	@$(SUITE) --suite quick -p tests.bare_machine
 
-test/full: setup ## Run the test suite with every client, language, release and fault: WORKERS
+test/extended: setup ## Run the remaining tests of CI, which take longer or need other programs: WORKERS
+	@$(COMPILE)
+	@$(SUITE) --suite extended
+
+test/full: setup ## Run both suites, with every client, language, release and fault: WORKERS
 	@$(COMPILE)
 	@$(SUITE) -m 'not campaign'
 
+test/path: setup ## Run all tests of a package or a path (the default with ONLY): ONLY WORKERS
+	@$(SUITE) -m 'not campaign' $(SELECTED)
+
+test/new-machine: ## Run the demo and the quick suite as a user of a minimal Debian 12, which needs root
+	@tools/checks/new_machine
+
 test/conformance: setup ## Run the same scenarios for every SDK, and print their table
-	@$(BIN)/python -m pytest tests/sdks/test_scenarios.py
+	@$(BIN)/python -m pytest -p tests.sdks.table tests/sdks/test_scenarios.py
 
 test/unit: setup ## Run the fast tests, which start no processes: ONLY
 	@$(PYTEST) --numprocesses auto -p tests.no_processes -m 'not slow and not full' $(or $(SELECTED),tests/unit)

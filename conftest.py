@@ -14,19 +14,22 @@ from tests.forked_nodes.launcher import Launcher
 
 pytest_plugins = ["tests.batching.plugin", "tests.skips", "tests.suites", "tests.time_limits"]
 
-# There are no deadlines, because a busy machine must not fail a test. CI runs the same examples
-# each time. Elsewhere they are new each time, and a failure prints how to repeat it.
-settings.register_profile(
-    "millstream",
-    deadline=None,
-    suppress_health_check=[HealthCheck.too_slow],
-    derandomize=bool(os.environ.get("CI")),
-    print_blob=True,
-)
-settings.load_profile("millstream")
-
 # The background jobs of a shell ignore SIGINT, and their children would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+def pytest_configure(config):
+    """Hypothesis has no deadlines, because a busy machine must not fail a test. CI and the quick
+    suite run the same examples each time. Elsewhere they are new each time, and a failure prints
+    how to repeat it."""
+    settings.register_profile(
+        "millstream",
+        deadline=None,
+        suppress_health_check=[HealthCheck.too_slow],
+        derandomize=bool(os.environ.get("CI")) or config.getoption("suite") == "quick",
+        print_blob=True,
+    )
+    settings.load_profile("millstream")
 
 
 @pytest.hookimpl(wrapper=True)

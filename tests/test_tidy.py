@@ -1,4 +1,4 @@
-"""House rules that are cheap to check and easy to forget."""
+"""House rules that are cheap to check and easy to forget. `make check` runs them."""
 
 import os
 import re
@@ -8,10 +8,6 @@ from collections.abc import Mapping, Set
 from pathlib import Path
 
 import grimp
-import pytest
-
-# `make check` also runs these tests.
-pytestmark = pytest.mark.full
 
 ROOT = Path(__file__).resolve().parent.parent
 TOP_LEVEL = {

@@ -23,6 +23,8 @@ ROOT = Path(__file__).resolve().parents[2]
 PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 EXTRAS = PYPROJECT["project"]["optional-dependencies"]
 CODECS = ("gzip", "snappy", "lz4", "zstd")
+# A test may also import a package in a function or in a program's text, or run it as a module.
+USED_PACKAGE = re.compile(r'(?:^ *(?:from|import) |importorskip\("|"-m",\s*")(\w+)', re.MULTILINE)
 
 IMPORT_ALL = """
 import importlib, pathlib, sys
@@ -162,14 +164,13 @@ def test_every_extra_for_users_is_tested_here():
 
 def test_the_extra_for_tests_has_every_package_that_a_test_imports():
     sources = [*ROOT.glob("tests/**/*.py"), *ROOT.glob("tools/tests/**/*.py")]
-    statement = re.compile(r"^(?:from|import) (\w+)", re.MULTILINE)
-    imported = {name for path in sources for name in statement.findall(path.read_text())}
+    used = {name for path in sources for name in USED_PACKAGE.findall(path.read_text())}
     required("millstream", "test", found := set())
-    available = {canonicalize_name(name) for name, _ in found}
+    available = {"pip", *(canonicalize_name(name) for name, _ in found)}
     assert [
         package
         for package, distributions in metadata.packages_distributions().items()
-        if package in imported and available.isdisjoint(map(canonicalize_name, distributions))
+        if package in used and available.isdisjoint(map(canonicalize_name, distributions))
     ] == []
 
 

@@ -1,6 +1,5 @@
-"""Clusters and drivers for the scenarios, and their table at the end of a run."""
+"""Clusters and drivers for the scenarios."""
 
-import re
 import time
 import uuid
 from contextlib import ExitStack, closing, contextmanager
@@ -25,26 +24,8 @@ from tests.sdks.languages import LANGUAGES, missing
 from tests.sdks.outages import cut_a_log, freeze_a_broker
 from tests.sdks.relay import Relay
 from tests.sdks.restores import empty_the_cluster, restore_a_backup
-from tests.sdks.table import table
 from tests.sealing import SEAL_AT_ONCE
 from tests.suites import cases
-
-_SCENARIO = re.compile(r"sdks/test_scenarios\.py::(?:\w+::)?(\w+)\[(\w+)\]")
-
-
-def pytest_terminal_summary(terminalreporter):
-    outcomes = {}
-    reports = [
-        report
-        for kind in ("passed", "skipped", "failed", "error")
-        for report in terminalreporter.stats.get(kind, ())
-        if _SCENARIO.search(report.nodeid)
-    ]
-    for report in sorted(reports, key=lambda one: one.location[1]):
-        test, language = _SCENARIO.search(report.nodeid).groups()
-        outcomes.setdefault(test, {})[language] = report.outcome
-    if outcomes:
-        terminalreporter.write(f"\n{table(outcomes)}\n")
 
 
 @pytest.fixture(params=cases(LANGUAGES, default=["python"]))

@@ -1,11 +1,28 @@
-"""The table of scenarios and languages, which the tests print at the end of a run."""
+"""The pytest plugin of ``make test NAME=conformance``: prints each scenario for each language."""
 
 import re
 
 from tests.sdks.languages import LANGUAGES
 
+_SCENARIO = re.compile(r"sdks/test_scenarios\.py::(?:\w+::)?(\w+)\[(\w+)\]")
 
-def table(outcomes):
+
+def pytest_terminal_summary(terminalreporter):
+    outcomes = {}
+    reports = [
+        report
+        for kind in ("passed", "skipped", "failed", "error")
+        for report in terminalreporter.stats.get(kind, ())
+        if _SCENARIO.search(report.nodeid)
+    ]
+    for report in sorted(reports, key=lambda one: one.location[1]):
+        test, language = _SCENARIO.search(report.nodeid).groups()
+        outcomes.setdefault(test, {})[language] = report.outcome
+    if outcomes:
+        terminalreporter.write(f"\n{_table(outcomes)}\n")
+
+
+def _table(outcomes):
     """Render the table as Markdown, from outcomes keyed by test name and then by language."""
     rows = [
         ["scenario", *(name for name, _ in LANGUAGES.values())],

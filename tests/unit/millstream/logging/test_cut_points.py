@@ -31,6 +31,7 @@ def test_a_value_that_is_too_long_protects_only_the_values_inside_it():
     assert cut_points(text, 1, len(text), value_length_max=10) == [10, 14, 29]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("secret", SECRETS, ids=range(len(SECRETS)))
 @pytest.mark.parametrize("is_json", [False, True])
 def test_shortening_keeps_a_secret_whole_or_leaves_it_out(secret, is_json):

@@ -57,6 +57,7 @@ def functions_that_pickle() -> set[str]:
     return found
 
 
+@pytest.mark.slow
 def test_no_released_package_can_unpickle_or_run_data():
     """PySyncObj unpickles the messages of its peers. This flaw has no CVE."""
     # Parsing every file would take long, and an unsafe file has to contain one of these words.

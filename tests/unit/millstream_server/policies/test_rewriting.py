@@ -152,6 +152,7 @@ def test_kafka_records_with_distant_timestamps_keep_them():
     assert records_in(*result.batches) == [(0, 5, None, b"MASKED-pii", []), records[2]]
 
 
+@pytest.mark.slow
 def test_replacements_that_do_not_fit_into_a_batch_are_shortened():
     name = "n" * 60
     rule = PolicyRule(name, "", 1.0, MaskRule(name, ("email",), (), (), b""))

@@ -87,6 +87,7 @@ def usual_result(*values):
     return result
 
 
+@pytest.mark.slow
 def test_random_policies_store_the_same_records_from_a_list_and_from_columns(monkeypatch):
     random = Random(1)
     for _ in range(300):

@@ -120,6 +120,7 @@ def replay(stored, batches):
         yield
 
 
+@pytest.mark.slow
 def test_every_write_of_a_full_partition_fits_into_its_batch():
     state = full_partition()
     state.renew(state.held(LONGEST_ID, 0), 1_000, 0)

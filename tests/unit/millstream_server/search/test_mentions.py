@@ -103,6 +103,7 @@ def test_only_the_start_of_a_search_can_select_the_reading_of_a_policy():
             parse_query(*arguments)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", cases(range(20), default=[0]))
 def test_lines_cells_and_tables_agree_with_the_reference_in_every_reading(seed, monkeypatch):
     monkeypatch.setattr(LineBlock, "parsed_lines_min", 1)

@@ -81,7 +81,6 @@ def test_the_bytes_written_are_the_golden_ones() -> None:
 
 @pytest.mark.slow
 def test_protoc_reads_a_segment() -> None:
-    pytest.importorskip("grpc_tools")
     text = protoc_text((GOLDEN / "first.segment").read_bytes())
     assert text == (GOLDEN / "first.txt").read_text(encoding="utf-8")
 

@@ -305,6 +305,7 @@ async def test_a_batch_larger_than_the_credit_goes_when_nothing_is_under_way(
         assert records_in(await copying.next(news=False)) == 1
 
 
+@pytest.mark.slow
 async def test_a_follower_far_behind_catches_up_on_its_own_lane(start_leader: Start) -> None:
     node = await start_leader(
         with_config(catch_up_from_bytes=8_000, replication_message_bytes=2_500)

@@ -68,6 +68,7 @@ async def test_rule_13_a_push_does_not_wait_for_the_leaders_own_sync(
         assert state.high_watermark == 1
 
 
+@pytest.mark.slow
 async def test_an_append_that_was_not_written_is_never_pushed(
     node: BrokerNode, files: SlowFiles
 ) -> None:

@@ -43,6 +43,7 @@ def log(request, tmp_path):
     return kind(tmp_path, batches_of(VALUES), files=1, group_bytes=10_000)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("query", "accepts"),
     [

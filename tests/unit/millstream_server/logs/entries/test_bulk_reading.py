@@ -198,6 +198,7 @@ def steps_of(data, seed, parsers=WITHOUT_PARSERS):
     return [*steps, source.finish(now_ms)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source_of", [random_source, random_container_source])
 def test_runs_of_lines_have_the_entries_of_single_lines(source_of, monkeypatch):
     sources = {seed: source_of(Random(seed)) for seed in range(60)}
@@ -207,6 +208,7 @@ def test_runs_of_lines_have_the_entries_of_single_lines(source_of, monkeypatch):
         assert in_bulk[seed] == steps_of(data, seed), seed
 
 
+@pytest.mark.slow
 def test_runs_of_parsed_lines_have_the_entries_of_single_lines(monkeypatch):
     sources = {seed: random_parsed_source(Random(seed)) for seed in range(150)}
     in_bulk = {seed: steps_of(data, seed, parsers) for seed, (data, parsers) in sources.items()}

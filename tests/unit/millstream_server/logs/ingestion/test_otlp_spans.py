@@ -177,6 +177,7 @@ async def stored(request, bytes_max=10**6):
     return writer.stored
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first_seed", [0, 100])
 async def test_random_spans_keep_every_field_in_both_encodings(first_seed):
     for seed in range(first_seed, first_seed + 30):

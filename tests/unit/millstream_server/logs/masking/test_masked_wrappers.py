@@ -18,6 +18,7 @@ def _chains(random: Random, count: int) -> list[list[str]]:
     return [[name] for name in WRAPPERS] + [random_wrappers(random, 3) for _ in range(count)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("detector", DETECTORS)
 @pytest.mark.parametrize("has_all_detectors", [False, True])
 def test_only_the_secret_changes_and_has_one_hash_in_every_wrapper(detector, has_all_detectors):
@@ -36,6 +37,7 @@ def test_only_the_secret_changes_and_has_one_hash_in_every_wrapper(detector, has
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("value", [7, -1.5e9, True, 'a " \\ é\n', [1, "]"], {"a": {"b": "}"}}])
 @pytest.mark.parametrize("may_grow", [True, False])
 def test_the_value_of_a_named_field_is_replaced_with_valid_json_in_every_wrapper(value, may_grow):
@@ -97,6 +99,7 @@ def _random_json(random: Random, depth: int) -> object:
     return {name: _random_json(random, depth - 1) for name in names}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("may_grow", [True, False])
 @pytest.mark.parametrize("regex", [r"ssn (\d+)", r"pin\S+", r'":\s*(.+)', r"[\\\"]+7"])
 def test_json_stays_valid_whatever_it_contains(regex, may_grow):

@@ -96,6 +96,7 @@ def test_a_call_with_a_key_among_its_arguments_is_masked_whole():
     assert_masks_marked_text(marked, MaskRule("x", ("api-key",)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", COMMANDS, ids=lambda command: " ".join(command[:2]))
 def test_a_command_loses_its_password_as_a_line_and_as_a_list(command):
     assert_masks_marked_text(" ".join(command))

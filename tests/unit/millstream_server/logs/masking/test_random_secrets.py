@@ -92,6 +92,7 @@ def _failures(encode, secrets, random):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("syntax", SYNTAXES)
 def test_a_secret_of_any_printable_characters_is_replaced_exactly(syntax):
     random = Random(syntax)
@@ -109,6 +110,7 @@ def test_a_secret_with_line_breaks_and_other_scripts_is_replaced_exactly(syntax)
     assert _failures(SYNTAXES[syntax], secrets, random) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("syntax", ["env", "env-array", "json", "pprint", "traceback", "line"])
 def test_a_secret_key_of_django_is_replaced_exactly(syntax):
     random = Random(syntax)

@@ -72,6 +72,7 @@ def check_fields(texts, parser, expected):
             assert single.own_texts == values[row].own_texts == [fields[name]], texts[row]
 
 
+@pytest.mark.slow
 @each_loose_format
 def test_a_line_keeps_its_built_in_level_unless_the_parser_finds_one(options):
     records = records_of([*TEXTS, *map(WRAPPERS["journald"], TEXTS)], rule(**options))

@@ -235,6 +235,7 @@ async def test_the_rest_of_a_message_that_is_too_large_is_not_taken(port: int) -
     assert (await refusal(port, data))[0] == ErrorCode.FLOW_CONTROL_ERROR
 
 
+@pytest.mark.slow
 async def test_a_dead_peer_is_given_up_and_one_that_answers_stays() -> None:
     """This holds even if the server was paused for so long that every peer appears dead."""
     server = Server(limits=Limits(keepalive_s=0.2, keepalive_timeout_s=2))

@@ -103,6 +103,7 @@ async def mirrors(call, message=bytes(100)):
     return await call.read() == message
 
 
+@pytest.mark.slow
 async def test_an_unauthenticated_peer_is_closed_after_its_lifetime_and_its_client_reconnects(
     port, monkeypatch
 ):
@@ -127,6 +128,7 @@ async def test_an_unauthenticated_peer_is_closed_after_its_lifetime_and_its_clie
     assert not port.refused
 
 
+@pytest.mark.slow
 async def test_a_login_that_outlasts_the_lifetime_still_gets_its_call(port, monkeypatch):
     monkeypatch.setattr(pending_logins, "_LIFETIME_S", LIFETIME_S)
     monkeypatch.setattr(
