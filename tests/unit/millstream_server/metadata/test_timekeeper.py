@@ -15,7 +15,8 @@ from tests.fakes.manual_clock import ManualClock
 from tests.waiting import until
 
 MINUTE_MS = 60_000
-YEAR_MS = 365 * 86_400_000
+DAY_MS = 86_400_000
+YEAR_MS = 365 * DAY_MS
 
 
 class Nodes:
@@ -49,6 +50,25 @@ class Nodes:
     def advance(self, milliseconds):
         for machine in (self.bench.clock, *(clock.machine for clock in self.clocks.values())):
             machine.advance(milliseconds)
+
+    async def jump(self, node_ids, step_ms=YEAR_MS):
+        """Step the wall clocks of some brokers, and let them report it."""
+        for node_id in node_ids:
+            self.clocks[node_id].machine.jump_wall(step_ms)
+            await self.beat(node_id)
+
+    async def reelect(self):
+        self.bench.consensus.depose()
+        self.bench.consensus.lead()
+        await self.register()
+
+    async def fence(self, node_ids):
+        """Let the sessions of some brokers expire."""
+        while not all(map(self.bench.fenced, node_ids)):
+            self.advance(100)
+            for node_id in self.clocks.keys() - node_ids:
+                await self.beat(node_id)
+            await self.bench.liveness.fence_expired()
 
 
 @pytest.fixture
@@ -106,9 +126,61 @@ async def test_heartbeats_that_were_in_flight_during_a_sleep_show_no_jump(nodes)
 async def test_a_new_controller_waits_for_a_running_node_before_it_stores_a_gap(nodes):
     nodes.advance(9 * MINUTE_MS)
     nodes.bench.clock.boot_id = "another machine"
-    nodes.bench.consensus.depose()
-    nodes.bench.consensus.lead()
-    await nodes.register()
+    await nodes.reelect()
     nodes.clocks[2] = ClusterClock(nodes.clocks[2].machine)
     await asyncio.gather(nodes.beat(2), nodes.beat(3))
     assert (nodes.state.jumps, nodes.state.wall_ms) == ((), nodes.bench.clock.wall_ms())
+
+
+async def test_the_brokers_outvote_the_clock_of_the_controller(nodes):
+    nodes.bench.clock.jump_wall(YEAR_MS)
+    for node_id in nodes.clocks:
+        await nodes.beat(node_id)
+    assert (nodes.state.jumps, nodes.state.wrong_clocks_ms) == ((), {1: YEAR_MS})
+
+
+async def test_the_time_jumps_only_with_more_than_half_of_the_clocks(nodes):
+    await nodes.jump([2, 3])
+    assert (nodes.state.jumps, nodes.state.wrong_clocks_ms.keys()) == ((), {2, 3})
+    await nodes.jump([4])
+    assert unexplained_ms(nodes.state.jumps) == YEAR_MS
+    assert nodes.state.wrong_clocks_ms == {1: -YEAR_MS}
+
+
+async def test_running_nodes_outvote_wrong_clocks_before_they_report_to_a_new_controller(nodes):
+    await nodes.reelect()
+    nodes.bench.clock.jump_wall(YEAR_MS)
+    await nodes.jump([2])
+    assert nodes.state.jumps == ()
+
+
+async def test_the_clocks_of_fenced_nodes_have_no_vote(nodes):
+    await nodes.jump([2, 3])
+    await nodes.fence([2, 3])
+    await nodes.jump([4])
+    assert nodes.state.jumps == ()
+
+
+async def test_the_reports_from_an_earlier_term_of_the_controller_have_no_vote(nodes):
+    await nodes.jump([2, 3])
+    await nodes.reelect()
+    await nodes.jump([4])
+    assert nodes.state.jumps == ()
+
+
+async def test_the_clock_that_a_node_had_before_its_restart_has_no_vote(nodes):
+    await nodes.jump([2, 3])
+    nodes.clocks[2] = ClusterClock(ManualClock())
+    await nodes.beat(2)
+    await nodes.jump([4])
+    assert nodes.state.jumps == ()
+
+
+async def test_the_first_node_after_a_downtime_cannot_verify_it_without_the_others(nodes):
+    await nodes.fence([2, 3, 4])
+    nodes.bench.clock.boot_id = "after a reboot"
+    await nodes.reelect()
+    nodes.bench.clock.jump_wall(DAY_MS)
+    nodes.clocks[2] = ClusterClock(nodes.clocks[2].machine)
+    await nodes.jump([2], DAY_MS)
+    assert unexplained_ms(nodes.state.jumps) >= DAY_MS
