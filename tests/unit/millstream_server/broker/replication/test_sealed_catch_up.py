@@ -365,6 +365,7 @@ async def test_a_copy_is_not_appended_once_the_image_has_a_new_leader_epoch(
         metadata.change_partition("logs", 0, leader_epoch=2)
     verification.released.set()
     await until(lambda: not temporary_files(target))
+    await on_writer(target, lambda _: None)  # An append renames the files before it finishes.
     assert copies(target, "copied") == log_of(target).end_offset == 0
 
 
