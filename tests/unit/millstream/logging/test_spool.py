@@ -1,5 +1,7 @@
 """The spool and the queue without a broker: ownership of files, order, limits and corruption."""
 
+import errno
+import io
 import itertools
 import os
 import random
@@ -7,6 +9,7 @@ import shutil
 
 import pytest
 
+from millstream.logging import spool_folder
 from millstream.logging.destination import Destination
 from millstream.logging.line import Line, decode_entries, encode_entries, encode_entry
 from millstream.logging.line_queue import LineQueue
@@ -259,3 +262,21 @@ def test_empty_lines_count_towards_the_limit_of_memory():
     assert (queue.in_memory, queue.dropped, queue.offer([empty])) == (10, 40, 0)
     assert _take_all(queue) == [empty] * 10
     assert queue.offer([empty] * 50) == 10
+
+
+def test_the_lines_after_a_partial_write_are_delivered(tmp_path, monkeypatch):
+    first, torn, later = _lines(1, 2, 3)
+
+    class FillingFile(io.FileIO):
+        def write(self, data):
+            if data != encode_entry(torn):
+                return super().write(data)
+            super().write(data[:50])
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr(spool_folder, "FileIO", FillingFile)
+    monkeypatch.setattr("millstream.logging.spool._RETRY_S", 0)
+    spool = _open(tmp_path)
+    assert [spool.append(line) for line in (first, torn, later)] == [True, False, True]
+    assert spool.close()
+    assert sorted(_drain(tmp_path)) == [first, later]

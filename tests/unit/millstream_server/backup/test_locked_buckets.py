@@ -127,3 +127,16 @@ async def test_the_locked_garbage_of_runs_that_began_after_an_erasure_does_not_c
     hold.release()
     assert not (await third_run).has_erased_records
     assert garbage_key in locks.bucket.objects
+
+
+async def test_an_erasure_is_not_recorded_while_a_locked_point_cannot_be_read():
+    cluster = BackedUpCluster()
+    locks = RollingLocks(cluster)
+    for _ in range(2):
+        await locks.back_up()
+    oldest_name, _ = await published_names(locks.store, ROOT)
+    for key in locks.keys_with(oldest_name):  # The published point, and its original.
+        locks.bucket.put(key, b"corrupt")
+    cluster.erasure_ids = (b"id",)
+    assert (await locks.back_up()).has_erased_records
+    assert cluster.applied_erasure == 0
