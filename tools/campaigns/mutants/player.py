@@ -29,7 +29,7 @@ class Player:
         # Every player would otherwise compile the simulator again.
         environment.pop("PYTHONDONTWRITEBYTECODE", None)
         self._process = subprocess.Popen(
-            [sys.executable, "-m", "tools.campaigns.simulation.player"],
+            [sys.executable, "-m", "tools.campaigns.mutants.player"],
             cwd=ROOT,
             env=environment,
             stdin=subprocess.PIPE,
