@@ -386,21 +386,22 @@ def test_signals_at_any_moment_cost_no_record(
         if "/client_sdk/" in frame.f_code.co_filename:
             raise Late
 
-    seen: list[int] = []
     interrupts = 0
     before = signal.signal(signal.SIGALRM, late)
     try:
         with server.consumer(check_crcs=False) as reader:
             reader.assign([P0])
-            signal.setitimer(signal.ITIMER_REAL, 0.003, 0.005)
-            while not seen or seen[-1] < count - 1:
-                try:
-                    read(reader, seen, count - 1)
-                except Late:
-                    interrupts += 1
-            signal.setitimer(signal.ITIMER_REAL, 0)
+            while not interrupts:  # On a fast machine, every signal of a pass may miss the client.
+                seen: list[int] = []
+                reader.seek(P0, 0)
+                signal.setitimer(signal.ITIMER_REAL, 0.003, 0.005)
+                while not seen or seen[-1] < count - 1:
+                    try:
+                        read(reader, seen, count - 1)
+                    except Late:
+                        interrupts += 1
+                signal.setitimer(signal.ITIMER_REAL, 0)
+                assert seen == list(range(count))
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)
         signal.signal(signal.SIGALRM, before)
-    assert seen == list(range(count))
-    assert interrupts
