@@ -102,6 +102,7 @@ def _batch_size(request):
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item):
+    __tracebackhide__ = True
     result = yield
     item.stash[_HAS_PASSED] = True
     return result

@@ -11,7 +11,6 @@ no other version uses them. The SDK must not change the interpreter of an applic
 patterns have atomic groups.
 """
 
-import importlib
 import re
 from collections.abc import Iterable
 from typing import Any
@@ -24,7 +23,7 @@ def repair_possessive_groups() -> None:
     """Make the patterns that this process compiles from now on correct, if Python has the bug."""
     if re.fullmatch("(?:ab?c)*+", "a") is None:
         return
-    compiler = importlib.import_module("re._compiler")
+    compiler = vars(re)["_compiler"]
     compile_nodes = compiler._compile
 
     def repaired(node: _Node) -> _Node:
@@ -41,5 +40,5 @@ def repair_possessive_groups() -> None:
         compile_nodes(code, map(repaired, nodes), flags)
 
     # The function calls itself by this name for each nested part of a pattern.
-    vars(compiler)["_compile"] = compile_repaired
+    compiler._compile = compile_repaired
     re.purge()
