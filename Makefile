@@ -26,7 +26,7 @@ define install
 endef
 
 $(VENV)/.installed: pyproject.toml
-	@echo "setting up $(VENV): about a hundred packages, a minute or two" >&2
+	@echo "setting up $(VENV): about 150 packages, a minute or two" >&2
 	$(call install,$(VENV),dev)
 
 SMALL_EXTRAS := server,cli
@@ -146,15 +146,17 @@ SELECTED := $(call tests_of,$(ONLY))
 
 # In a fresh clone, every worker would compile the same modules, so they are imported once beforehand.
 COLLECT := $(BIN)/python -m pytest --collect-only >/dev/null
-COMPILE := [ -d tests/unit/__pycache__ ] || { $(COLLECT) tests/unit & $(COLLECT) --ignore-glob 'tests/unit/*'; wait; }
+COMPILE := [ -d tests/unit/__pycache__ ] || { echo "compiling the tests" >&2; \
+  $(COLLECT) tests/unit & $(COLLECT) --ignore-glob 'tests/unit/*'; wait; }
 
 test/quick: setup ## Run the tests that need no other programs, and cover every feature (the default): WORKERS
+	$(if $(ONLY),$(error ONLY selects tests without a NAME))
 	@$(COMPILE)
-	@$(SUITE) --suite quick -p tests.bare_machine
+	@env -u PYTHONPATH -u PYTHONOPTIMIZE -u PYTHONWARNINGS -u PYTEST_ADDOPTS $(SUITE) --suite quick -p tests.bare_machine
 
-test/extended: setup ## Run the remaining tests of CI, which take longer or need other programs: WORKERS
+test/extended: setup ## Run the remaining tests of CI, which take longer or need other programs: ONLY WORKERS
 	@$(COMPILE)
-	@$(SUITE) --suite extended
+	@$(SUITE) --suite extended $(SELECTED)
 
 test/full: setup ## Run both suites, with every client, language, release and fault: WORKERS
 	@$(COMPILE)

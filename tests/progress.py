@@ -23,6 +23,8 @@ class _Progress:
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_xdist_node_collection_finished(self, ids):
+        if not self._total:
+            self._print(f"running {len(ids):,} tests, the slowest first")
         self._total = len(ids)
 
     def pytest_collection_finish(self, session):

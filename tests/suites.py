@@ -36,7 +36,7 @@ def pytest_addoption(parser):
 
 
 def pytest_ignore_collect(collection_path, config):
-    """Spare the quick suite the imports of the files in which it has no test."""
+    """Do not import the files that have no test in the quick suite."""
     if config.getoption("suite") != "quick" or collection_path.is_dir():
         return None
     name = collection_path.relative_to(config.rootpath).as_posix()
@@ -74,7 +74,7 @@ def _is_sampled(item):
 
 
 def _check_smoke_table(items):
-    """A test that was renamed, or that has got a mark, must not leave the suite silently."""
+    """A test that was renamed, or that was given a mark, must not leave the suite silently."""
     names = {name for item in items if _suite_of(item) == "quick" for name in _names_of(item)}
     if missing := sorted(_SMOKE_TESTS - names):
         raise pytest.UsageError(f"tests/smoke.toml lists tests that cannot run: {missing}")

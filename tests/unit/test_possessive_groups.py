@@ -2,6 +2,8 @@
 
 import importlib
 import re
+import subprocess
+import sys
 from re import _compiler, _parser
 
 import pytest
@@ -33,6 +35,17 @@ def test_the_repair_keeps_the_meaning_of_a_pattern(pattern, text, expected, monk
     possessive_groups.repair_possessive_groups()
     assert _compiler._compile is not original
     assert _compiler.compile(pattern).findall(text) == expected
+
+
+@pytest.mark.slow
+def test_importing_the_server_repairs_an_affected_python():
+    program = (
+        "import re\n"
+        "original, re.fullmatch = re._compiler._compile, lambda *_: 'the wrong match'\n"
+        "import millstream_server\n"
+        "assert re._compiler._compile is not original\n"
+    )
+    subprocess.run([sys.executable, "-c", program], check=True)
 
 
 def repeated_bodies(node):

@@ -26,7 +26,7 @@ def collected(*arguments):
     return {line for line in done.stdout.splitlines() if "::" in line}
 
 
-@pytest.mark.full
+@pytest.mark.full  # It collects all tests three times.
 def test_each_test_of_ci_is_in_exactly_one_suite():
     quick, extended = collected("--suite", "quick"), collected("--suite", "extended")
     assert quick.isdisjoint(extended)

@@ -6,9 +6,9 @@ secrets, and lines get wrong fields.
 
 An atomic group does restore the position, and ``(?>ab?c)*+`` means the same. Changing the compiler,
 instead of the patterns, also covers those that are assembled at run time, and keeps the text of the
-formats that sealed files have recorded. The private names are those of the affected versions, and
-no other version uses them. The SDK must not change the interpreter of an application, so its own
-patterns have atomic groups.
+formats that sealed files have recorded. Only the affected versions reach the private names, so a
+later Python cannot break this code. The SDK must not change the interpreter of an application, so
+its own patterns have atomic groups.
 """
 
 import re

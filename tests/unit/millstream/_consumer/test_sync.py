@@ -391,7 +391,7 @@ def test_signals_at_any_moment_cost_no_record(
     try:
         with server.consumer(check_crcs=False) as reader:
             reader.assign([P0])
-            while not interrupts:  # On a fast machine, every signal of a pass may miss the client.
+            for _ in range(100):  # On a fast machine, every signal of a pass may miss the client.
                 seen: list[int] = []
                 reader.seek(P0, 0)
                 signal.setitimer(signal.ITIMER_REAL, 0.003, 0.005)
@@ -402,6 +402,9 @@ def test_signals_at_any_moment_cost_no_record(
                         interrupts += 1
                 signal.setitimer(signal.ITIMER_REAL, 0)
                 assert seen == list(range(count))
+                if interrupts:
+                    break
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)
         signal.signal(signal.SIGALRM, before)
+    assert interrupts
