@@ -1220,7 +1220,11 @@ type OffsetCommit struct {
 	// For groups without members: the `generation` that `FetchOffsets` returned when the client started to read, or 0 if there was no
 	// offset. The commit is rejected if the offset has been reset since then, because a late retry would undo the reset. Unset: not
 	// checked.
-	Generation    *uint32 `protobuf:"varint,1000,opt,name=generation,proto3,oneof" json:"generation,omitempty"`
+	Generation *uint32 `protobuf:"varint,1000,opt,name=generation,proto3,oneof" json:"generation,omitempty"`
+	// True if the consumer has moved back on purpose, so that this offset replaces a higher one. A member must own the partition. Any
+	// other client must set `generation`, and uses the next higher generation for its later commits. Coordinators before version 0.7.0
+	// ignore this field, and reject a lower offset.
+	Rewind        bool `protobuf:"varint,1001,opt,name=rewind,proto3" json:"rewind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1309,6 +1313,13 @@ func (x *OffsetCommit) GetGeneration() uint32 {
 		return *x.Generation
 	}
 	return 0
+}
+
+func (x *OffsetCommit) GetRewind() bool {
+	if x != nil {
+		return x.Rewind
+	}
+	return false
 }
 
 // The result of committing one offset.
@@ -1646,7 +1657,10 @@ type CommitOffsetsRequest struct {
 	// Id of the group.
 	GroupId string `protobuf:"bytes,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
 	// The offsets.
-	Offsets       []*OffsetCommit `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
+	Offsets []*OffsetCommit `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
+	// Partitions that the client is reading without being a member. Their committed offsets stay as they are, but their retention
+	// begins again. Coordinators before version 0.7.0 ignore this field.
+	Renewed       []*TopicPartitions `protobuf:"bytes,1000,rep,name=renewed,proto3" json:"renewed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1695,13 +1709,23 @@ func (x *CommitOffsetsRequest) GetOffsets() []*OffsetCommit {
 	return nil
 }
 
+func (x *CommitOffsetsRequest) GetRenewed() []*TopicPartitions {
+	if x != nil {
+		return x.Renewed
+	}
+	return nil
+}
+
 // The results of the commit.
 type CommitOffsetsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One result per offset, in order.
-	Results       []*OffsetCommitResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Results []*OffsetCommitResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	// A client that keeps reading without being a member must renew its partitions again after this many milliseconds. Zero before
+	// version 0.7.0.
+	RenewalIntervalMs uint32 `protobuf:"varint,2,opt,name=renewal_interval_ms,json=renewalIntervalMs,proto3" json:"renewal_interval_ms,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *CommitOffsetsResponse) Reset() {
@@ -1739,6 +1763,13 @@ func (x *CommitOffsetsResponse) GetResults() []*OffsetCommitResult {
 		return x.Results
 	}
 	return nil
+}
+
+func (x *CommitOffsetsResponse) GetRenewalIntervalMs() uint32 {
+	if x != nil {
+		return x.RenewalIntervalMs
+	}
+	return 0
 }
 
 // Offsets to commit together with a transaction.
@@ -3139,7 +3170,7 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"\x04Left\"5\n" +
 	"\vOffsetRange\x12\x14\n" +
 	"\x05begin\x18\x01 \x01(\x04R\x05begin\x12\x10\n" +
-	"\x03end\x18\x02 \x01(\x04R\x03end\"\xb3\x02\n" +
+	"\x03end\x18\x02 \x01(\x04R\x03end\"\xcc\x02\n" +
 	"\fOffsetCommit\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12\x1c\n" +
@@ -3150,7 +3181,8 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"\x06ranges\x18\a \x03(\v2\x1a.millstream.v1.OffsetRangeR\x06ranges\x12$\n" +
 	"\n" +
 	"generation\x18\xe8\a \x01(\rH\x01R\n" +
-	"generation\x88\x01\x01B\x0f\n" +
+	"generation\x88\x01\x01\x12\x17\n" +
+	"\x06rewind\x18\xe9\a \x01(\bR\x06rewindB\x0f\n" +
 	"\r_leader_epochB\r\n" +
 	"\v_generation\"\x89\x02\n" +
 	"\x12OffsetCommitResult\x12\x14\n" +
@@ -3182,12 +3214,14 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"generation\x18\b \x01(\rR\n" +
 	"generation\x122\n" +
 	"\x06ranges\x18\t \x03(\v2\x1a.millstream.v1.OffsetRangeR\x06rangesB\x0f\n" +
-	"\r_leader_epoch\"h\n" +
+	"\r_leader_epoch\"\xa3\x01\n" +
 	"\x14CommitOffsetsRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x125\n" +
-	"\aoffsets\x18\x02 \x03(\v2\x1b.millstream.v1.OffsetCommitR\aoffsets\"T\n" +
+	"\aoffsets\x18\x02 \x03(\v2\x1b.millstream.v1.OffsetCommitR\aoffsets\x129\n" +
+	"\arenewed\x18\xe8\a \x03(\v2\x1e.millstream.v1.TopicPartitionsR\arenewed\"\x84\x01\n" +
 	"\x15CommitOffsetsResponse\x12;\n" +
-	"\aresults\x18\x01 \x03(\v2!.millstream.v1.OffsetCommitResultR\aresults\"\x98\x02\n" +
+	"\aresults\x18\x01 \x03(\v2!.millstream.v1.OffsetCommitResultR\aresults\x12.\n" +
+	"\x13renewal_interval_ms\x18\x02 \x01(\rR\x11renewalIntervalMs\"\x98\x02\n" +
 	"\x1fCommitTransactionOffsetsRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x125\n" +
 	"\aoffsets\x18\x02 \x03(\v2\x1b.millstream.v1.OffsetCommitR\aoffsets\x12)\n" +
@@ -3408,52 +3442,53 @@ var file_millstream_v1_group_coordinator_service_proto_depIdxs = []int32{
 	19, // 20: millstream.v1.FetchOffsetsResponse.offsets:type_name -> millstream.v1.CommittedOffset
 	14, // 21: millstream.v1.CommittedOffset.ranges:type_name -> millstream.v1.OffsetRange
 	15, // 22: millstream.v1.CommitOffsetsRequest.offsets:type_name -> millstream.v1.OffsetCommit
-	16, // 23: millstream.v1.CommitOffsetsResponse.results:type_name -> millstream.v1.OffsetCommitResult
-	15, // 24: millstream.v1.CommitTransactionOffsetsRequest.offsets:type_name -> millstream.v1.OffsetCommit
-	43, // 25: millstream.v1.CommitTransactionOffsetsRequest.producer:type_name -> millstream.v1.ProducerEpoch
-	16, // 26: millstream.v1.CommitTransactionOffsetsResponse.results:type_name -> millstream.v1.OffsetCommitResult
-	15, // 27: millstream.v1.ResetOffsetsRequest.offsets:type_name -> millstream.v1.OffsetCommit
-	44, // 28: millstream.v1.ResetOffsetsRequest.to:type_name -> millstream.v1.Position
-	16, // 29: millstream.v1.ResetOffsetsResponse.results:type_name -> millstream.v1.OffsetCommitResult
-	5,  // 30: millstream.v1.DeleteOffsetsRequest.partitions:type_name -> millstream.v1.TopicPartitions
-	1,  // 31: millstream.v1.ListGroupsRequest.states:type_name -> millstream.v1.GroupState
-	30, // 32: millstream.v1.ListGroupsResponse.groups:type_name -> millstream.v1.GroupSummary
-	1,  // 33: millstream.v1.GroupSummary.state:type_name -> millstream.v1.GroupState
-	1,  // 34: millstream.v1.DescribeGroupResponse.state:type_name -> millstream.v1.GroupState
-	34, // 35: millstream.v1.DescribeGroupResponse.members:type_name -> millstream.v1.GroupMember
-	33, // 36: millstream.v1.DescribeGroupResponse.history:type_name -> millstream.v1.GroupChange
-	5,  // 37: millstream.v1.DescribeGroupResponse.pending_offsets:type_name -> millstream.v1.TopicPartitions
-	0,  // 38: millstream.v1.GroupChange.reason:type_name -> millstream.v1.AssignmentReason
-	5,  // 39: millstream.v1.GroupMember.owned:type_name -> millstream.v1.TopicPartitions
-	5,  // 40: millstream.v1.GroupMember.target:type_name -> millstream.v1.TopicPartitions
-	37, // 41: millstream.v1.DescribeLagResponse.groups:type_name -> millstream.v1.GroupLag
-	1,  // 42: millstream.v1.GroupLag.state:type_name -> millstream.v1.GroupState
-	38, // 43: millstream.v1.GroupLag.partitions:type_name -> millstream.v1.PartitionLag
-	2,  // 44: millstream.v1.GroupCoordinatorService.Session:input_type -> millstream.v1.SessionRequest
-	17, // 45: millstream.v1.GroupCoordinatorService.FetchOffsets:input_type -> millstream.v1.FetchOffsetsRequest
-	20, // 46: millstream.v1.GroupCoordinatorService.CommitOffsets:input_type -> millstream.v1.CommitOffsetsRequest
-	22, // 47: millstream.v1.GroupCoordinatorService.CommitTransactionOffsets:input_type -> millstream.v1.CommitTransactionOffsetsRequest
-	24, // 48: millstream.v1.GroupCoordinatorService.ResetOffsets:input_type -> millstream.v1.ResetOffsetsRequest
-	26, // 49: millstream.v1.GroupCoordinatorService.DeleteOffsets:input_type -> millstream.v1.DeleteOffsetsRequest
-	28, // 50: millstream.v1.GroupCoordinatorService.ListGroups:input_type -> millstream.v1.ListGroupsRequest
-	31, // 51: millstream.v1.GroupCoordinatorService.DescribeGroup:input_type -> millstream.v1.DescribeGroupRequest
-	35, // 52: millstream.v1.GroupCoordinatorService.DescribeLag:input_type -> millstream.v1.DescribeLagRequest
-	39, // 53: millstream.v1.GroupCoordinatorService.DeleteGroup:input_type -> millstream.v1.DeleteGroupRequest
-	3,  // 54: millstream.v1.GroupCoordinatorService.Session:output_type -> millstream.v1.SessionResponse
-	18, // 55: millstream.v1.GroupCoordinatorService.FetchOffsets:output_type -> millstream.v1.FetchOffsetsResponse
-	21, // 56: millstream.v1.GroupCoordinatorService.CommitOffsets:output_type -> millstream.v1.CommitOffsetsResponse
-	23, // 57: millstream.v1.GroupCoordinatorService.CommitTransactionOffsets:output_type -> millstream.v1.CommitTransactionOffsetsResponse
-	25, // 58: millstream.v1.GroupCoordinatorService.ResetOffsets:output_type -> millstream.v1.ResetOffsetsResponse
-	27, // 59: millstream.v1.GroupCoordinatorService.DeleteOffsets:output_type -> millstream.v1.DeleteOffsetsResponse
-	29, // 60: millstream.v1.GroupCoordinatorService.ListGroups:output_type -> millstream.v1.ListGroupsResponse
-	32, // 61: millstream.v1.GroupCoordinatorService.DescribeGroup:output_type -> millstream.v1.DescribeGroupResponse
-	36, // 62: millstream.v1.GroupCoordinatorService.DescribeLag:output_type -> millstream.v1.DescribeLagResponse
-	40, // 63: millstream.v1.GroupCoordinatorService.DeleteGroup:output_type -> millstream.v1.DeleteGroupResponse
-	54, // [54:64] is the sub-list for method output_type
-	44, // [44:54] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	5,  // 23: millstream.v1.CommitOffsetsRequest.renewed:type_name -> millstream.v1.TopicPartitions
+	16, // 24: millstream.v1.CommitOffsetsResponse.results:type_name -> millstream.v1.OffsetCommitResult
+	15, // 25: millstream.v1.CommitTransactionOffsetsRequest.offsets:type_name -> millstream.v1.OffsetCommit
+	43, // 26: millstream.v1.CommitTransactionOffsetsRequest.producer:type_name -> millstream.v1.ProducerEpoch
+	16, // 27: millstream.v1.CommitTransactionOffsetsResponse.results:type_name -> millstream.v1.OffsetCommitResult
+	15, // 28: millstream.v1.ResetOffsetsRequest.offsets:type_name -> millstream.v1.OffsetCommit
+	44, // 29: millstream.v1.ResetOffsetsRequest.to:type_name -> millstream.v1.Position
+	16, // 30: millstream.v1.ResetOffsetsResponse.results:type_name -> millstream.v1.OffsetCommitResult
+	5,  // 31: millstream.v1.DeleteOffsetsRequest.partitions:type_name -> millstream.v1.TopicPartitions
+	1,  // 32: millstream.v1.ListGroupsRequest.states:type_name -> millstream.v1.GroupState
+	30, // 33: millstream.v1.ListGroupsResponse.groups:type_name -> millstream.v1.GroupSummary
+	1,  // 34: millstream.v1.GroupSummary.state:type_name -> millstream.v1.GroupState
+	1,  // 35: millstream.v1.DescribeGroupResponse.state:type_name -> millstream.v1.GroupState
+	34, // 36: millstream.v1.DescribeGroupResponse.members:type_name -> millstream.v1.GroupMember
+	33, // 37: millstream.v1.DescribeGroupResponse.history:type_name -> millstream.v1.GroupChange
+	5,  // 38: millstream.v1.DescribeGroupResponse.pending_offsets:type_name -> millstream.v1.TopicPartitions
+	0,  // 39: millstream.v1.GroupChange.reason:type_name -> millstream.v1.AssignmentReason
+	5,  // 40: millstream.v1.GroupMember.owned:type_name -> millstream.v1.TopicPartitions
+	5,  // 41: millstream.v1.GroupMember.target:type_name -> millstream.v1.TopicPartitions
+	37, // 42: millstream.v1.DescribeLagResponse.groups:type_name -> millstream.v1.GroupLag
+	1,  // 43: millstream.v1.GroupLag.state:type_name -> millstream.v1.GroupState
+	38, // 44: millstream.v1.GroupLag.partitions:type_name -> millstream.v1.PartitionLag
+	2,  // 45: millstream.v1.GroupCoordinatorService.Session:input_type -> millstream.v1.SessionRequest
+	17, // 46: millstream.v1.GroupCoordinatorService.FetchOffsets:input_type -> millstream.v1.FetchOffsetsRequest
+	20, // 47: millstream.v1.GroupCoordinatorService.CommitOffsets:input_type -> millstream.v1.CommitOffsetsRequest
+	22, // 48: millstream.v1.GroupCoordinatorService.CommitTransactionOffsets:input_type -> millstream.v1.CommitTransactionOffsetsRequest
+	24, // 49: millstream.v1.GroupCoordinatorService.ResetOffsets:input_type -> millstream.v1.ResetOffsetsRequest
+	26, // 50: millstream.v1.GroupCoordinatorService.DeleteOffsets:input_type -> millstream.v1.DeleteOffsetsRequest
+	28, // 51: millstream.v1.GroupCoordinatorService.ListGroups:input_type -> millstream.v1.ListGroupsRequest
+	31, // 52: millstream.v1.GroupCoordinatorService.DescribeGroup:input_type -> millstream.v1.DescribeGroupRequest
+	35, // 53: millstream.v1.GroupCoordinatorService.DescribeLag:input_type -> millstream.v1.DescribeLagRequest
+	39, // 54: millstream.v1.GroupCoordinatorService.DeleteGroup:input_type -> millstream.v1.DeleteGroupRequest
+	3,  // 55: millstream.v1.GroupCoordinatorService.Session:output_type -> millstream.v1.SessionResponse
+	18, // 56: millstream.v1.GroupCoordinatorService.FetchOffsets:output_type -> millstream.v1.FetchOffsetsResponse
+	21, // 57: millstream.v1.GroupCoordinatorService.CommitOffsets:output_type -> millstream.v1.CommitOffsetsResponse
+	23, // 58: millstream.v1.GroupCoordinatorService.CommitTransactionOffsets:output_type -> millstream.v1.CommitTransactionOffsetsResponse
+	25, // 59: millstream.v1.GroupCoordinatorService.ResetOffsets:output_type -> millstream.v1.ResetOffsetsResponse
+	27, // 60: millstream.v1.GroupCoordinatorService.DeleteOffsets:output_type -> millstream.v1.DeleteOffsetsResponse
+	29, // 61: millstream.v1.GroupCoordinatorService.ListGroups:output_type -> millstream.v1.ListGroupsResponse
+	32, // 62: millstream.v1.GroupCoordinatorService.DescribeGroup:output_type -> millstream.v1.DescribeGroupResponse
+	36, // 63: millstream.v1.GroupCoordinatorService.DescribeLag:output_type -> millstream.v1.DescribeLagResponse
+	40, // 64: millstream.v1.GroupCoordinatorService.DeleteGroup:output_type -> millstream.v1.DeleteGroupResponse
+	55, // [55:65] is the sub-list for method output_type
+	45, // [45:55] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_group_coordinator_service_proto_init() }

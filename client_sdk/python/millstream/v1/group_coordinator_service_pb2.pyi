@@ -598,6 +598,7 @@ class OffsetCommit(_message.Message):
     METADATA_FIELD_NUMBER: _builtins.int
     RANGES_FIELD_NUMBER: _builtins.int
     GENERATION_FIELD_NUMBER: _builtins.int
+    REWIND_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name of the topic. Read when `topic_id` is empty."""
     topic_id: _builtins.bytes
@@ -615,6 +616,11 @@ class OffsetCommit(_message.Message):
     offset. The commit is rejected if the offset has been reset since then, because a late retry would undo the reset. Unset: not
     checked.
     """
+    rewind: _builtins.bool
+    """True if the consumer has moved back on purpose, so that this offset replaces a higher one. A member must own the partition. Any
+    other client must set `generation`, and uses the next higher generation for its later commits. Coordinators before version 0.7.0
+    ignore this field, and reject a lower offset.
+    """
     @_builtins.property
     def ranges(self) -> _containers.RepeatedCompositeFieldContainer[Global___OffsetRange]:
         """Ranges beyond `offset` that have also been processed, disjoint and ascending. They are stored for clients that use them."""
@@ -630,10 +636,11 @@ class OffsetCommit(_message.Message):
         metadata: _builtins.str = ...,
         ranges: _abc.Iterable[Global___OffsetRange] | None = ...,
         generation: _builtins.int | None = ...,
+        rewind: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_generation", b"_generation", "_leader_epoch", b"_leader_epoch", "generation", b"generation", "leader_epoch", b"leader_epoch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_generation", b"_generation", "_leader_epoch", b"_leader_epoch", "generation", b"generation", "leader_epoch", b"leader_epoch", "metadata", b"metadata", "offset", b"offset", "partition", b"partition", "ranges", b"ranges", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_generation", b"_generation", "_leader_epoch", b"_leader_epoch", "generation", b"generation", "leader_epoch", b"leader_epoch", "metadata", b"metadata", "offset", b"offset", "partition", b"partition", "ranges", b"ranges", "rewind", b"rewind", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__generation: _TypeAlias = _typing.Literal["generation"]  # noqa: Y015
     _WhichOneofArgType__generation: _TypeAlias = _typing.Literal["_generation", b"_generation"]  # noqa: Y015
@@ -818,21 +825,29 @@ class CommitOffsetsRequest(_message.Message):
 
     GROUP_ID_FIELD_NUMBER: _builtins.int
     OFFSETS_FIELD_NUMBER: _builtins.int
+    RENEWED_FIELD_NUMBER: _builtins.int
     group_id: _builtins.str
     """Id of the group."""
     @_builtins.property
     def offsets(self) -> _containers.RepeatedCompositeFieldContainer[Global___OffsetCommit]:
         """The offsets."""
 
+    @_builtins.property
+    def renewed(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicPartitions]:
+        """Partitions that the client is reading without being a member. Their committed offsets stay as they are, but their retention
+        begins again. Coordinators before version 0.7.0 ignore this field.
+        """
+
     def __init__(
         self,
         *,
         group_id: _builtins.str = ...,
         offsets: _abc.Iterable[Global___OffsetCommit] | None = ...,
+        renewed: _abc.Iterable[Global___TopicPartitions] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["group_id", b"group_id", "offsets", b"offsets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["group_id", b"group_id", "offsets", b"offsets", "renewed", b"renewed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -845,6 +860,11 @@ class CommitOffsetsResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     RESULTS_FIELD_NUMBER: _builtins.int
+    RENEWAL_INTERVAL_MS_FIELD_NUMBER: _builtins.int
+    renewal_interval_ms: _builtins.int
+    """A client that keeps reading without being a member must renew its partitions again after this many milliseconds. Zero before
+    version 0.7.0.
+    """
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___OffsetCommitResult]:
         """One result per offset, in order."""
@@ -853,10 +873,11 @@ class CommitOffsetsResponse(_message.Message):
         self,
         *,
         results: _abc.Iterable[Global___OffsetCommitResult] | None = ...,
+        renewal_interval_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["results", b"results"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["renewal_interval_ms", b"renewal_interval_ms", "results", b"results"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
