@@ -60,7 +60,7 @@ async def read(reader: AsyncConsumer, count: int) -> list[ConsumerRecord]:
 
 
 async def poll_until(reader: AsyncConsumer, condition: Callable[[], bool]) -> None:
-    """Keep polling a quiet topic: a consumer commits and calls its listener only in a poll."""
+    """Keep polling a quiet topic: a consumer calls its listener only in a poll."""
     async with asyncio.timeout(LIMIT_S):
         while not condition():
             await reader.getmany(timeout_ms=10)

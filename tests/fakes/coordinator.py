@@ -166,11 +166,11 @@ class FakeCoordinator(group_coordinator_service_pb2_grpc.GroupCoordinatorService
         )
 
     def store(self, member_id: str, offset: Any) -> None:
-        """Store one offset. An offset that decreases is a violation."""
+        """Store one offset. An offset that decreases without a rewind is a violation."""
         key = (offset.topic, offset.partition)
         before = self.committed.get(key)
         same_log = before is not None and before.topic_id == offset.topic_id
-        if same_log and offset.offset < before.offset:
+        if same_log and offset.offset < before.offset and not offset.rewind:
             self.violations.append(f"{key} committed {offset.offset} after {before.offset}")
         self.committed[key] = offset
         self.commits.append((member_id, key, offset.offset))

@@ -5,6 +5,7 @@ from typing import Any
 
 from millstream._client.offsets import OffsetAndMetadata, TopicPartition
 from millstream._errors.status import from_code, from_reason
+from millstream._group.commits import CommitTicket
 from millstream._group.ownership import by_topic
 from millstream._group.session import GroupSession
 from millstream._group.types import FindCoordinator, GroupConfig, OpenStream, Output, SendToGroup
@@ -123,4 +124,6 @@ def owned_in(request: pb.SessionRequest) -> list[int]:
 
 def commit(script: Script, partition: TopicPartition, offset: int) -> object:
     offsets = {partition: (ID, OffsetAndMetadata(offset))}
-    return script.session.commit(offsets, script.now_ms, script.now_ms + 30_000)
+    ticket = CommitTicket(offsets, script.now_ms + 30_000)
+    script.session.commit(ticket, script.now_ms)
+    return ticket

@@ -1221,8 +1221,8 @@ type OffsetCommit struct {
 	// offset. The commit is rejected if the offset has been reset since then, because a late retry would undo the reset. Unset: not
 	// checked.
 	Generation *uint32 `protobuf:"varint,1000,opt,name=generation,proto3,oneof" json:"generation,omitempty"`
-	// True if the consumer has moved back on purpose, so that this offset replaces a higher one. A member must own the partition. Any
-	// other client must set `generation`, and uses the next higher generation for its later commits. Coordinators before version 0.7.0
+	// True if the consumer has moved back on purpose, so that this offset replaces a higher one. A member must own the partition.
+	// `CommitOffsets` requires `generation`, and increments it, so later commits must name the next one. Coordinators before version 0.7.0
 	// ignore this field, and reject a lower offset.
 	Rewind        bool `protobuf:"varint,1001,opt,name=rewind,proto3" json:"rewind,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1659,7 +1659,7 @@ type CommitOffsetsRequest struct {
 	// The offsets.
 	Offsets []*OffsetCommit `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
 	// Partitions that the client is reading without being a member. Their committed offsets stay as they are, but their retention
-	// begins again. Coordinators before version 0.7.0 ignore this field.
+	// begins again. Send them every 15 seconds. Coordinators before version 0.7.0 ignore this field.
 	Renewed       []*TopicPartitions `protobuf:"bytes,1000,rep,name=renewed,proto3" json:"renewed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1720,12 +1720,9 @@ func (x *CommitOffsetsRequest) GetRenewed() []*TopicPartitions {
 type CommitOffsetsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One result per offset, in order.
-	Results []*OffsetCommitResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
-	// A client that keeps reading without being a member must renew its partitions again after this many milliseconds. Zero before
-	// version 0.7.0.
-	RenewalIntervalMs uint32 `protobuf:"varint,2,opt,name=renewal_interval_ms,json=renewalIntervalMs,proto3" json:"renewal_interval_ms,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	Results       []*OffsetCommitResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommitOffsetsResponse) Reset() {
@@ -1763,13 +1760,6 @@ func (x *CommitOffsetsResponse) GetResults() []*OffsetCommitResult {
 		return x.Results
 	}
 	return nil
-}
-
-func (x *CommitOffsetsResponse) GetRenewalIntervalMs() uint32 {
-	if x != nil {
-		return x.RenewalIntervalMs
-	}
-	return 0
 }
 
 // Offsets to commit together with a transaction.
@@ -3218,10 +3208,9 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"\x14CommitOffsetsRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x125\n" +
 	"\aoffsets\x18\x02 \x03(\v2\x1b.millstream.v1.OffsetCommitR\aoffsets\x129\n" +
-	"\arenewed\x18\xe8\a \x03(\v2\x1e.millstream.v1.TopicPartitionsR\arenewed\"\x84\x01\n" +
+	"\arenewed\x18\xe8\a \x03(\v2\x1e.millstream.v1.TopicPartitionsR\arenewed\"T\n" +
 	"\x15CommitOffsetsResponse\x12;\n" +
-	"\aresults\x18\x01 \x03(\v2!.millstream.v1.OffsetCommitResultR\aresults\x12.\n" +
-	"\x13renewal_interval_ms\x18\x02 \x01(\rR\x11renewalIntervalMs\"\x98\x02\n" +
+	"\aresults\x18\x01 \x03(\v2!.millstream.v1.OffsetCommitResultR\aresults\"\x98\x02\n" +
 	"\x1fCommitTransactionOffsetsRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x125\n" +
 	"\aoffsets\x18\x02 \x03(\v2\x1b.millstream.v1.OffsetCommitR\aoffsets\x12)\n" +

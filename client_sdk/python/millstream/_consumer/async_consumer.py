@@ -17,7 +17,7 @@ from millstream._client.exit_timeout import exit_timeout
 from millstream._client.malloc import tune_malloc
 from millstream._client.offsets import OffsetAndMetadata, OffsetAndTimestamp, TopicPartition
 from millstream._client.options import ConsumerOptions
-from millstream._client.retry import Random, is_denial
+from millstream._client.retry import Random
 from millstream._client.transaction_input import Activity, Deserialize, GroupOffsets, OffsetsInput
 from millstream._client.unsupported_names import UnsupportedConsumerNames
 from millstream._consumer.arguments import milliseconds, topics_and_config
@@ -164,7 +164,7 @@ class AsyncConsumer(UnsupportedConsumerNames):
             self._core.fetcher.recycler.clear()
             await self._driver.stop()
             await self._client.close()
-            self._waiters.close()  # Pending calls return the records that they have, or fail.
+            self._waiters.close()  # Pending calls fail.
 
     async def unsubscribe(self) -> None:
         """Stop reading, commit if auto-commit is enabled, and leave the group."""
@@ -310,30 +310,15 @@ class AsyncConsumer(UnsupportedConsumerNames):
     ) -> list[ConsumerRecord]:
         """Return ``num_messages`` records, or fewer after ``timeout`` seconds.
 
-        The default is no time limit.
+        The default is no time limit. The records count as delivered only when the call returns.
         """
-        out: list[ConsumerRecord] = []
-        has_begun = False
-
-        def take() -> bool | None:
-            nonlocal has_begun
-            has_begun = True
-            for records in (self._core.delivery.take(num_messages - len(out)) or {}).values():
-                out.extend(records)
-            return len(out) >= num_messages or None
-
-        try:
-            await self._poll(take, milliseconds(timeout))
-        except MillstreamError as error:
-            if not out:
-                raise  # If there are records, return them. The next call raises the error.
-            if is_denial(error):
-                self._core.denials.add(error)
-        except BaseException:
-            if has_begun:  # otherwise this would undo the previous call
-                self._core.undo_poll()
-            raise
-        return self._watched(out)
+        delivery, count = self._core.delivery, num_messages
+        found = await self._poll(
+            partial(delivery.take_exactly, count) if count > 0 else dict,
+            milliseconds(timeout),
+            take_rest=partial(delivery.take, count),
+        )
+        return self._watched(_as_list(found))
 
     def _watched(self, items: list[T]) -> list[T]:
         return self._core.transaction_offsets.watch([items])[0]
@@ -374,7 +359,18 @@ class AsyncConsumer(UnsupportedConsumerNames):
         take = self._core.delivery.take_arrow
         return await self._poll(take, milliseconds(timeout))
 
-    async def _poll(self, take: Callable[[], T | None], timeout_ms: int | None) -> T | None:
+    async def _poll(
+        self,
+        take: Callable[[], T | None],
+        timeout_ms: int | None,
+        take_rest: Callable[[], T | None] | None = None,
+    ) -> T | None:
+        """Wait until ``take`` returns records. If it may leave ready records behind, ``take_rest``
+        takes those at the timeout, or before an error.
+
+        No ``await`` may come between taking records and returning them. Otherwise a commit, a
+        rebalance or a cancellation would find positions that the application has not reached.
+        """
         core = self._core
         now_ms = self._now_ms()
         deadline_ms = None if timeout_ms is None else now_ms + timeout_ms
@@ -400,12 +396,16 @@ class AsyncConsumer(UnsupportedConsumerNames):
                 if taken is not None:
                     return taken
                 failure = core.failure()
-                if failure is not None:
-                    raise failure
                 left_ms = None if deadline_ms is None else deadline_ms - self._now_ms()
-                if left_ms is not None and left_ms <= 0:
-                    return None
-                if not (core.rebalance_events or core.delivery.has_ready):
+                if failure is not None or (left_ms is not None and left_ms <= 0):
+                    taken = None if take_rest is None else take_rest()
+                    if core.has_effects:
+                        self._pump()
+                    if taken is None and failure is not None:
+                        raise failure
+                    return taken
+                may_take_more = take_rest is None and core.delivery.has_ready
+                if not (core.rebalance_events or may_take_more):
                     await self._waiters.add(left_ms)
                     waited = True
                 self._client.check_open()
@@ -470,7 +470,10 @@ class AsyncConsumer(UnsupportedConsumerNames):
     # --- positions ----------------------------------------------------------------------------
 
     def seek(self, partition: TopicPartition, offset: int) -> None:
-        """Set a partition's position. Raises InvalidRequestError if it is not assigned."""
+        """Set a partition's position. The next commit stores it, even if it is lower.
+
+        Raises InvalidRequestError if the partition is not assigned.
+        """
         if offset < 0:
             raise InvalidRequestError("offsets start at 0")
         self._core.seek(partition, OffsetAndEpoch(offset))
@@ -584,7 +587,8 @@ class AsyncConsumer(UnsupportedConsumerNames):
         """Commit offsets. The default is the current position in every assigned partition.
 
         A committed offset is the offset of the next record to process. If you pass a record, as
-        ``offsets`` or as ``message``, the offset after that record is committed.
+        ``offsets`` or as ``message``, the offset after that record is committed. To commit a lower
+        offset than before, ``seek`` to it first.
 
         Raises the error of the first offset that could not be committed. With
         ``asynchronous=True``, the call does not wait for the result, and failures are logged
@@ -690,7 +694,7 @@ class AsyncConsumer(UnsupportedConsumerNames):
     async def _poll_records(self, limit: int | None, timeout_ms: int) -> list[ConsumerRecord]:
         count = min(limit or self._config.max_poll_records, self._config.max_poll_records)
         found = await self._poll(partial(self._core.delivery.take, count), timeout_ms)
-        return [record for records in (found or {}).values() for record in records]
+        return _as_list(found)
 
     def _give_back(self, records: list[ConsumerRecord]) -> None:
         self._core.give_back(records)
@@ -729,6 +733,13 @@ class AsyncConsumer(UnsupportedConsumerNames):
                 return
             await self._waiters.add(left_ms)
             self._client.check_open()
+
+
+def _as_list(found: Records | None) -> list[ConsumerRecord]:
+    records: list[ConsumerRecord] = []
+    for part in (found or {}).values():
+        records += part
+    return records
 
 
 def _as_offsets(

@@ -1,27 +1,30 @@
-"""A consumer's manual and automatic commits, with or without group membership.
+"""Sends a consumer's commits in order, with or without group membership.
 
 This module does no I/O, and receives the monotonic time as ``now_ms``.
 """
 
-from collections.abc import Iterable
+from collections.abc import Mapping
+from functools import partial
 
 from millstream._client import methods
+from millstream._client.commit_basis import CommitBasis
 from millstream._client.config import ConsumerConfig
 from millstream._client.offsets import OffsetAndMetadata, TopicPartition
 from millstream._consumer.effects import UnaryCall
-from millstream._errors import InvalidConfigError, MillstreamError
+from millstream._errors import InvalidCommitOffsetError, InvalidConfigError, MillstreamError
 from millstream._errors.base import MakeError
 from millstream._fetch.fetcher import Fetcher
-from millstream._fetch.partition import OffsetAndEpoch
+from millstream._fetch.partition import FetchedPartition, OffsetAndEpoch
 from millstream._group.commits import (
     CommitQueue,
     CommitTicket,
     OffsetsToCommit,
     offset_messages,
 )
+from millstream._group.ownership import by_topic
 from millstream._group.session import GroupSession
 from millstream._loggers import get_logger
-from millstream.v1 import group_coordinator_service_pb2
+from millstream.v1 import group_coordinator_service_pb2 as pb
 
 _log = get_logger("millstream")
 
@@ -52,36 +55,35 @@ class CommitSender:
             if partition.position is not None
         }
 
+    def prepare(self, offsets: OffsetsToCommit, deadline_ms: int) -> CommitTicket:
+        """Return a commit that knows the current state of its partitions."""
+        ticket = CommitTicket(offsets, deadline_ms)
+        for name, partition in self._partitions_of(ticket).items():
+            ticket.bases[name] = partition.basis
+            if partition.position is None or offsets[name][1].offset <= partition.position.offset:
+                ticket.reached.add(name)
+        return ticket
+
     def commit(
         self, offsets: OffsetsToCommit, as_member: bool, now_ms: int, deadline_ms: int
     ) -> CommitTicket:
         """Commit after all earlier commits. Raises InvalidConfigError without a group."""
         if not self.possible:
             raise InvalidConfigError("commit() needs group.id")
+        ticket = self.prepare(offsets, deadline_ms)
+        partitions = self._partitions_of(ticket)
+        for name, partition in partitions.items():
+            partition.highest_commit = max(partition.highest_commit, offsets[name][1].offset)
+        ticket.listeners.append(partial(_note_results, offsets, partitions))
         if as_member:
-            ticket = self._group.commit(offsets, now_ms, deadline_ms)
+            self._group.commit(ticket, now_ms)
         else:
-            ticket = self._queue.add(offsets, deadline_ms)
-            known = self._fetcher.partitions
-            ticket.generations = {name: known[name].generation for name in offsets if name in known}
-        self._note(ticket)
+            self._queue.add(ticket)
         return ticket
 
-    def _note(self, ticket: CommitTicket) -> None:
-        """Update the partitions' committed offsets when the commit is done."""
-        offsets = dict(ticket.offsets)
-
-        def done(ticket: CommitTicket) -> None:
-            for name, (topic_id, offset) in offsets.items():
-                partition = self._fetcher.partitions.get(name)
-                if partition is None or partition.topic_id != topic_id or name in ticket.errors:
-                    continue
-                partition.committed = max(offset.offset, partition.committed or 0)
-
-        if ticket.done:
-            done(ticket)
-        else:
-            ticket.listeners.append(done)
+    def _partitions_of(self, ticket: CommitTicket) -> dict[TopicPartition, FetchedPartition]:
+        known = self._fetcher.partitions
+        return {name: known[name] for name in ticket.offsets if name in known}
 
     def fail_all(self, error: MillstreamError) -> None:
         """Fail the pending commits that are made without membership."""
@@ -99,17 +101,18 @@ class CommitSender:
         if ticket is None:
             return None
         self._correlation_id += 1
-        correlation_id = self._correlation_id
-        self._queue.sent(correlation_id, 0)
-        request = group_coordinator_service_pb2.CommitOffsetsRequest(
-            group_id=self._config.group_id, offsets=offset_messages(ticket)
-        )
+        self._queue.sent(self._correlation_id, 0)
         timeout_ms = max(1, ticket.deadline_ms - now_ms)
+        if _without_generation(ticket):
+            return self._generation_lookup(ticket, self._correlation_id, timeout_ms)
+        return self._commit_call(ticket, self._correlation_id, timeout_ms)
+
+    def _commit_call(self, ticket: CommitTicket, correlation_id: int, timeout_ms: int) -> UnaryCall:
+        offsets = offset_messages(ticket, as_member=False)
+        request = pb.CommitOffsetsRequest(group_id=self._config.group_id, offsets=offsets)
 
         def answered(
-            response: group_coordinator_service_pb2.CommitOffsetsResponse | None,
-            error: MillstreamError | None,
-            now_ms: int,
+            response: pb.CommitOffsetsResponse | None, error: MillstreamError | None, now_ms: int
         ) -> None:
             if response is None:
                 assert error is not None
@@ -121,71 +124,66 @@ class CommitSender:
 
         return UnaryCall(methods.COMMIT_OFFSETS, request, True, timeout_ms, answered)
 
+    def _generation_lookup(
+        self, ticket: CommitTicket, correlation_id: int, timeout_ms: int
+    ) -> UnaryCall:
+        """Read the generations that a commit lacks, as after a seek, and then send the commit."""
+        unknown = _without_generation(ticket)
+        request = pb.FetchOffsetsRequest(
+            group_id=self._config.group_id,
+            partitions=by_topic({name: ticket.offsets[name][0] for name in unknown}),
+        )
 
-class AutoCommit:
-    """Commits processed records at the configured interval, when the application polls."""
+        def answered(
+            response: pb.FetchOffsetsResponse | None, error: MillstreamError | None, now_ms: int
+        ) -> None:
+            if response is None:
+                assert error is not None
+                self._queue.failed(correlation_id, error)
+                return
+            found = {TopicPartition(each.topic, each.partition): each for each in response.offsets}
+            for name, basis in unknown.items():
+                stored = found.get(name, pb.CommittedOffset())
+                basis.generation = stored.generation
+                if ticket.rewinds(name) and not self._may_go_back(ticket, name, stored.offset):
+                    basis.is_sought = False
+            self._queue.send_again(correlation_id)
 
-    def __init__(self, commits: CommitSender, fetcher: Fetcher, config: ConsumerConfig) -> None:
-        self._commits = commits
-        self._fetcher = fetcher
-        self._enabled = config.enable_auto_commit and commits.possible
-        self._interval_ms = config.auto_commit_interval_ms
-        self._timeout_ms = config.request_timeout_ms
-        self._due_at_ms: int | None = None
-        # The last automatic commit; the next one starts after it is done.
-        self._ticket: CommitTicket | None = None
-        # True if a commit is due and the running iteration was stopped for that reason.
-        self._called_back = False
+        return UnaryCall(methods.FETCH_OFFSETS, request, True, timeout_ms, answered)
 
-    def polled(self, as_member: bool, now_ms: int) -> bool:
-        """Start a commit if one is due. Called when the application polls.
+    def _may_go_back(self, ticket: CommitTicket, name: TopicPartition, stored_offset: int) -> bool:
+        """An earlier commit that has timed out may still arrive, and only a rewind excludes it."""
+        partition = self._fetcher.partitions.get(name)
+        if partition is None:
+            return True
+        return ticket.offsets[name][1].offset < max(stored_offset, partition.highest_commit)
 
-        Returns True if there may be a commit to send, or a new ``next_tick_ms``.
-        """
-        if not self._enabled:
-            return False
-        called_back, self._called_back = self._called_back, False
-        due_ms = self._due_at_ms
-        if due_ms is not None and now_ms < due_ms:
-            return called_back
-        self._due_at_ms = now_ms + self._interval_ms
-        if due_ms is not None and (self._ticket is None or self._ticket.done):
-            self._ticket = self.commit_now(list(self._fetcher.partitions), as_member, now_ms)
-        return True
 
-    def tick(self, waiting: bool, as_member: bool, now_ms: int) -> bool:
-        """Return True if a commit is due, so that the application must poll again."""
-        due = self._due_at_ms is not None and now_ms >= self._due_at_ms
-        if not due or self._called_back:
-            return False
-        if waiting:
-            self.polled(as_member, now_ms)
-            return False
-        self._called_back = True
-        return True
+def _without_generation(ticket: CommitTicket) -> dict[TopicPartition, CommitBasis]:
+    bases = ticket.bases.items()
+    return {
+        name: basis for name, basis in bases if basis.generation is None and name in ticket.offsets
+    }
 
-    def next_tick_ms(self) -> int | None:
-        """Return the time at which ``tick`` must next be called, or None if no timer is needed."""
-        return None if self._called_back else self._due_at_ms
 
-    def commit_now(
-        self, names: Iterable[TopicPartition], as_member: bool, now_ms: int
-    ) -> CommitTicket | None:
-        """Commit the processed records of these partitions. Returns None if no commit is needed."""
-        if not self._enabled:
-            return None
-        offsets = {}
-        for name in names:
-            partition = self._fetcher.partitions.get(name)
-            if partition is None or partition.processed is None or partition.denied:
-                continue
-            if partition.committed is None or partition.processed.offset > partition.committed:
-                offsets[name] = (partition.topic_id, as_commit(partition.processed))
-        if not offsets:
-            return None
-        ticket = self._commits.commit(offsets, as_member, now_ms, now_ms + self._timeout_ms)
-        ticket.listeners.append(warn_of_failures)
-        return ticket
+def _note_results(
+    offsets: OffsetsToCommit,
+    partitions: Mapping[TopicPartition, FetchedPartition],
+    ticket: CommitTicket,
+) -> None:
+    """Update the state of the partitions of a finished commit."""
+    for name, partition in partitions.items():
+        topic_id, offset = offsets[name]
+        basis, error = ticket.bases[name], ticket.errors.get(name)
+        if error is None and partition.topic_id == topic_id:
+            partition.committed = offset.offset
+        if not ticket.rewinds(name):
+            continue
+        if error is None:
+            basis.is_sought = False
+            basis.generation = None if basis.generation is None else basis.generation + 1
+        elif not isinstance(error, InvalidCommitOffsetError):
+            basis.generation = None  # The rewind may have been stored nevertheless.
 
 
 def warn_of_failures(ticket: CommitTicket) -> None:

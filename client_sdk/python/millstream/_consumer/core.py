@@ -11,10 +11,12 @@ This module does no I/O, and receives the monotonic time as ``now_ms``. It is no
 from collections.abc import Iterable, Mapping, Sequence
 
 from millstream._client.cluster import ClusterCache, ClusterChange
+from millstream._client.commit_basis import CommitBasis
 from millstream._client.config import ConsumerConfig
 from millstream._client.offsets import OffsetAndMetadata, TopicPartition
 from millstream._client.transaction_input import GroupOffsets
-from millstream._consumer.commits import AutoCommit, CommitSender
+from millstream._consumer.auto_commit import AutoCommit
+from millstream._consumer.commits import CommitSender
 from millstream._consumer.delivery import RecordDelivery
 from millstream._consumer.denials import Denials, MissingTopics
 from millstream._consumer.effects import (
@@ -29,6 +31,7 @@ from millstream._consumer.effects import (
     UseTopic,
 )
 from millstream._consumer.offset_lookups import EARLIEST, OffsetLookups
+from millstream._consumer.offset_renewals import OffsetRenewals
 from millstream._consumer.poll_progress import Item
 from millstream._consumer.rebalance_events import RebalanceEvents
 from millstream._consumer.starting_offsets import StartingOffsets
@@ -114,7 +117,8 @@ class ConsumerCore:
         )
         self.group = GroupSession(group_config(config), make_error)
         self.commits = CommitSender(self.fetcher, self.group, config, make_error)
-        self.auto_commit = AutoCommit(self.commits, self.fetcher, config)
+        self.auto_commit = AutoCommit(self.commits, self.fetcher, self.delivery, config)
+        self._renewals = OffsetRenewals(config.group_id)
         self.transaction_offsets = TransactionOffsets(self.fetcher.partitions, config)
         # Set when the consumer cannot continue in its group.
         self.fatal: MillstreamError | None = None
@@ -174,10 +178,13 @@ class ConsumerCore:
             )
         wanted = dict.fromkeys(TopicPartition(*name) for name in names)
         self.subscription.mode = Mode.ASSIGNED if wanted else Mode.NONE
-        self._end_partitions([name for name in self.fetcher.partitions if name not in wanted])
+        dropped = [name for name in self.fetcher.partitions if name not in wanted]
+        self.commit_processed(dropped, now_ms)
+        self._end_partitions(dropped)
         for name in wanted:
             if name not in self.fetcher.partitions:
                 self.fetcher.assign(name, b"")
+                self._renewals.assigned(now_ms)
                 self._effects.append(UseTopic(name.topic))
         self._find_topic_ids(now_ms)
         self._changed = True
@@ -201,11 +208,13 @@ class ConsumerCore:
 
     def _end_partitions(self, names: Iterable[TopicPartition]) -> None:
         for name in names:
-            self.delivery.withdraw((name,))
             self.delivery.forget(name)
             self.starting_offsets.forget(name)
             if name in self.fetcher.partitions:
-                self.transaction_offsets.partition_ended(self.fetcher.partitions[name])
+                partition = self.fetcher.partitions[name]
+                self.transaction_offsets.partition_ended(partition)
+                if self._is_member:  # A queued commit must not rewind the next owner's offset.
+                    partition.basis.is_sought = False
                 self.fetcher.unassign(name)
             self.rebalance_events.forget(name)
         self._changed = True
@@ -286,7 +295,7 @@ class ConsumerCore:
                 partition.set_position(None)  # the partition has just been added
             before = partition.topic_id
             if before:
-                self.delivery.withdraw((name,))
+                self.delivery.forget(name)
                 self.transaction_offsets.partition_ended(partition)
                 self.fetcher.seek(partition, None)
             self.fetcher.set_topic_id(partition, topic.topic_id)
@@ -350,11 +359,11 @@ class ConsumerCore:
     def seek(self, name: TopicPartition, position: OffsetAndEpoch) -> None:
         """Read a partition from an offset."""
         partition = self.partition(name)
-        self.delivery.withdraw((partition.name,))
+        self.delivery.forget(partition.name)
         self.starting_offsets.forget(partition.name)
         self.transaction_offsets.sought(partition)
         partition.seeks += 1
-        partition.generation = None  # the group's offsets may have been reset
+        partition.basis = CommitBasis(is_sought=True)
         self.fetcher.seek(partition, position)
         self._changed = True
 
@@ -363,14 +372,14 @@ class ConsumerCore:
         offset.
         """
         partition = self.partition(name)
-        self.delivery.withdraw((partition.name,))
+        self.delivery.forget(partition.name)
         self.transaction_offsets.sought(partition)
         if position is None:
             partition.seeks += 1
             self.fetcher.seek(partition, None)
             self.starting_offsets.begin(partition, now_ms)
         else:
-            partition.generation = None
+            partition.basis = CommitBasis(is_sought=True)
             self.starting_offsets.look_up(partition, position, now_ms)
         self._changed = True
 
@@ -434,7 +443,8 @@ class ConsumerCore:
     def group_offsets(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> GroupOffsets:
         """Prepare offsets for a transaction. Raises TransactionAbortedError if this member does not
         own their partitions."""
-        ticket = CommitTicket(self._with_topic_ids(offsets), 0)
+        ticket = self.commits.prepare(self._with_topic_ids(offsets), 0)
+        messages = offset_messages(ticket, as_member=self._is_member)
         group, known = self.group, self.fetcher.partitions
         held = {name: known[name] for name in offsets if name in known}
 
@@ -444,8 +454,6 @@ class ConsumerCore:
             )
 
         if not self._is_member:
-            ticket.generations = {name: partition.generation for name, partition in held.items()}
-            messages = offset_messages(ticket)
             return GroupOffsets(self.config.group_id, "", 0, messages, was_reassigned)
         for name in offsets:
             if name not in group.owned:
@@ -453,7 +461,7 @@ class ConsumerCore:
                     f"{name.topic}-{name.partition} is not assigned to the consumer"
                 )
         member = group.member_id, group.member_epoch
-        return GroupOffsets(self.config.group_id, *member, offset_messages(ticket), was_reassigned)
+        return GroupOffsets(self.config.group_id, *member, messages, was_reassigned)
 
     def rewind(self, now_ms: int) -> None:
         """Return all partitions to their committed offsets, because a transaction was aborted."""
@@ -507,9 +515,7 @@ class ConsumerCore:
             for name, partition in self.fetcher.partitions.items()
             if given is None and partition.is_accounted and name.topic not in self._cluster.topics
         ]
-        offsets = self.transaction_offsets.take(
-            given, in_poll=self.group.polling, ends_block=ends_block
-        )
+        offsets = self.transaction_offsets.take(given, ends_block=ends_block)
         for name in idle:
             if offsets.pop(name, None) is not None:
                 self.fetcher.partitions[name].sent = None
@@ -530,7 +536,7 @@ class ConsumerCore:
         transactions.polled()
         self.group.polled(now_ms, waiting=True)
         self.group.check_session(now_ms)
-        if self.auto_commit.polled(self._is_member, now_ms):
+        if self.auto_commit.commit_if_due(self._is_member, now_ms):
             self._changed = True
         self._drain_group(now_ms)
 
@@ -600,10 +606,8 @@ class ConsumerCore:
 
     def tick(self, now_ms: int) -> None:
         """Run the timers that are due."""
+        self.auto_commit.tick(self.group.poll_due_ms, self._is_member, now_ms)
         self.group.tick(now_ms)
-        if self.auto_commit.tick(self.group.polling, self._is_member, now_ms):
-            # A commit is due. End the running iteration, so that the application polls again.
-            self.delivery.withdraw()
         self._changed = True
 
     def next_tick_ms(self) -> int | None:
@@ -616,6 +620,7 @@ class ConsumerCore:
             self.fetcher.next_retry_ms(),
             self.commits.next_tick_ms(),
             self.auto_commit.next_tick_ms(),
+            self._renewals.next_tick_ms(),
         )
         return min((time for time in times if time is not None), default=None)
 
@@ -646,10 +651,12 @@ class ConsumerCore:
         self._drain_group(now_ms)
         for partition, error in self.fetcher.take_out_of_range():
             self.starting_offsets.reset(partition, now_ms, error)
+        assigned = self.fetcher.partitions if self.subscription.mode is Mode.ASSIGNED else {}
         for call in (
             self.starting_offsets.take(now_ms),
             self.lookups.take(now_ms),
             self.commits.take(now_ms),
+            self._renewals.take(assigned, now_ms),
         ):
             if call is not None:
                 self._effects.append(call)
@@ -714,9 +721,11 @@ class ConsumerCore:
             self._effects.append(UseTopic(name.topic))
             self.starting_offsets.begin(partition, now_ms)
         self.rebalance_events.assigned(partitions)
+        self.delivery.withdraw()
 
     def _revoking(self, names: list[TopicPartition]) -> None:
-        self.delivery.withdraw(names)
+        # Any partition's iteration ends, so that the application polls and sees the event.
+        self.delivery.withdraw()
         self.fetcher.revoke(names)
         for name in names:
             self.starting_offsets.forget(name)
@@ -725,6 +734,7 @@ class ConsumerCore:
             self._releasable.append(unreported)
 
     def _lost(self, names: list[TopicPartition]) -> None:
+        self.delivery.withdraw()
         self.rebalance_events.lost(names)
         self._end_partitions(names)
 

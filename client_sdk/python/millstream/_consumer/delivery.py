@@ -68,7 +68,16 @@ class RecordDelivery:
             if partition.processed is None or processed.offset > partition.processed.offset:
                 partition.processed = processed
         partition.position = chunk.position_at(count)
+        if done and len(self._touched) > 1:
+            # The blocking consumer has asked for more without a poll, so its last list is finished.
+            self._mark_others_processed(partition)
         self._touched[partition.name] = partition
+
+    def _mark_others_processed(self, current: FetchedPartition) -> None:
+        for partition in self._touched.values():
+            if partition is not current:
+                partition.processed = partition.position
+        self._touched.clear()
 
     def withdraw(self, names: Container[TopicPartition] | None = None) -> None:
         """Stop delivering the current chunk if it belongs to one of these partitions.
@@ -100,9 +109,27 @@ class RecordDelivery:
                 self._fetcher.seek(partition, partition.processed)
         self._touched.clear()
 
+    def abandon(self) -> None:
+        """Like ``undo``, for a poll that was interrupted at any point while it took records."""
+        self.chunk = None
+        self._touched.clear()
+        self._taken.clear()
+        self._fetcher.refetch_unprocessed()
+
     def forget(self, name: TopicPartition) -> None:
-        """Forget a partition that is no longer read."""
+        """Stop delivering a partition that is no longer read, or is read from another position."""
+        self.withdraw((name,))
         self._touched.pop(name, None)
+        self._taken = [taken for taken in self._taken if taken[0].name != name]
+
+    def take_exactly(self, count: int) -> Records | None:
+        """Like ``take``, but return None until ``count`` records are ready, or an error follows."""
+        self.update_position()
+        chunk = self.chunk
+        if chunk is not None and len(chunk.records) - chunk.delivered() >= count:
+            return self.take(count)
+        self.withdraw()
+        return self.take(count) if self._fetcher.decode_ahead(count) else None
 
     def take(self, records_max: int) -> Records | None:
         """Return up to ``records_max`` records, grouped by partition, or None if none is ready."""

@@ -8,6 +8,7 @@ import shlex
 from collections.abc import Callable, Iterable, Mapping
 
 from millstream._client import methods
+from millstream._client.commit_basis import CommitBasis
 from millstream._client.offsets import TopicPartition
 from millstream._client.retry import DENIAL_PAUSE_MS, is_denial
 from millstream._consumer.effects import UnaryCall
@@ -232,7 +233,7 @@ class StartingOffsets:
             if partition.phase is not FetchPhase.AWAITING:
                 continue
             committed = known.get(partition.key) or known.get(partition.name)
-            partition.generation = 0 if committed is None else committed.generation
+            partition.basis = CommitBasis(0 if committed is None else committed.generation)
             if committed is None and partition.rewinding and partition.origin is not None:
                 # With auto.offset.reset=latest, a reset would skip the aborted records.
                 self._fetcher.seek(partition, partition.origin)

@@ -24,7 +24,7 @@ from millstream._client.untraced import untraced
 from millstream._consumer.arguments import milliseconds
 from millstream._consumer.async_consumer import YIELD_INTERVAL_S, AsyncConsumer
 from millstream._consumer.delivery import Records
-from millstream._fetch.partition import RecordChunk
+from millstream._fetch.partition import OffsetAndEpoch, RecordChunk
 from millstream._fetch.records import ConsumerRecord
 
 T = TypeVar("T")
@@ -61,15 +61,26 @@ class _LoopThreadConsumer(AsyncConsumer):
         self._pump()
 
     def _poll(
-        self, take: Callable[[], T | None], timeout_ms: int | None
+        self,
+        take: Callable[[], T | None],
+        timeout_ms: int | None,
+        take_rest: Callable[[], T | None] | None = None,
     ) -> Coroutine[Any, Any, T | None]:
         config = self._config
         if config.key_deserializer is not None or config.value_deserializer is not None:
             take = partial(self._take_in_polling_thread, take)
-        return super()._poll(take, timeout_ms)
+        return super()._poll(take, timeout_ms, take_rest)
 
     def _take_in_polling_thread(self, take: Callable[[], T | None]) -> T | None:
-        return call_while_loop_waits(take) if self._core.delivery.has_ready else take()
+        delivery = self._core.delivery
+        if not delivery.has_ready:
+            return take()
+        try:
+            return call_while_loop_waits(take)
+        except BaseException:  # Ctrl-C can interrupt that thread between any two steps.
+            delivery.abandon()
+            self._pump()
+            raise
 
     async def _handle_events(self) -> None:
         # Unlike the base class, use no separate task. The listener runs in the polling thread, so
@@ -201,6 +212,22 @@ class Consumer(UnsupportedConsumerNames):
     _use_deserializers = on_loop(AsyncConsumer._use_deserializers)
     _deserializer = on_loop(AsyncConsumer._deserializer)
     _rewind = on_loop(AsyncConsumer._rewind)
+
+    # --- for `store_offsets` of confluent-kafka's API ---------------------------------------------
+
+    def _commit_stored_offsets_automatically(self) -> None:
+        self._client._core.auto_commit.enable_for_stored_offsets()
+
+    def _store_offset(self, name: TopicPartition, offset: int) -> None:
+        """Keep an offset until a seek, or until the partition is given up. Programs call this for
+        each record, so it does not wait for the loop thread."""
+        if (partition := self._client._core.fetcher.partitions.get(name)) is not None:
+            partition.stored = OffsetAndEpoch(offset)
+
+    def _stored_offsets(self) -> dict[TopicPartition, int]:
+        partitions = self._client._core.fetcher.partitions.copy()
+        stored = {name: partition.stored for name, partition in partitions.items()}
+        return {name: position.offset for name, position in stored.items() if position}
 
     # --- reading --------------------------------------------------------------------------------
 

@@ -210,13 +210,11 @@ class TransactionOffsets:
         self,
         given: Mapping[TopicPartition, OffsetAndMetadata] | None,
         *,
-        in_poll: bool,
         ends_block: bool,
     ) -> dict[TopicPartition, OffsetAndMetadata]:
         """Return the offsets for a transaction, and count their records as accounted for.
 
-        ``in_poll`` is true in a rebalance listener. The application has not received the records of
-        that poll yet. Raises TransactionAbortedError or InvalidTransactionStateError.
+        Raises TransactionAbortedError or InvalidTransactionStateError.
         """
         if self._conflict:
             raise TransactionAbortedError(self._conflict)
@@ -236,7 +234,7 @@ class TransactionOffsets:
                     "the seek past the failed record would also commit the aborted records before "
                     f"it; poll first, {_ADVICE}"
                 )
-            offsets = self._processed_offsets(in_poll=in_poll, ends_block=ends_block)
+            offsets = self._processed_offsets(ends_block=ends_block)
         else:
             offsets = dict(given)
             self._note_explicit(offsets)
@@ -254,9 +252,7 @@ class TransactionOffsets:
             if self._settled.get(name, 0) is not None:
                 self._settled[name] = offsets[name].offset
 
-    def _processed_offsets(
-        self, *, in_poll: bool, ends_block: bool
-    ) -> dict[TopicPartition, OffsetAndMetadata]:
+    def _processed_offsets(self, *, ends_block: bool) -> dict[TopicPartition, OffsetAndMetadata]:
         has_explicit = ends_block and self._explicit_in == self.activity.begun_at
         try:
             limits = first_offsets(self._unprocessed(ends_block))
@@ -273,7 +269,7 @@ class TransactionOffsets:
             self._whole_poll_in = self.activity.begun_at
         offsets = {}
         for name, partition in self._partitions.items():
-            position = partition.processed if in_poll else partition.position
+            position = partition.position
             if name in limits:
                 position = OffsetAndEpoch(limits[name])
             if name not in excluded and position is not None and position.offset != partition.sent:
@@ -350,9 +346,7 @@ class TransactionOffsets:
         self._explicit.clear()
         partitions = self._partitions.values()
         has_records = any(partition.position != partition.processed for partition in partitions)
-        # A poll that is in progress still returns the records that it has taken.
-        stale = in_poll and has_records
-        self._conflict = "the consumer was rewound while it returned records" if stale else ""
+        self._conflict = ""
         self.rewound = self.rewound or (not in_poll and (has_records or self._has_unsent()))
 
     def _current_record(self, iterated: FetchedPartition | None) -> FailedRecord | None:

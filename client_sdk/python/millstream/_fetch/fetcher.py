@@ -12,6 +12,7 @@ from functools import partial
 from struct import Struct
 from typing import Any
 
+from millstream._client.commit_basis import CommitBasis
 from millstream._client.offsets import TopicPartition
 from millstream._client.retry import DENIAL_PAUSE_MS, is_denial, pause_ms
 from millstream._errors import (
@@ -123,9 +124,11 @@ class Fetcher:
         """Set the topic id when it becomes known, or when the topic was recreated."""
         self._take_off_stream(partition)
         self._by_key.pop(partition.key, None)
+        if partition.topic_id:
+            partition.basis = CommitBasis()
         partition.topic_id = topic_id
         # The committed offset belonged to the deleted topic.
-        partition.committed = partition.generation = partition.sent = partition.origin = None
+        partition.committed = partition.sent = partition.origin = None
         partition.skipped.clear()
         self._by_key[partition.key] = partition
 
@@ -170,6 +173,14 @@ class Fetcher:
             self._deserializers = deserializers
             for partition in self.partitions.values():
                 self._refetch(partition)
+
+    def refetch_unprocessed(self) -> None:
+        """Drop all buffered records, and continue after the processed ones."""
+        self.ready.clear()
+        for partition in self.partitions.values():
+            partition.queued = False
+            if partition.phase is FetchPhase.FETCHING:
+                self.seek(partition, partition.processed)
 
     def _refetch(self, partition: FetchedPartition) -> None:
         """Drop the buffered records and fetch them again later."""
@@ -390,41 +401,86 @@ class Fetcher:
                     return chunk
         return None
 
+    def decode_ahead(self, wanted: int) -> bool:
+        """Decode buffered batches, without delivering them, until ``wanted`` records are ready.
+
+        This releases their credit, so that more records can arrive than fit into the window.
+        Returns True if enough records are ready, or if an error follows the ready ones.
+        """
+        for partition in tuple(self.ready):
+            count = self._decode_ahead(partition, wanted)
+            if count is None or count >= wanted:
+                return True
+            wanted -= count
+        return wanted <= 0
+
+    def _decode_ahead(self, partition: FetchedPartition, wanted: int) -> int | None:
+        """Return the number of ready records, or None if an error follows them."""
+        buffer = partition.buffer
+        chunks: list[RecordChunk] = []
+        count = 0
+        try:
+            while count < wanted and buffer and partition.deliverable:
+                if not chunks:
+                    chunk = self._take(partition)
+                elif isinstance(buffer[0], BufferedFailure):
+                    return None
+                else:
+                    chunk = self._decode_next(partition, chunks[-1].next_position)
+                if chunk is not None:
+                    count += len(chunk.records)
+                    if not (chunks and chunks[-1].extend(chunk)):
+                        chunks.append(chunk)
+        except (*BatchDamage, NoCodec):
+            return None  # The batch stays in the buffer, and fails when the position reaches it.
+        finally:
+            buffer.extendleft(reversed(chunks))
+        return count
+
     def _take(self, partition: FetchedPartition) -> RecordChunk | None:
+        """Remove the first item of the buffer, and return its records if it has any."""
         item = partition.buffer[0]
-        if isinstance(item, RecordChunk):
-            partition.buffer.popleft()
-            return item
         if isinstance(item, BufferedFailure):
             partition.buffer.popleft()
             self._fail(partition, item.error)
             return None
-        batch = self._next_batch(partition, item)
         assert partition.position is not None
         try:
-            decoded = decode_batch(
-                partition.name,
-                batch,
-                partition.position.offset,
-                log_append_time=item.log_append_time,
-                check_crcs=self._check_crcs,
-                deserializers=self._deserializers,
-                recycler=self.recycler,
-            )
+            chunk = self._decode_next(partition, partition.position)
         except (*BatchDamage, NoCodec) as error:
             self._damaged(partition, error)
             return None
-        position = self._advance(partition, decoded)
+        if chunk.records:
+            return chunk
+        partition.skip_to(chunk.next_position)
+        return None
+
+    def _decode_next(self, partition: FetchedPartition, start: OffsetAndEpoch) -> RecordChunk:
+        """Remove the next records from the buffer, where they begin at ``start``. The chunk may be
+        empty. Raises the errors of ``decode_batch``, and then leaves the buffer unchanged."""
+        item = partition.buffer[0]
+        assert not isinstance(item, BufferedFailure)
+        if isinstance(item, RecordChunk):
+            partition.buffer.popleft()
+            return item
+        decoded = decode_batch(
+            partition.name,
+            item.batches[0],
+            start.offset,
+            log_append_time=item.log_append_time,
+            check_crcs=self._check_crcs,
+            deserializers=self._deserializers,
+            recycler=self.recycler,
+        )
+        self._next_batch(partition, item)
+        position = self._advance(partition, start, decoded)
         if decoded.failure is not None:
             partition.buffer.appendleft(BufferedFailure(decoded.failure))
         if skipped := partition.skipped:
             decoded.records[:] = [item for item in decoded.records if item.offset not in skipped]
-        if decoded.records:
-            if partition.buffer and not skipped:
-                position = self._add_following(partition, decoded, position)
-            return RecordChunk(partition, decoded.records, position)
-        partition.skip_to(position)
-        return None
+        elif decoded.records and partition.buffer:
+            position = self._add_following(partition, decoded, position)
+        return RecordChunk(partition, decoded.records, position)
 
     def _add_following(
         self, partition: FetchedPartition, decoded: DecodedBatch, position: OffsetAndEpoch
@@ -499,11 +555,12 @@ class Fetcher:
             partition.buffer.popleft()
         return batch
 
-    def _advance(self, partition: FetchedPartition, decoded: DecodedBatch) -> OffsetAndEpoch:
+    def _advance(
+        self, partition: FetchedPartition, start: OffsetAndEpoch, decoded: DecodedBatch
+    ) -> OffsetAndEpoch:
         partition.damaged_at = None
-        assert partition.position is not None
-        if decoded.next_offset <= partition.position.offset:
-            return partition.position
+        if decoded.next_offset <= start.offset:
+            return start
         return OffsetAndEpoch(decoded.next_offset, decoded.leader_epoch)
 
     def next_columns(
@@ -521,15 +578,13 @@ class Fetcher:
             partition.queued = False
             while partition.buffer and partition.deliverable:
                 item = partition.buffer[0]
-                if isinstance(item, RecordChunk):
-                    partition.buffer.popleft()
+                if not isinstance(item, PushedBatches):
+                    if (chunk := self._take(partition)) is None:
+                        continue
                     self._queue(partition)
-                    columns = as_columns(item.records)
+                    columns = as_columns(chunk.records)
                     made = columns.to_arrow() if decode is decode_to_arrow else columns
-                    return partition, made, item.next_position, 0
-                if isinstance(item, BufferedFailure):
-                    self._take(partition)
-                    continue
+                    return partition, made, chunk.next_position, 0
                 taken = self._take_columns(partition, item, decode)
                 if taken is not None:
                     columns, position, size = taken
@@ -556,7 +611,10 @@ class Fetcher:
         except (*BatchDamage, NoCodec) as error:
             self._damaged(partition, error)
             return None
-        position = self._advance(partition, DecodedBatch([], next_offset, epoch))
+        assert partition.position is not None
+        position = self._advance(
+            partition, partition.position, DecodedBatch([], next_offset, epoch)
+        )
         if columns is None:
             partition.skip_to(position)
             return None

@@ -15,6 +15,7 @@ from itertools import islice
 from operator import length_hint
 from typing import NamedTuple
 
+from millstream._client.commit_basis import CommitBasis
 from millstream._client.offsets import TopicPartition
 from millstream._fetch.records import ConsumerRecord
 from millstream._fetch.response import ReceivedBatch, framed_bytes
@@ -101,7 +102,8 @@ class RecordChunk:
     def take(self, count: int) -> list[ConsumerRecord]:
         """Give the application the next records, at most ``count``."""
         self.one_by_one = False
-        return list(islice(self.iterator, count))
+        # An iterator that has reported its end could not go back.
+        return list(islice(self.iterator, min(count, length_hint(self.iterator))))
 
     def take_more(self, count: int) -> list[ConsumerRecord]:
         """Like ``take``, but also mark all records that were delivered earlier as processed."""
@@ -126,6 +128,14 @@ class RecordChunk:
         epoch = self.next_position.epoch if index else self.partition.position_epoch
         return OffsetAndEpoch(self.records[index].offset, epoch)
 
+    def extend(self, following: "RecordChunk") -> bool:
+        """Append the next chunk before delivery begins, unless its leader epoch differs."""
+        if following.next_position.epoch != self.next_position.epoch:
+            return False
+        self.records += following.records
+        self.next_position = following.next_position
+        return True
+
     def withdraw(self) -> list[ConsumerRecord]:
         """Take back the records that the application has not received."""
         return list(self.iterator)
@@ -143,9 +153,11 @@ class FetchedPartition:
         self.processed: OffsetAndEpoch | None = None
         # The last committed offset, so that auto-commit does not commit it again.
         self.committed: int | None = None
-        # How often the committed offset had been reset when this client read it, or None if the
-        # client has not read it.
-        self.generation: int | None = None
+        # The highest offset that this consumer has tried to commit.
+        self.highest_commit = 0
+        self.basis = CommitBasis()
+        # The offset that the application has stored for auto-commit, if it chooses that itself.
+        self.stored: OffsetAndEpoch | None = None
         # The last offset that was added to a transaction.
         self.sent: int | None = None
         # The position, unless the application has received records since the last such offset.
@@ -230,6 +242,7 @@ class FetchedPartition:
             self.origin = position or self.origin
         self.rewinding = False
         self.position = self.processed = self.fetched = position
+        self.stored = None
         self.phase = FetchPhase.AWAITING if position is None else FetchPhase.FETCHING
         self.failure = None
         self.damaged_at = None

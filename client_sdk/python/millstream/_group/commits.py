@@ -7,6 +7,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Any
 
+from millstream._client.commit_basis import CommitBasis
 from millstream._client.offsets import OffsetAndMetadata, TopicPartition
 from millstream._client.retry import pause_ms
 from millstream._errors import (
@@ -27,18 +28,24 @@ OffsetsToCommit = Mapping[TopicPartition, tuple[bytes, OffsetAndMetadata]]
 class CommitTicket:
     """A commit. Once ``done`` is true, ``errors`` holds the partitions that failed."""
 
-    __slots__ = ("deadline_ms", "done", "errors", "generations", "listeners", "offsets")
+    __slots__ = ("bases", "deadline_ms", "done", "errors", "listeners", "offsets", "reached")
 
     def __init__(self, offsets: OffsetsToCommit, deadline_ms: int) -> None:
         self.offsets = dict(offsets)
         self.deadline_ms = deadline_ms
         self.done = not offsets
         self.errors: dict[TopicPartition, MillstreamError] = {}
-        # The reset generation of each offset when reading began. It is empty for group members,
-        # whose member epoch serves the same purpose.
-        self.generations: dict[TopicPartition, int | None] = {}
+        # For the partitions that the consumer reads.
+        self.bases: dict[TopicPartition, CommitBasis] = {}
+        # The partitions whose position has reached the offset. A higher offset is left over from
+        # before a seek.
+        self.reached: set[TopicPartition] = set()
         # Each is called once, when the commit is done.
         self.listeners: list[Callable[[CommitTicket], None]] = []
+
+    def rewinds(self, name: TopicPartition) -> bool:
+        """Return True if the offset may replace a higher one, because it follows a seek."""
+        return name in self.reached and self.bases[name].is_sought
 
     def finish(self, errors: Mapping[TopicPartition, MillstreamError]) -> None:
         """Complete the commit. The offsets without an error were stored."""
@@ -60,8 +67,9 @@ class CommitTicket:
         return next(iter(self.errors.values()), None)
 
 
-def offset_messages(ticket: CommitTicket) -> list[pb.OffsetCommit]:
-    """Return the offsets as Protobuf messages."""
+def offset_messages(ticket: CommitTicket, *, as_member: bool) -> list[pb.OffsetCommit]:
+    """Return the offsets as Protobuf messages. A member's epoch takes the place of generations."""
+    bases = {} if as_member else ticket.bases
     return [
         pb.OffsetCommit(
             topic=name.topic,
@@ -70,7 +78,8 @@ def offset_messages(ticket: CommitTicket) -> list[pb.OffsetCommit]:
             offset=offset.offset,
             leader_epoch=offset.leader_epoch,
             metadata=offset.metadata,
-            generation=ticket.generations.get(name),
+            generation=bases[name].generation if name in bases else None,
+            rewind=ticket.rewinds(name),
         )
         for name, (topic_id, offset) in ticket.offsets.items()
     ]
@@ -118,14 +127,12 @@ class CommitQueue:
         """Number of commits without a result."""
         return len(self._waiting) + (self._sent is not None)
 
-    def add(self, offsets: OffsetsToCommit, deadline_ms: int) -> CommitTicket:
-        """Queue a commit. It fails at its deadline (monotonic milliseconds)."""
-        ticket = CommitTicket(offsets, deadline_ms)
+    def add(self, ticket: CommitTicket) -> None:
+        """Queue a commit. It fails at its deadline."""
         if len(self._waiting) >= COMMITS_WAITING_MAX:
             ticket.fail(TimedOutError("too many commits are pending", indeterminate=False))
         if not ticket.done:
             self._waiting.append(ticket)
-        return ticket
 
     def next_to_send(self, now_ms: int) -> CommitTicket | None:
         """Return the commit to send now, or None while another one is in flight."""
@@ -145,11 +152,16 @@ class CommitQueue:
     def stream_ended(self) -> None:
         """After the stream broke, retry the commit in flight before all others.
 
-        A duplicate commit is harmless.
+        A duplicate commit is harmless, even a rewind, because no later commit has been sent.
         """
         if self._sent is not None and not self._sent.done:
             self._waiting.appendleft(self._sent)
         self._sent = None
+
+    def send_again(self, correlation_id: int) -> None:
+        """Return a commit to the front of the queue, because its call has only prepared it."""
+        if correlation_id == self._sent_correlation_id:
+            self.stream_ended()
 
     def answered(
         self,

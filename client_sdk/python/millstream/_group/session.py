@@ -28,7 +28,6 @@ from millstream._errors.base import MakeError
 from millstream._group.commits import (
     CommitQueue,
     CommitTicket,
-    OffsetsToCommit,
     offset_messages,
 )
 from millstream._group.lease import MemberLease
@@ -55,6 +54,8 @@ from millstream.v1 import group_coordinator_service_pb2 as pb
 _ACTIVE = (GroupState.FINDING_COORDINATOR, GroupState.JOINING, GroupState.JOINED)
 # How long a forbidden topic stays out of the subscription.
 _EXCLUSION_MS = 5_000
+# How long a member that is not polled stays for its pending commits.
+_LAST_COMMIT_MS = 5_000
 
 
 class GroupSession:
@@ -126,13 +127,12 @@ class GroupSession:
         if self.state is GroupState.JOINED:
             self._send_heartbeat(now_ms)
 
-    def commit(self, offsets: OffsetsToCommit, now_ms: int, deadline_ms: int) -> CommitTicket:
+    def commit(self, ticket: CommitTicket, now_ms: int) -> None:
         """Commit offsets as a member, after all earlier commits."""
-        ticket = self.commits.add(offsets, deadline_ms)
+        self.commits.add(ticket)
         if self.state in (GroupState.IDLE, GroupState.POLL_TIMED_OUT, GroupState.FAILED):
             self.commits.fail_all(UnknownMemberError("this consumer is not a member of its group"))
         self._send_commit(now_ms)
-        return ticket
 
     def leave(self, now_ms: int, *, for_good: bool) -> None:
         """Leave immediately. A static member's partitions stay reserved unless ``for_good``."""
@@ -238,7 +238,8 @@ class GroupSession:
                 self._close_stream()
                 self._go(GroupEvent.BROKEN)
             return
-        if self._poll_overdue(now_ms):
+        leave_at_ms = self._leave_at_ms()
+        if leave_at_ms is not None and now_ms >= leave_at_ms:
             self._leave_unpolled()
         if self.state is GroupState.FINDING_COORDINATOR:
             if self._retry_at_ms is not None and now_ms >= self._retry_at_ms:
@@ -271,21 +272,26 @@ class GroupSession:
                 self._reconnect(now_ms)
 
     @property
+    def poll_due_ms(self) -> int | None:
+        """Return when max.poll.interval.ms expires, or None if it does not apply."""
+        if self.polling or self.state not in _ACTIVE:
+            return None
+        return self._polled_at_ms + self.config.poll_interval_ms_max
+
+    @property
     def session_end_ms(self) -> int | None:
         """Return when the session expires unless a heartbeat succeeds, or None."""
         return self._lease.end_ms
 
     def next_tick_ms(self) -> int | None:
         """Return the time at which ``tick`` must next be called, or None if no timer is needed."""
-        times = [self.session_end_ms, self.commits.next_expiry_ms()]
+        times = [self.session_end_ms, self.commits.next_expiry_ms(), self._leave_at_ms()]
         if self.state in (GroupState.FINDING_COORDINATOR, GroupState.LEAVING):
             times.append(self._retry_at_ms)
         if self.state in (GroupState.JOINED, GroupState.JOINING):
             times.append(self._lease.answer_due_ms)
         if self.state is GroupState.JOINED:
             times += [self._lease.heartbeat_at_ms, self.commits.retry_at_ms, self._include_at_ms]
-        if not self.polling and self.state in _ACTIVE:
-            times.append(self._polled_at_ms + self.config.poll_interval_ms_max)
         return min((time for time in times if time is not None), default=None)
 
     def take(self) -> list[Output]:
@@ -353,9 +359,11 @@ class GroupSession:
         self._go(GroupEvent.REFUSED)
         self._outbox.put(MemberFailed(error))
 
-    def _poll_overdue(self, now_ms: int) -> bool:
-        silent_ms = 0 if self.polling or self.state not in _ACTIVE else now_ms - self._polled_at_ms
-        return silent_ms >= self.config.poll_interval_ms_max
+    def _leave_at_ms(self) -> int | None:
+        """Return when the member leaves unless the application polls."""
+        due_ms = self.poll_due_ms
+        is_committing = self.state is GroupState.JOINED and bool(self.commits)
+        return due_ms + _LAST_COMMIT_MS if due_ms is not None and is_committing else due_ms
 
     def _leave_unpolled(self) -> None:
         """Leave because the application does not poll, so that other members get its partitions."""
@@ -436,7 +444,7 @@ class GroupSession:
             commit=pb.SessionCommit(
                 member_id=self.member_id,
                 member_epoch=self.member_epoch,
-                offsets=offset_messages(ticket),
+                offsets=offset_messages(ticket, as_member=True),
             )
         )
         self.commits.sent(correlation_id, self.member_epoch)

@@ -390,12 +390,14 @@ class Consumer:
         self._settings = _settings_of(config, more)
         own = dict(self._settings)
         # If this is false, only the offsets passed to `store_offsets` are committed.
-        store = str(own.pop("enable.auto.offset.store", True)).lower() != "false"
-        self._stored: dict[_Place, int] | None = None if store else {}
-        if not store:
+        self._stores_offsets = not _is_true(own.pop("enable.auto.offset.store", True))
+        is_automatic = _is_true(own.get("enable.auto.commit", True))
+        if self._stores_offsets:
             own["enable.auto.commit"] = False
         with _as_kafka():
             self._client = millstream.Consumer.from_config(own)
+        if self._stores_offsets and is_automatic:
+            self._client._commit_stored_offsets_automatically()
 
     def subscribe(
         self,
@@ -452,12 +454,15 @@ class Consumer:
     def store_offsets(
         self, message: Message | None = None, offsets: Sequence[TopicPartition] | None = None
     ) -> None:
-        """Store offsets for the next ``commit``. Requires enable.auto.offset.store=false."""
-        if self._stored is None:
+        """Store offsets for the next commit. Requires enable.auto.offset.store=false.
+
+        The offset of a partition that the consumer does not have is ignored.
+        """
+        if not self._stores_offsets:
             text = "store_offsets() needs enable.auto.offset.store=false"
             raise KafkaException(KafkaError(millstream.InvalidRequestError(text)))
         for position in _given_offsets(message, offsets):
-            self._stored[position.place] = position.offset
+            self._client._store_offset(position.place, position.offset)
 
     def commit(
         self,
@@ -467,16 +472,16 @@ class Consumer:
     ) -> list[TopicPartition] | None:
         """Commit a message, offsets, or everything that was read or stored."""
         given = _given_offsets(message, offsets)
-        wanted = {
-            position.place: OffsetAndMetadata(position.offset, position.metadata or "")
-            for position in given
-        }
-        if self._stored is not None and not given:
-            wanted = {place: OffsetAndMetadata(offset) for place, offset in self._stored.items()}
-            if not wanted:
-                return None if asynchronous else []
+        wanted: Mapping[_Place, int | OffsetAndMetadata] | None = None
+        if message is not None or offsets is not None:
+            wanted = {
+                position.place: OffsetAndMetadata(position.offset, position.metadata or "")
+                for position in given
+            }
+        elif self._stores_offsets:
+            wanted = self._client._stored_offsets()
         with _as_kafka():
-            self._client.commit(wanted or None, asynchronous=asynchronous)
+            self._client.commit(wanted, asynchronous=asynchronous)
         return None if asynchronous else given
 
     def committed(
@@ -560,15 +565,20 @@ class Consumer:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
+    def __exit__(self, *exception: Any) -> None:
+        self._client.__exit__(*exception)
+
+
+def _is_true(setting: object) -> bool:
+    return str(setting).lower() != "false"
 
 
 def _given_offsets(
     message: Message | None, offsets: Sequence[TopicPartition] | None
 ) -> list[TopicPartition]:
     if message is None:
-        return list(offsets or ())
+        # The partitions of a rebalance callback have no offsets.
+        return [position for position in offsets or () if position.offset >= 0]
     return [TopicPartition(message.topic(), message.partition(), message.offset() + 1)]
 
 

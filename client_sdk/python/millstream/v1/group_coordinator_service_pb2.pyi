@@ -617,8 +617,8 @@ class OffsetCommit(_message.Message):
     checked.
     """
     rewind: _builtins.bool
-    """True if the consumer has moved back on purpose, so that this offset replaces a higher one. A member must own the partition. Any
-    other client must set `generation`, and uses the next higher generation for its later commits. Coordinators before version 0.7.0
+    """True if the consumer has moved back on purpose, so that this offset replaces a higher one. A member must own the partition.
+    `CommitOffsets` requires `generation`, and increments it, so later commits must name the next one. Coordinators before version 0.7.0
     ignore this field, and reject a lower offset.
     """
     @_builtins.property
@@ -835,7 +835,7 @@ class CommitOffsetsRequest(_message.Message):
     @_builtins.property
     def renewed(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicPartitions]:
         """Partitions that the client is reading without being a member. Their committed offsets stay as they are, but their retention
-        begins again. Coordinators before version 0.7.0 ignore this field.
+        begins again. Send them every 15 seconds. Coordinators before version 0.7.0 ignore this field.
         """
 
     def __init__(
@@ -860,11 +860,6 @@ class CommitOffsetsResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     RESULTS_FIELD_NUMBER: _builtins.int
-    RENEWAL_INTERVAL_MS_FIELD_NUMBER: _builtins.int
-    renewal_interval_ms: _builtins.int
-    """A client that keeps reading without being a member must renew its partitions again after this many milliseconds. Zero before
-    version 0.7.0.
-    """
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___OffsetCommitResult]:
         """One result per offset, in order."""
@@ -873,11 +868,10 @@ class CommitOffsetsResponse(_message.Message):
         self,
         *,
         results: _abc.Iterable[Global___OffsetCommitResult] | None = ...,
-        renewal_interval_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["renewal_interval_ms", b"renewal_interval_ms", "results", b"results"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["results", b"results"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -64,7 +64,6 @@ class GroupShard:
         check_new_id: Callable[[str], None] = lambda group_id: None,
     ) -> None:
         self._current_topics = current_topics
-        self._retention_minutes = retention_minutes
         self.config = config
         self.state = ShardState(check_new_id)
         self.sessions = Sessions()
@@ -81,7 +80,9 @@ class GroupShard:
         self.classic = ClassicMembership(
             self.state, self._classic_rebalancer, config, new_member_id
         )
-        self.offsets = OffsetRequests(self.state, self.membership, self._rebalancer, config)
+        self.offsets = OffsetRequests(
+            self.state, self.membership, self._rebalancer, config, retention_minutes
+        )
         self.transactions = TransactionOffsets(self.state, self.classic, self.offsets)
         self.groups = GroupRequests(self.state, self._rebalancer)
         self.kafka = KafkaRequests(
@@ -170,7 +171,7 @@ class GroupShard:
                 yield changes.result(None)
             else:
                 self._expect_expiry(now)
-                yield self.offsets.expire(now, self._retention_minutes())
+                yield self.offsets.expire(now)
 
     def next_timer_ms(self) -> int | None:
         """Return the monotonic time at which the next timer is due, or None if there is none."""

@@ -119,9 +119,19 @@ class CoordinatorCalls:
     async def _commit_offsets(
         self, request: pb.CommitOffsetsRequest, access: Access
     ) -> pb.CommitOffsetsResponse:
+        if request.renewed:
+            await self._renew_offsets(request.group_id, request.renewed)
+            if not request.offsets:  # Unlike a commit, a renewal may succeed beside members.
+                return pb.CommitOffsetsResponse()
         return pb.CommitOffsetsResponse(
             results=await self._change_offsets(request.group_id, request.offsets, reset=False)
         )
+
+    async def _renew_offsets(self, group_id: str, entries: Sequence[pb.TopicPartitions]) -> None:
+        self._admission.check_group_id(group_id)
+        shard = self._shards.of_group(group_id)
+        partitions = messages.partitions_of(entries, self._shards.topics)
+        await shard.call(lambda core, now: core.offsets.renew(group_id, partitions, now))
 
     async def _commit_transaction_offsets(
         self, request: pb.CommitTransactionOffsetsRequest, access: Access

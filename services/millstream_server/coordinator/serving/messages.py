@@ -147,6 +147,7 @@ def offset_commit(entry: pb.OffsetCommit, topics: TopicIndex) -> OffsetCommit | 
         entry.metadata,
         tuple((some.begin, some.end) for some in entry.ranges),
         entry.generation if entry.HasField("generation") else None,
+        entry.rewind,
     )
 
 

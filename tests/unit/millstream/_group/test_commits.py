@@ -4,6 +4,7 @@ from typing import Any
 
 from millstream._client.offsets import OffsetAndMetadata
 from millstream._errors import TimedOutError, UnknownMemberError
+from millstream._group.commits import CommitTicket
 from tests.fakes.group_script import HEARTBEAT_MS, ID, A, B, C, commit, joined
 
 
@@ -88,7 +89,8 @@ def test_a_commit_has_a_deadline() -> None:
 def test_results_are_kept_apart_by_partition() -> None:
     script = joined()
     offsets = {name: (ID, OffsetAndMetadata(5)) for name in (A, B)}
-    ticket = script.session.commit(offsets, script.now_ms, script.now_ms + 30_000)
+    ticket = CommitTicket(offsets, script.now_ms + 30_000)
+    script.session.commit(ticket, script.now_ms)
     (request,) = script.sent("commit")
     script.commit_result(request, "", "INVALID_COMMIT_OFFSET")
     assert ticket.done

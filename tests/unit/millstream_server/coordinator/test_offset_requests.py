@@ -1,6 +1,7 @@
 """Which callers may commit, reset and delete offsets, and when offsets expire."""
 
 import pytest
+from msgspec.structs import replace
 
 from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.errors import ServiceError
@@ -151,3 +152,66 @@ def test_a_group_is_described_listed_and_deleted(world: GroupWorld) -> None:
     world.core.offsets.commit(GROUP, [commit_of(world, 0, 5)], {}, world.moment())
     assert groups.delete(GROUP).records
     assert not groups.list_groups(()).reply
+
+
+def rewind_to(world: GroupWorld, number: int, offset: int, generation=None) -> OffsetCommit:
+    return replace(commit_of(world, number, offset), generation=generation, is_rewind=True)
+
+
+def stored(world: GroupWorld) -> list[tuple[int, int]]:
+    found = world.core.offsets.fetch(GROUP, None).reply
+    return [(committed.offset, committed.generation) for _, committed in found]
+
+
+def test_a_member_rewinds_only_its_own_partition(world: GroupWorld) -> None:
+    world.core.offsets.commit(GROUP, [commit_of(world, n, 9) for n in (0, 1)], {}, world.moment())
+    one = world.add(("a",))
+    world.add(("a",))
+    world.settle(5)
+    [(_, own)] = world.core.state.group(GROUP).current(one.member_id).held
+    for _ in range(2):  # The member repeats a commit whose response was lost.
+        result = world.core.offsets.commit_as_member(
+            GROUP, one.member_id, one.epoch, "", [rewind_to(world, n, 3) for n in (own, 1 - own)], {},
+            stream=one.stream, now=world.moment(),
+        )  # fmt: skip
+        assert [error and error.reason for error in result.reply] == [None, "INVALID_COMMIT_OFFSET"]
+        assert (stored(world)[own], stored(world)[1 - own]) == ((3, 1), (9, 0))
+
+
+def test_late_calls_undo_neither_a_rewind_nor_the_progress_after_it(world: GroupWorld) -> None:
+    def outcome(commit: OffsetCommit) -> str | None:
+        [error] = world.core.offsets.commit(GROUP, [commit], {}, world.moment()).reply
+        return error and error.reason
+
+    earlier = replace(commit_of(world, 0, 9), generation=0)
+    rewind = rewind_to(world, 0, 3, generation=0)
+    assert [outcome(commit) for commit in (earlier, rewind, rewind)] == [None] * 3
+    assert outcome(earlier) == "INVALID_COMMIT_OFFSET"
+    assert stored(world) == [(3, 1)]
+    assert outcome(replace(commit_of(world, 0, 5), generation=1)) is None
+    assert outcome(rewind) == "INVALID_COMMIT_OFFSET"
+    assert outcome(rewind_to(world, 0, 3)) == "INVALID_REQUEST"
+    assert stored(world) == [(5, 1)]
+
+
+def test_a_rewind_excludes_a_higher_commit_that_has_not_arrived_yet(world: GroupWorld) -> None:
+    offsets, now = world.core.offsets, world.moment()
+    offsets.commit(GROUP, [rewind_to(world, 0, 3, generation=0)], {}, now)
+    [error] = offsets.commit(GROUP, [replace(commit_of(world, 0, 9), generation=0)], {}, now).reply
+    assert (error.reason, stored(world)) == ("INVALID_COMMIT_OFFSET", [(3, 1)])
+
+
+def test_a_renewal_writes_rarely_and_creates_no_offset(world: GroupWorld) -> None:
+    offsets = world.core.offsets
+    partitions = [(world.index().by_name["a"].topic_id, number) for number in (0, 1)]
+
+    def at(share_of_retention: float) -> Moment:
+        return Moment(0, Timeline(1_000 + int(RETENTION_MS * share_of_retention)))
+
+    offsets.commit(GROUP, [commit_of(world, 0, 5)], {}, at(0))
+    assert not offsets.renew(GROUP, partitions, at(0.2)).records
+    assert len(offsets.renew(GROUP, partitions, at(0.9)).records) == 1
+    offsets.expire(at(1.8))
+    assert stored(world) == [(5, 0)]
+    offsets.expire(at(2))
+    assert stored(world) == []

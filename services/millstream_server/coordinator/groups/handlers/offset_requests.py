@@ -1,4 +1,4 @@
-"""Handlers that commit, fetch, reset, delete and expire committed offsets."""
+"""Handlers that commit, fetch, reset, delete, renew and expire committed offsets."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
@@ -26,7 +26,9 @@ from millstream_server.coordinator.groups.state.committed_offsets import (
     after_commit_beyond_end,
     after_overwrite,
     after_reset,
+    after_rewind,
     after_truncation,
+    goes_back,
     is_expired,
 )
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
@@ -46,6 +48,8 @@ _log = structlog.get_logger()
 # A record that changes nothing. The group with the empty id never has members, so it has no
 # metadata to delete.
 OWNERSHIP_PROOF = (GroupMetadataRecord("", None),)
+# A renewal writes only once an offset has used this share of its retention.
+_RENEWAL_SHARE = 0.25
 Bounds = Mapping[Partition, LogBounds]
 # The error for each requested offset, in order, or None if the offset was stored.
 Outcomes = Sequence[ServiceError | None]
@@ -65,7 +69,10 @@ class OffsetRequests:
         membership: MembershipHandlers,
         rebalancer: Rebalancer,
         config: CoordinatorConfig,
+        retention_minutes: Callable[[], int | None],
     ) -> None:
+        """``retention_minutes`` returns the cluster's value, which overrides this node's."""
+        self._retention_minutes = retention_minutes
         self._state = state
         self._membership = membership
         self._rebalancer = rebalancer
@@ -101,14 +108,30 @@ class OffsetRequests:
                 f"member epoch {member_epoch} is stale; the current epoch is {current}",
             )
             return GroupResult([stale] * len(commits))
-        return self._change(group_id, after_commit, commits, bounds, now)
+        held = group.current(member_id).held
+
+        def rule_for(commit: OffsetCommit) -> Change:
+            # The member's stream orders its commits, so that a rewind needs no generation.
+            is_owner = (commit.topic_id, commit.partition) in held
+            return after_reset if is_owner and self.rewinds(group_id, commit) else after_commit
+
+        return self._change(group_id, rule_for, commits, bounds, now)
+
+    def rewinds(self, group_id: str, commit: OffsetCommit) -> bool:
+        """Return True if a commit may lower the committed offset, and does."""
+        known = self._stored(group_id, (commit.topic_id, commit.partition))
+        return commit.is_rewind and goes_back(known, commit)
 
     def commit(
         self, group_id: str, commits: Sequence[OffsetCommit], bounds: Bounds, now: Moment
     ) -> GroupResult[Outcomes]:
         """Commit for a group without members. Raises ServiceError GROUP_NOT_EMPTY or THROTTLED."""
         self._check_without_members(group_id)
-        return self._change(group_id, after_commit, commits, bounds, now)
+
+        def rule_for(commit: OffsetCommit) -> Change:
+            return after_rewind if commit.is_rewind else after_commit
+
+        return self._change(group_id, rule_for, commits, bounds, now)
 
     def reset(
         self, group_id: str, commits: Sequence[OffsetCommit], bounds: Bounds, now: Moment
@@ -119,13 +142,13 @@ class OffsetRequests:
         Raises ServiceError GROUP_NOT_EMPTY or THROTTLED.
         """
         self._check_without_members(group_id)
-        return self._change(group_id, after_reset, commits, bounds, now)
+        return self._change(group_id, lambda _: after_reset, commits, bounds, now)
 
     def preview_reset(
         self, group_id: str, commits: Sequence[OffsetCommit], bounds: Bounds, now: Moment
     ) -> GroupResult[Outcomes]:
         """Return the outcomes that ``reset`` would have once the group has no members."""
-        return self._change(group_id, after_reset, commits, bounds, now, stores=False)
+        return self._change(group_id, lambda _: after_reset, commits, bounds, now, stores=False)
 
     def overwrite(
         self, group_id: str, commits: Sequence[OffsetCommit], now: Moment, *, by_member: bool
@@ -135,7 +158,7 @@ class OffsetRequests:
         Raises ServiceError GROUP_NOT_EMPTY or THROTTLED."""
         if not by_member:
             self._check_without_members(group_id)
-        result = self._change(group_id, after_overwrite, commits, {}, now)
+        result = self._change(group_id, lambda _: after_overwrite, commits, {}, now)
         return replace(result, divisible=True)
 
     def note_beyond_end(
@@ -244,11 +267,27 @@ class OffsetRequests:
             delete_offsets(group, deleted, changes)
         return changes.result(None, divisible=True)
 
-    def expire(self, now: Moment, retention_minutes: int | None = None) -> GroupResult[None]:
+    def renew(
+        self, group_id: str, partitions: Collection[Partition], now: Moment
+    ) -> GroupResult[None]:
+        """Restart the retention of the offsets of partitions that a client is still reading."""
+        changes = GroupResultBuilder(self._state)
+        age_ms_min = self._retention_ms * _RENEWAL_SHARE
+        for partition in sorted(partitions):
+            known = self._stored(group_id, partition)
+            if known is not None and now.timeline.age_ms(known.commit_timestamp_ms) >= age_ms_min:
+                renewed = replace(known, commit_timestamp_ms=now.wall_ms)
+                changes.emit(CommittedOffsetRecord(group_id, *partition, renewed))
+        return changes.result(None, divisible=True)
+
+    @property
+    def _retention_ms(self) -> int:
+        return (self._retention_minutes() or self._config.offsets_retention_minutes) * 60_000
+
+    def expire(self, now: Moment) -> GroupResult[None]:
         """Delete committed offsets that have been unused for longer than the retention, and groups
-        without members and offsets. A partition with a pending offset is in use.
-        ``retention_minutes`` is the cluster's value, which overrides this node's."""
-        retention_ms = (retention_minutes or self._config.offsets_retention_minutes) * 60_000
+        without members and offsets. A partition with a pending offset is in use."""
+        retention_ms = self._retention_ms
         timeline = now.timeline
         changes = GroupResultBuilder(self._state)
         for group in list(self._state.groups.values()):
@@ -327,7 +366,7 @@ class OffsetRequests:
     def _change(
         self,
         group_id: str,
-        change: Change,
+        rule_for: Callable[[OffsetCommit], Change],
         commits: Sequence[OffsetCommit],
         bounds: Bounds,
         now: Moment,
@@ -340,6 +379,7 @@ class OffsetRequests:
             partition = (commit.topic_id, commit.partition)
             group, known = self._state.group(group_id), self._stored(group_id, partition)
             beyond_end = self._is_beyond_end(group_id, partition, known)
+            change = rule_for(commit)
             try:
                 committed = self.evaluate(group_id, change, commit, bounds, now)
             except ServiceError as error:

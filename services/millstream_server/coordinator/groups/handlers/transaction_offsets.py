@@ -27,6 +27,7 @@ from millstream_server.coordinator.groups.state.committed_offsets import (
     OffsetCommit,
     after_commit,
     after_overwrite,
+    after_reset,
     after_transaction,
     check_range_count,
     combined,
@@ -244,7 +245,9 @@ class TransactionOffsets:
         own = others.get(producer_id)
         if own is None:
             self._offsets.check_offset_limit(group_id, len(group.pending_offsets))
-        change = after_overwrite if overwrites else after_commit
+        # The transaction's number keeps a late rewind out of later transactions.
+        rewinds = self._offsets.rewinds(group_id, commit)
+        change = after_overwrite if overwrites else after_reset if rewinds else after_commit
         position = self._offsets.evaluate(group_id, change, commit, bounds, now)
         known = group.committed_offsets.get(partition)
         if overwrites or position is None:
@@ -255,6 +258,8 @@ class TransactionOffsets:
         else:
             goes_back = known is not None and position.offset < known.offset
             rule = PendingRule.REPLACE if goes_back else PendingRule.ADVANCE
+            if rewinds:
+                rule = PendingRule.OVERWRITE
             if own is not None and own.transaction_number == joined.number:
                 position = combined(own.position, position)
                 check_range_count(position.ranges, self._offsets.limits)

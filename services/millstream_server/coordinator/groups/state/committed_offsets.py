@@ -3,8 +3,9 @@ committed offsets).
 
 A committed offset stands for a set of processed offsets: [0, offset) and separate ranges after it.
 A commit adds to this set and never removes anything. A reset replaces the set and increments its
-generation. A commit replaces the set only if the log has lost, or never had, the records that the
-committed offset covers.
+generation, and so does a *rewind*, which is the commit of a consumer that has moved back on
+purpose. Any other commit replaces the set only if the log has lost, or never had, the records that
+the committed offset covers.
 
 Kafka's protocol has one request for commits and resets, which overwrites the offset.
 """
@@ -39,6 +40,7 @@ class OffsetCommit(Struct, frozen=True):
     ranges: Ranges = ()
     # The generation at which the client started reading, or None if the client did not send it.
     generation: int | None = None
+    is_rewind: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,18 +76,14 @@ def after_commit(
     if known is None:
         known = CommittedOffset(0)
     elif commit.generation is not None and commit.generation < known.generation:
-        raise ServiceError(
-            Reason.INVALID_COMMIT_OFFSET,
-            f"the group was reset to offset {known.offset} after this client started reading; "
-            "resume from that offset",
-        )
+        raise _reset_since(known)
     elif _was_truncated(known, commit, bounds):
         known = CommittedOffset(0, generation=known.generation)
     elif commit.offset < known.offset and not commit.ranges:
         raise ServiceError(
             Reason.INVALID_COMMIT_OFFSET,
             f"offset {commit.offset} is before the committed offset {known.offset}; "
-            "only a reset moves it back",
+            "only a seek of the partition's consumer or a reset moves it back",
         )
     offset, ranges = union(
         known.offset, known.ranges, commit.offset, commit.ranges, _clip(commit, known, bounds)
@@ -100,6 +98,47 @@ def after_commit(
         known.generation,
         ranges,
     )
+
+
+def _reset_since(known: CommittedOffset) -> ServiceError:
+    return ServiceError(
+        Reason.INVALID_COMMIT_OFFSET,
+        f"the group was reset to offset {known.offset} after this client started reading; "
+        "resume from that offset",
+    )
+
+
+def goes_back(known: CommittedOffset | None, commit: OffsetCommit | CommittedOffset) -> bool:
+    """Return True if a commit is below an offset that counts as processed."""
+    return commit.offset < (0 if known is None else end_of(known))
+
+
+def after_rewind(
+    known: CommittedOffset | None,
+    commit: OffsetCommit,
+    bounds: LogBounds | None,
+    limits: OffsetLimits,
+    wall_ms: int,
+) -> CommittedOffset:
+    """Return the committed offset after the rewind of a client that is not a member.
+
+    No stream orders such a client's calls. The rewind therefore applies only to the generation that
+    it names, and always begins the next one. A late copy of the rewind, and a late commit from
+    before it, then name an outdated generation.
+
+    Raises ServiceError INVALID_COMMIT_OFFSET or INVALID_REQUEST.
+    """
+    if commit.generation is None:
+        raise ServiceError(Reason.INVALID_REQUEST, "generation: must be set for a rewind")
+    rewound = replace(
+        after_reset(known, commit, bounds, limits, wall_ms), generation=commit.generation + 1
+    )
+    if known is None or known.generation <= commit.generation:
+        return rewound
+    is_retry = (known.generation, known.offset) == (rewound.generation, rewound.offset)
+    if not is_retry:
+        raise _reset_since(known)
+    return known
 
 
 def check_range_count(ranges: Ranges, limits: OffsetLimits) -> None:
@@ -195,11 +234,8 @@ def _overwritten(
 ) -> CommittedOffset | None:
     if commit.offset == -1 and not commit.metadata:
         return None
-    known = known or CommittedOffset(0)
-    goes_back = commit.offset < end_of(known)
-    return CommittedOffset(
-        commit.offset, commit.leader_epoch, commit.metadata, wall_ms, known.generation + goes_back
-    )
+    generation = (0 if known is None else known.generation) + goes_back(known, commit)
+    return CommittedOffset(commit.offset, commit.leader_epoch, commit.metadata, wall_ms, generation)
 
 
 def after_transaction(

@@ -1,0 +1,17 @@
+"""The facts on which a consumer's commits for one partition rest."""
+
+from dataclasses import dataclass
+
+
+@dataclass(slots=True)
+class CommitBasis:
+    """Shared by the commits between two seeks, or lookups of the committed offset.
+
+    A commit reads it when it is sent, and so learns the results of the commits before it. A commit
+    that is still queued from before a seek keeps its own basis.
+    """
+
+    # How often the committed offset had been reset, or None if the client has not read that yet.
+    generation: int | None = None
+    # True from a seek until a commit has stored the new position, which may be lower.
+    is_sought: bool = False

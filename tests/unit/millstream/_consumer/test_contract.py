@@ -1,0 +1,346 @@
+"""The blocking consumer keeps the contract in docs/design/groups.md, with a real coordinator."""
+
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+import pytest
+
+from millstream import (
+    Admin,
+    ClientClosedError,
+    Consumer,
+    InvalidCommitOffsetError,
+    NewTopic,
+    Producer,
+    RebalanceListener,
+    TopicPartition,
+)
+from millstream._consumer import offset_renewals
+from millstream.compat import confluent
+from millstream.testing import Cluster
+from tests.waiting import LIMIT_S, wait_until
+
+pytestmark = pytest.mark.slow
+
+HOUR_MS = 3_600_000
+both_modes = pytest.mark.parametrize("is_member", [True, False], ids=["member", "assigned"])
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster() as cluster:
+        yield cluster
+
+
+class Orders:
+    """A topic, and the group of the same name."""
+
+    def __init__(self, cluster, admin):
+        self.servers, self.admin = cluster.bootstrap_servers, admin
+        self.name = f"orders-{uuid.uuid4().hex[:8]}"
+        self.first, self.second = (TopicPartition(self.name, number) for number in range(2))
+        admin.create_topics([NewTopic(self.name, 2)])
+        admin.wait_for_topics([self.name])
+
+    def fill(self, count, partition=0):
+        with Producer(bootstrap_servers=self.servers) as producer:
+            producer.send_many(self.name, [str(n) for n in range(count)], partition=partition)
+
+    def consumer(self, is_member=True, listener=None, **options):
+        consumer = Consumer(
+            bootstrap_servers=self.servers,
+            group_id=self.name,
+            auto_offset_reset="earliest",
+            **options,
+        )
+        if is_member:
+            consumer.subscribe([self.name], listener=listener)
+        else:
+            consumer.assign([self.first, self.second])
+        return consumer
+
+    def confluent_consumer(self, **options):
+        settings = {"bootstrap.servers": self.servers, "group.id": self.name}
+        consumer = confluent.Consumer(settings | {"auto.offset.reset": "earliest"}, **options)
+        consumer.subscribe([self.name])
+        return consumer
+
+    def committed(self, partition=0):
+        found = self.admin.list_group_offsets(self.name).get(TopicPartition(self.name, partition))
+        return 0 if found is None else found.offset
+
+
+@pytest.fixture
+def orders(cluster):
+    with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+        yield Orders(cluster, admin)
+
+
+def offsets_of(records):
+    return [record.offset for record in records]
+
+
+def wait_until_fetched(consumer, *partitions):
+    def is_fetched():
+        return consumer.assignment().issuperset(partitions) and all(
+            map(consumer.highwater, partitions)
+        )
+
+    wait_until(is_fetched, "the records")
+    # The pending call, which the records have woken, runs before this one.
+    consumer.assignment()
+
+
+def test_a_commit_in_on_revoke_leaves_out_the_records_of_the_pending_call(orders):
+    class Committing(RebalanceListener):
+        def on_revoke(self, partitions):
+            first.commit()
+
+    orders.fill(10, 0)
+    orders.fill(10, 1)
+    first = orders.consumer(listener=Committing(), enable_auto_commit=False)
+    with first, ThreadPoolExecutor(1) as thread:
+        pending = thread.submit(first.consume, 25, LIMIT_S)
+        wait_until_fetched(first, orders.first, orders.second)
+        with orders.consumer() as second:
+            taken_over = second.consume(10, LIMIT_S)
+            [kept] = first.assignment()
+            assert offsets_of(taken_over) == list(range(10))
+            assert orders.committed(kept.partition) == 0
+            orders.fill(15, kept.partition)
+            returned = [(record.partition, record.offset) for record in pending.result()]
+            assert returned == [(kept.partition, offset) for offset in range(25)]
+
+
+def test_closing_from_another_thread_commits_nothing_of_the_pending_call(orders):
+    orders.fill(10)
+    with orders.consumer() as consumer, ThreadPoolExecutor(1) as thread:
+        pending = thread.submit(consumer.consume, 1000, LIMIT_S)
+        wait_until_fetched(consumer, orders.first)
+        assert consumer.position(orders.first) == 0
+        consumer.close()
+        assert isinstance(pending.exception(), ClientClosedError)
+    assert orders.committed() == 0
+
+
+@pytest.mark.parametrize("change", ["seek", "pause"])
+def test_a_pending_call_returns_no_record_from_before_a_seek_or_a_pause(orders, change):
+    orders.fill(10)
+    with orders.consumer() as consumer, ThreadPoolExecutor(1) as thread:
+        pending = thread.submit(consumer.consume, 12, LIMIT_S)
+        wait_until_fetched(consumer, orders.first)
+        if change == "seek":
+            consumer.seek(orders.first, 10)
+        else:
+            consumer.pause(orders.first)
+        orders.fill(12, 1)
+        assert {record.partition for record in pending.result()} == {1}
+
+
+def test_a_call_collects_more_records_than_fit_into_the_fetch_window(orders):
+    for _ in range(8):
+        orders.fill(500)
+    with orders.consumer(fetch_max_bytes=4096, max_partition_fetch_bytes=4096) as consumer:
+        assert offsets_of(consumer.consume(3999, LIMIT_S)) == list(range(3999))
+        assert offsets_of(consumer.consume(5, 0.2)) == [3999]
+
+
+def test_a_call_returns_the_records_before_a_failed_one_without_waiting(orders):
+    def deserialize(value):
+        return 1 / (3 - int(value))
+
+    orders.fill(2)
+    orders.fill(5)
+    with orders.consumer(value_deserializer=deserialize) as consumer:
+        assert offsets_of(consumer.consume(100)) == [0, 1, 2, 3, 4]
+        with pytest.raises(ZeroDivisionError):
+            consumer.consume(100)
+
+
+@pytest.mark.parametrize("read", ["poll", "getmany", "consume"])
+def test_ctrl_c_in_a_deserializer_loses_no_record(orders, read):
+    interrupts = [KeyboardInterrupt]
+
+    def deserialize(value):
+        if value == b"5" and interrupts:
+            raise interrupts.pop()
+        return value
+
+    reads = {
+        "poll": lambda: [consumer.poll(LIMIT_S)],
+        "getmany": lambda: consumer.getmany(timeout_ms=1000).get(orders.first, []),
+        "consume": lambda: consumer.consume(10, 1),
+    }
+    orders.fill(3)
+    orders.fill(7)
+    received = []
+    with orders.consumer(value_deserializer=deserialize) as consumer:
+        while 9 not in received:
+            with suppress(KeyboardInterrupt):
+                received += offsets_of(reads[read]())
+    assert (received, interrupts) == (list(range(10)), [])
+
+
+@both_modes
+@pytest.mark.parametrize("is_automatic", [True, False], ids=["automatic", "manual"])
+@pytest.mark.parametrize("seek", ["seek", "seek_to_beginning", "seek_to_time"])
+def test_a_replay_continues_after_a_restart(orders, is_member, is_automatic, seek):
+    arguments = {
+        "seek": (orders.first, 0),
+        "seek_to_beginning": (orders.first,),
+        "seek_to_time": (0, orders.first),
+    }
+    orders.fill(100)
+    with orders.consumer(is_member, enable_auto_commit=is_automatic) as consumer:
+        assert len(consumer.consume(100, LIMIT_S)) == 100
+        consumer.commit()
+        getattr(consumer, seek)(*arguments[seek])
+        for _ in range(2):
+            assert len(consumer.consume(15, LIMIT_S)) == 15
+            if not is_automatic:
+                consumer.commit()
+    with orders.consumer(is_member) as consumer:
+        assert offsets_of(consumer.consume(70, LIMIT_S)) == list(range(30, 100))
+
+
+@both_modes
+def test_only_a_seek_permits_a_lower_commit(orders, is_member):
+    orders.fill(10)
+    with orders.consumer(is_member, enable_auto_commit=False) as consumer:
+        records = consumer.consume(10, LIMIT_S)
+        consumer.commit()
+        with pytest.raises(InvalidCommitOffsetError, match="only a seek"):
+            consumer.commit(records[2])
+        consumer.seek(orders.first, 5)
+        # A worker thread finishes a record from before the seek.
+        consumer.commit(records[9])
+        consumer.commit()
+        assert orders.committed() == 5
+        with pytest.raises(InvalidCommitOffsetError):
+            consumer.commit(records[2])
+
+
+def test_a_commit_after_a_seek_undoes_no_later_reset(orders):
+    orders.fill(10)
+    with orders.consumer(False, enable_auto_commit=False) as consumer:
+        consumer.seek(orders.first, 4)
+        consumer.commit()
+        orders.admin.alter_group_offsets(orders.name, {orders.first: 1})
+        assert len(consumer.consume(6, LIMIT_S)) == 6
+        with pytest.raises(InvalidCommitOffsetError, match="was reset"):
+            consumer.commit()
+        assert orders.committed() == 1
+
+
+@both_modes
+def test_a_transaction_commits_a_replay(orders, is_member):
+    orders.fill(10)
+    producer = Producer(bootstrap_servers=orders.servers, transactional_id=orders.name)
+    with producer, orders.consumer(is_member, enable_auto_commit=False) as consumer:
+        for count, expected in ((10, 10), (3, 3), (3, 6)):
+            with producer.transaction(consumer):
+                assert len(consumer.consume(count, LIMIT_S)) == count
+            wait_until(lambda expected=expected: orders.committed() == expected)
+            if expected == 10:
+                consumer.seek(orders.first, 0)
+
+
+READ_UP_TO_THE_THIRD_RECORD = {
+    "iteration": lambda consumer: [next(records) for records in [iter(consumer)] * 3],
+    "poll": lambda consumer: [consumer.poll(LIMIT_S) for _ in range(3)],
+    "lists": lambda consumer: [consumer.consume(2, LIMIT_S) for _ in range(2)],
+}
+
+
+@pytest.mark.parametrize("read", READ_UP_TO_THE_THIRD_RECORD)
+@pytest.mark.parametrize(
+    "options",
+    [
+        pytest.param({"auto_commit_interval_ms": 50}, id="at the interval"),
+        pytest.param(
+            {"auto_commit_interval_ms": HOUR_MS, "max_poll_interval_ms": 1000}, id="when it leaves"
+        ),
+    ],
+)
+def test_a_hanging_program_commits_only_the_records_that_it_has_finished(orders, read, options):
+    orders.fill(6)
+    with orders.consumer(**options) as consumer:
+        READ_UP_TO_THE_THIRD_RECORD[read](consumer)
+        assert wait_until(lambda: orders.committed() >= 2 and orders.committed()) == 2
+
+
+def test_a_list_from_several_partitions_is_finished_when_the_program_asks_for_more(orders):
+    orders.fill(5, 0)
+    orders.fill(5, 1)
+    with orders.consumer(auto_commit_interval_ms=50) as consumer:
+        consumer.consume(0)
+        wait_until_fetched(consumer, orders.first, orders.second)
+        consumer.consume(7, LIMIT_S)
+        consumer.consume(1, LIMIT_S)
+        wait_until(lambda: sorted(map(orders.committed, (0, 1))) == [2, 5])
+
+
+def test_a_partition_that_assign_drops_is_committed(orders):
+    orders.fill(3)
+    with orders.consumer(False, auto_commit_interval_ms=HOUR_MS) as consumer:
+        consumer.consume(3, LIMIT_S)
+        consumer.poll(0)
+        consumer.assign([orders.second])
+        wait_until(lambda: orders.committed() == 3)
+
+
+def test_only_the_offsets_of_a_running_consumer_outlive_their_retention(monkeypatch):
+    monkeypatch.setattr(offset_renewals, "_INTERVAL_MS", 20)
+    settings = {"offsets_retention_minutes": 60, "offsets_retention_check_interval_ms": 20}
+    with (
+        Cluster(**settings) as cluster,
+        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
+    ):
+        orders = Orders(cluster, admin)
+        orders.fill(3, 0)
+        orders.fill(3, 1)
+
+        def commit_time_ms():
+            return admin.list_group_offsets(orders.name)[orders.first].commit_timestamp_ms
+
+        with orders.consumer(False, enable_auto_commit=False) as consumer:
+            consumer.commit({orders.first: (2, "a note"), orders.second: 2})
+            consumer.assign([orders.first])
+            for _ in range(2):
+                before_ms = commit_time_ms()
+                cluster.advance(40 * 60)
+                wait_until(lambda before_ms=before_ms: commit_time_ms() > before_ms)
+            wait_until(lambda: orders.committed(1) == 0, "the expiry")
+            assert consumer.committed_offsets([orders.first])[orders.first][:2] == (2, "a note")
+
+
+def test_confluents_commit_of_no_offsets_commits_nothing(orders):
+    orders.fill(3)
+    with orders.confluent_consumer(**{"enable.auto.commit": False}) as consumer:
+        assert len(consumer.consume(3, LIMIT_S)) == 3
+        consumer.commit(offsets=[], asynchronous=False)
+        consumer.commit(offsets=consumer.assignment(), asynchronous=False)
+    assert orders.committed() == 0
+
+
+def test_confluents_stored_offsets_are_committed_automatically_until_a_seek(orders):
+    orders.fill(6)
+    options = {"enable.auto.offset.store": False, "auto.commit.interval.ms": 50}
+    with orders.confluent_consumer(**options) as consumer:
+        messages = consumer.consume(6, LIMIT_S)
+        consumer.store_offsets(messages[3])
+        wait_until(lambda: orders.committed() == 4)
+        consumer.seek(confluent.TopicPartition(orders.name, 0, 0))
+        consumer.commit(asynchronous=False)
+        consumer.store_offsets(consumer.consume(3, LIMIT_S)[0])
+    assert orders.committed() == 1
+
+
+def test_an_exception_in_confluents_with_block_leaves_the_last_record_uncommitted(orders):
+    orders.fill(3)
+    with suppress(RuntimeError), orders.confluent_consumer() as consumer:
+        consumer.poll(LIMIT_S)
+        consumer.poll(LIMIT_S)
+        raise RuntimeError
+    assert orders.committed() == 1
