@@ -84,7 +84,7 @@ async def test_a_cancelled_consume_loses_nothing() -> None:
         fill(broker, 1, 3)
         reader.assign([P0])
         task = asyncio.create_task(reader.consume(10))
-        await until(lambda: reader.lag(P0) == 0)
+        await until(lambda: reader.lag(P0) == 3)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
         assert [record.offset for record in await read(reader, 3)] == [0, 1, 2]
