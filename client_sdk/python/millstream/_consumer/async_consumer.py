@@ -312,12 +312,12 @@ class AsyncConsumer(UnsupportedConsumerNames):
 
         The default is no time limit. The records count as delivered only when the call returns.
         """
-        delivery, count = self._core.delivery, num_messages
-        found = await self._poll(
-            partial(delivery.take_exactly, count) if count > 0 else dict,
-            milliseconds(timeout),
-            take_rest=partial(delivery.take, count),
-        )
+        delivery = self._core.delivery
+        take = partial(delivery.take_exactly, num_messages)
+        take_rest = partial(delivery.take, num_messages)
+        # A call for no records only handles the pending events.
+        timeout_ms = milliseconds(timeout) if num_messages > 0 else 0
+        found = await self._poll(take, timeout_ms, take_rest)
         return self._watched(_as_list(found))
 
     def _watched(self, items: list[T]) -> list[T]:

@@ -210,7 +210,7 @@ def test_only_a_seek_permits_a_lower_commit(orders, is_member):
     with orders.consumer(is_member, enable_auto_commit=False) as consumer:
         records = consumer.consume(10, LIMIT_S)
         consumer.commit()
-        with pytest.raises(InvalidCommitOffsetError, match="only a seek"):
+        with pytest.raises(InvalidCommitOffsetError, match="or a seek"):
             consumer.commit(records[2])
         consumer.seek(orders.first, 5)
         # A worker thread finishes a record from before the seek.

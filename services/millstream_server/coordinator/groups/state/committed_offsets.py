@@ -83,7 +83,7 @@ def after_commit(
         raise ServiceError(
             Reason.INVALID_COMMIT_OFFSET,
             f"offset {commit.offset} is before the committed offset {known.offset}; "
-            "only a seek of the partition's consumer or a reset moves it back",
+            "only a reset moves it back, or a seek of the partition's consumer",
         )
     offset, ranges = union(
         known.offset, known.ranges, commit.offset, commit.ranges, _clip(commit, known, bounds)
