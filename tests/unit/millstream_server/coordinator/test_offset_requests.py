@@ -169,9 +169,10 @@ def test_a_member_rewinds_only_its_own_partition(world: GroupWorld) -> None:
     world.add(("a",))
     world.settle(5)
     [(_, own)] = world.core.state.group(GROUP).current(one.member_id).held
+    rewinds = [rewind_to(world, number, 3) for number in (own, 1 - own)]
     for _ in range(2):  # The member repeats a commit whose response was lost.
         result = world.core.offsets.commit_as_member(
-            GROUP, one.member_id, one.epoch, "", [rewind_to(world, n, 3) for n in (own, 1 - own)], {},
+            GROUP, one.member_id, one.epoch, "", rewinds, {},
             stream=one.stream, now=world.moment(),
         )  # fmt: skip
         assert [error and error.reason for error in result.reply] == [None, "INVALID_COMMIT_OFFSET"]
