@@ -142,8 +142,9 @@ class AsyncConsumer(UnsupportedConsumerNames):
     async def close(self, timeout: float | None = None) -> None:
         """Commit if auto-commit is enabled, leave the group, and disconnect.
 
-        This calls the listener's ``on_revoke``. ``timeout`` limits the commit, in seconds, and
-        defaults to request.timeout.ms. It is safe to call this more than once.
+        This calls the listener's ``on_revoke``. ``timeout`` limits the wait for all pending
+        commits, in seconds, and defaults to request.timeout.ms. It is safe to call this more than
+        once.
         """
         await self._close(milliseconds(timeout), processed=True)
 
@@ -190,10 +191,9 @@ class AsyncConsumer(UnsupportedConsumerNames):
         event = core.revoke_all()
         if event is not None:
             await self._call_listener(event)
-        ticket = core.commit_processed(names, self._now_ms())
+        core.commit_processed(names, self._now_ms())
         self._pump()
-        if ticket is not None:
-            await self._wait(lambda: ticket.done, limit_ms)
+        await self._wait(lambda: not core.commits.pending(), limit_ms)
         core.forget_subscription(self._now_ms())
         self._pump()
         await self._wait(lambda: core.left, min(limit_ms, _LEAVE_MS_MAX))

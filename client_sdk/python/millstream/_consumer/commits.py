@@ -85,6 +85,10 @@ class CommitSender:
         known = self._fetcher.partitions
         return {name: known[name] for name in ticket.offsets if name in known}
 
+    def pending(self) -> list[CommitTicket]:
+        """Return the commits that are not done, with or without membership."""
+        return self._queue.pending() + self._group.commits.pending()
+
     def fail_all(self, error: MillstreamError) -> None:
         """Fail the pending commits that are made without membership."""
         self._queue.fail_all(error)

@@ -546,14 +546,10 @@ class ConsumerCore:
         self.group.check_session(now_ms)
         self._drain_group(now_ms)
 
-    def commit_processed(self, names: Iterable[TopicPartition], now_ms: int) -> CommitTicket | None:
-        """Auto-commit the processed records of these partitions.
-
-        Returns None if no commit is needed.
-        """
-        ticket = self.auto_commit.commit_now(names, self._is_member, now_ms)
+    def commit_processed(self, names: Iterable[TopicPartition], now_ms: int) -> None:
+        """Auto-commit the processed records of these partitions."""
+        self.auto_commit.commit_now(names, self._is_member, now_ms)
         self._changed = True
-        return ticket
 
     def undo_poll(self) -> None:
         """Redeliver the records of this poll, which the application did not receive."""

@@ -147,8 +147,9 @@ class Consumer(UnsupportedConsumerNames):
     def close(self, timeout: float | None = None) -> None:
         """Commit if auto-commit is enabled, leave the group, and disconnect.
 
-        This calls the listener's ``on_revoke``. ``timeout`` limits the commit, in seconds, and
-        defaults to request.timeout.ms. It is safe to call this more than once.
+        This calls the listener's ``on_revoke``. ``timeout`` limits the wait for all pending
+        commits, in seconds, and defaults to request.timeout.ms. It is safe to call this more than
+        once.
         """
         self._close(None if timeout is None else int(timeout * 1000), processed=True)
 

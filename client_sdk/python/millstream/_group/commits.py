@@ -127,6 +127,11 @@ class CommitQueue:
         """Number of commits without a result."""
         return len(self._waiting) + (self._sent is not None)
 
+    def pending(self) -> list[CommitTicket]:
+        """Return the commits that are not done, oldest first."""
+        tickets = [*([self._sent] if self._sent is not None else []), *self._waiting]
+        return [ticket for ticket in tickets if not ticket.done]
+
     def add(self, ticket: CommitTicket) -> None:
         """Queue a commit. It fails at its deadline."""
         if len(self._waiting) >= COMMITS_WAITING_MAX:
@@ -236,7 +241,7 @@ class CommitQueue:
 
     def fail_all(self, error: MillstreamError) -> None:
         """Fail all commits, because the member left the group or lost its session."""
-        tickets = [*([self._sent] if self._sent is not None else []), *self._waiting]
+        tickets = self.pending()
         self._waiting.clear()
         self._sent = None
         self.retry_at_ms = None

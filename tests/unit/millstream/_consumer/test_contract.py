@@ -81,6 +81,11 @@ def offsets_of(records):
     return [record.offset for record in records]
 
 
+def on_its_loop(consumer, function, *arguments):
+    """Run asynchronous calls of a blocking consumer, so that no response arrives between them."""
+    consumer._thread.run(function(consumer._client, *arguments))
+
+
 def wait_until_fetched(consumer, *partitions):
     def is_fetched():
         return consumer.assignment().issuperset(partitions) and all(
@@ -231,6 +236,19 @@ def test_a_commit_after_a_seek_undoes_no_later_reset(orders):
         with pytest.raises(InvalidCommitOffsetError, match="was reset"):
             consumer.commit()
         assert orders.committed() == 1
+
+
+@both_modes
+def test_closing_waits_for_asynchronous_commits(orders, is_member):
+    async def commit_and_close(client, records):
+        for record in records:
+            await client.commit(record, asynchronous=True)
+        await client.close()
+
+    orders.fill(3)
+    with orders.consumer(is_member, enable_auto_commit=False) as consumer:
+        on_its_loop(consumer, commit_and_close, consumer.consume(3, LIMIT_S))
+    assert orders.committed() == 3
 
 
 @both_modes
