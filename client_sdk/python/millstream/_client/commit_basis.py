@@ -15,3 +15,5 @@ class CommitBasis:
     generation: int | None = None
     # True from a seek until a commit has stored the new position, which may be lower.
     is_sought: bool = False
+    # The lowest position that the partition has had with this basis, or None if it has had none.
+    lowest_offset: int | None = None

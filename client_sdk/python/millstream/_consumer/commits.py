@@ -59,9 +59,14 @@ class CommitSender:
         """Return a commit that knows the current state of its partitions."""
         ticket = CommitTicket(offsets, deadline_ms)
         for name, partition in self._partitions_of(ticket).items():
-            ticket.bases[name] = partition.basis
-            if partition.position is None or offsets[name][1].offset <= partition.position.offset:
+            basis, position = partition.basis, partition.position
+            if position is None:
+                # The offset may be from before the seek, so its result must not end the rewind.
+                basis = CommitBasis(is_sought=True) if basis.is_sought else basis
                 ticket.reached.add(name)
+            elif (basis.lowest_offset or 0) <= offsets[name][1].offset <= position.offset:
+                ticket.reached.add(name)
+            ticket.bases[name] = basis
         return ticket
 
     def commit(

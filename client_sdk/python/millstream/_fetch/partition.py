@@ -243,6 +243,9 @@ class FetchedPartition:
         self.rewinding = False
         self.position = self.processed = self.fetched = position
         self.stored = None
+        lowest = self.basis.lowest_offset
+        if position is not None and (lowest is None or position.offset < lowest):
+            self.basis.lowest_offset = position.offset
         self.phase = FetchPhase.AWAITING if position is None else FetchPhase.FETCHING
         self.failure = None
         self.damaged_at = None

@@ -37,8 +37,8 @@ class CommitTicket:
         self.errors: dict[TopicPartition, MillstreamError] = {}
         # For the partitions that the consumer reads.
         self.bases: dict[TopicPartition, CommitBasis] = {}
-        # The partitions whose position has reached the offset. A higher offset is left over from
-        # before a seek.
+        # The partitions whose position has reached the offset since the last seek. Any other offset
+        # is left over from before that seek.
         self.reached: set[TopicPartition] = set()
         # Each is called once, when the commit is done.
         self.listeners: list[Callable[[CommitTicket], None]] = []

@@ -239,6 +239,21 @@ def test_a_commit_after_a_seek_undoes_no_later_reset(orders):
 
 
 @both_modes
+def test_a_late_commit_during_the_lookup_of_a_seek_does_not_end_the_rewind(orders, is_member):
+    async def seek_and_commit(client, record):
+        client.seek_to_beginning(orders.first)
+        await client.commit(record)
+
+    orders.fill(10)
+    with orders.consumer(is_member, enable_auto_commit=False) as consumer:
+        records = consumer.consume(10, LIMIT_S)
+        on_its_loop(consumer, seek_and_commit, records[9])
+        assert len(consumer.consume(3, LIMIT_S)) == 3
+        consumer.commit()
+    assert orders.committed() == 3
+
+
+@both_modes
 def test_closing_waits_for_asynchronous_commits(orders, is_member):
     async def commit_and_close(client, records):
         for record in records:
@@ -249,6 +264,19 @@ def test_closing_waits_for_asynchronous_commits(orders, is_member):
     with orders.consumer(is_member, enable_auto_commit=False) as consumer:
         on_its_loop(consumer, commit_and_close, consumer.consume(3, LIMIT_S))
     assert orders.committed() == 3
+
+
+@both_modes
+def test_a_seek_permits_no_commit_below_its_target(orders, is_member):
+    orders.fill(10)
+    with orders.consumer(is_member, enable_auto_commit=False) as consumer:
+        records = consumer.consume(6, LIMIT_S)
+        consumer.commit()
+        consumer.seek(orders.first, 8)
+        # A worker thread finishes a record from before the seek.
+        with pytest.raises(InvalidCommitOffsetError):
+            consumer.commit(records[1])
+        assert orders.committed() == 6
 
 
 @both_modes
