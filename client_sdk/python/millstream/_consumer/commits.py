@@ -76,10 +76,7 @@ class CommitSender:
         if not self.possible:
             raise InvalidConfigError("commit() needs group.id")
         ticket = self.prepare(offsets, deadline_ms)
-        partitions = self._partitions_of(ticket)
-        for name, partition in partitions.items():
-            partition.highest_commit = max(partition.highest_commit, offsets[name][1].offset)
-        ticket.listeners.append(partial(_note_results, offsets, partitions))
+        ticket.listeners.append(partial(_note_results, offsets, self._partitions_of(ticket)))
         if as_member:
             self._group.commit(ticket, now_ms)
         else:
@@ -163,9 +160,9 @@ class CommitSender:
     def _may_go_back(self, ticket: CommitTicket, name: TopicPartition, stored_offset: int) -> bool:
         """An earlier commit that has timed out may still arrive, and only a rewind excludes it."""
         partition = self._fetcher.partitions.get(name)
-        if partition is None:
+        if partition is None or partition.has_failed_commit:
             return True
-        return ticket.offsets[name][1].offset < max(stored_offset, partition.highest_commit)
+        return ticket.offsets[name][1].offset < stored_offset
 
 
 def _without_generation(ticket: CommitTicket) -> dict[TopicPartition, CommitBasis]:
@@ -184,12 +181,14 @@ def _note_results(
     for name, partition in partitions.items():
         topic_id, offset = offsets[name]
         basis, error = ticket.bases[name], ticket.errors.get(name)
-        if error is None and partition.topic_id == topic_id:
+        if error is not None:
+            partition.has_failed_commit = True
+        elif partition.topic_id == topic_id:
             partition.committed = offset.offset
         if not ticket.rewinds(name):
             continue
         if error is None:
-            basis.is_sought = False
+            basis.is_sought = partition.has_failed_commit = False
             basis.generation = None if basis.generation is None else basis.generation + 1
         elif not isinstance(error, InvalidCommitOffsetError):
             basis.generation = None  # The rewind may have been stored nevertheless.

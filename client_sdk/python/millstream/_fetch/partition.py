@@ -153,8 +153,8 @@ class FetchedPartition:
         self.processed: OffsetAndEpoch | None = None
         # The last committed offset, so that auto-commit does not commit it again.
         self.committed: int | None = None
-        # The highest offset that this consumer has tried to commit.
-        self.highest_commit = 0
+        # True if a commit has failed since the last rewind. A copy of it may still arrive.
+        self.has_failed_commit = False
         self.basis = CommitBasis()
         # The offset that the application has stored for auto-commit, if it chooses that itself.
         self.stored: OffsetAndEpoch | None = None

@@ -3,6 +3,7 @@
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 
 import pytest
 
@@ -14,6 +15,7 @@ from millstream import (
     NewTopic,
     Producer,
     RebalanceListener,
+    TimedOutError,
     TopicPartition,
 )
 from millstream._consumer import offset_renewals
@@ -264,6 +266,31 @@ def test_closing_waits_for_asynchronous_commits(orders, is_member):
     with orders.consumer(is_member, enable_auto_commit=False) as consumer:
         on_its_loop(consumer, commit_and_close, consumer.consume(3, LIMIT_S))
     assert orders.committed() == 3
+
+
+def test_a_rewind_that_arrives_after_its_timeout_lowers_no_later_commit(orders, monkeypatch):
+    late = []
+
+    async def hold_first_rewind(group_id, method, request, **options):
+        if not late and any(offset.rewind for offset in getattr(request, "offsets", ())):
+            late.append(partial(call_group, group_id, method, request))
+            raise TimedOutError("the network holds the request")
+        return await call_group(group_id, method, request, **options)
+
+    orders.fill(10)
+    with orders.consumer(False, enable_auto_commit=False) as consumer:
+        call_group = consumer._client._client.call_group
+        monkeypatch.setattr(consumer._client._client, "call_group", hold_first_rewind)
+        assert len(consumer.consume(5, LIMIT_S)) == 5
+        consumer.commit()
+        consumer.seek(orders.first, 2)
+        with pytest.raises(TimedOutError):
+            consumer.commit()
+        assert len(consumer.consume(8, LIMIT_S)) == 8
+        consumer.commit()
+        on_its_loop(consumer, lambda _: late[0]())
+        assert orders.committed() == 10
+        consumer.commit()
 
 
 @both_modes
