@@ -117,6 +117,7 @@ class ConsumerCore:
         )
         self.group = GroupSession(group_config(config), make_error)
         self.commits = CommitSender(self.fetcher, self.group, config, make_error)
+        self.starting_offsets.pending_commits = self.commits.pending
         self.auto_commit = AutoCommit(self.commits, self.fetcher, self.delivery, config)
         self._renewals = OffsetRenewals(config.group_id)
         self.transaction_offsets = TransactionOffsets(self.fetcher.partitions, config)

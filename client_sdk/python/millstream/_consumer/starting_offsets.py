@@ -21,6 +21,7 @@ from millstream._errors import (
 )
 from millstream._fetch.fetcher import Fetcher
 from millstream._fetch.partition import FetchedPartition, FetchPhase, OffsetAndEpoch
+from millstream._group.commits import CommitTicket
 from millstream._group.ownership import by_topic
 from millstream._loggers import get_logger
 from millstream.v1 import broker_service_pb2, group_coordinator_service_pb2
@@ -52,6 +53,8 @@ class StartingOffsets:
         self._call_timeout_ms = call_timeout_ms
         # Receives the error of a denied request, and the time.
         self.on_denied: Callable[[MillstreamError, int], None] = lambda error, now_ms: None
+        # Returns the consumer's commits that are not done.
+        self.pending_commits: Callable[[], Iterable[CommitTicket]] = tuple
         # Partitions that wait for their committed offset.
         self._wanted: dict[TopicPartition, FetchedPartition] = {}
         self._under_way = False
@@ -164,11 +167,17 @@ class StartingOffsets:
 
     def next_tick_ms(self) -> int | None:
         """Return the time at which ``take`` must next be called, or None if no timer is needed."""
-        return self._retry_at_ms if self._wanted and not self._under_way else None
+        return self._retry_at_ms if self._may_ask() else None
+
+    def _may_ask(self) -> bool:
+        """True if offsets are wanted, and no pending commit would make the response outdated."""
+        if not self._wanted or self._under_way:
+            return False
+        return all(self._wanted.keys().isdisjoint(each.offsets) for each in self.pending_commits())
 
     def take(self, now_ms: int) -> UnaryCall | None:
         """Return the request for committed offsets that is due."""
-        if not self._wanted or self._under_way or now_ms < self._retry_at_ms:
+        if not self._may_ask() or now_ms < self._retry_at_ms:
             return None
         asked = dict(self._wanted)
         self._under_way = True

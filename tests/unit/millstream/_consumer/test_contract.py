@@ -268,6 +268,23 @@ def test_closing_waits_for_asynchronous_commits(orders, is_member):
     assert orders.committed() == 3
 
 
+def test_a_seek_to_the_committed_offset_waits_for_a_pending_rewind(orders):
+    async def rewind_and_seek(client):
+        client.seek(orders.first, 2)
+        await client.commit(asynchronous=True)
+        client.seek_to_committed(orders.first)
+
+    orders.fill(10)
+    with orders.consumer(False, enable_auto_commit=False) as consumer:
+        assert len(consumer.consume(10, LIMIT_S)) == 10
+        consumer.commit()
+        on_its_loop(consumer, rewind_and_seek)
+        assert consumer.position(orders.first) == 2
+        assert len(consumer.consume(8, LIMIT_S)) == 8
+        consumer.commit()
+    assert orders.committed() == 10
+
+
 def test_a_rewind_that_arrives_after_its_timeout_lowers_no_later_commit(orders, monkeypatch):
     late = []
 
