@@ -388,7 +388,8 @@ class AsyncConsumer(UnsupportedConsumerNames):
             while True:
                 if self._handling is not None or core.rebalance_events:
                     await self._handle_events()
-                if core.denials.pending:
+                # Denials recur, so a call that has collected records returns them first.
+                if core.denials.pending and not (waited and take_rest):
                     raise core.denials.take()
                 taken = take()
                 if core.has_effects:
@@ -397,10 +398,14 @@ class AsyncConsumer(UnsupportedConsumerNames):
                     return taken
                 failure = core.failure()
                 left_ms = None if deadline_ms is None else deadline_ms - self._now_ms()
-                if failure is not None or (left_ms is not None and left_ms <= 0):
+                is_overdue = left_ms is not None and left_ms <= 0
+                is_denied = take_rest is not None and bool(core.denials.pending)
+                if failure is not None or is_overdue or is_denied:
                     taken = None if take_rest is None else take_rest()
                     if core.has_effects:
                         self._pump()
+                    if taken is None and is_denied:
+                        raise core.denials.take()
                     if taken is None and failure is not None:
                         raise failure
                     return taken

@@ -36,11 +36,8 @@ class Denials:
         if quiet.get(error.message, now_ms) <= now_ms:
             self._quiet_until_ms = {text: ms for text, ms in quiet.items() if ms > now_ms}
             self._quiet_until_ms[error.message] = now_ms + _QUIET_MS
-            self.add(error)
-
-    def add(self, error: MillstreamError) -> None:
-        """Queue a copy of an error, because raising it adds to its traceback."""
-        self.pending[error.message] = type(error)(error.message, details=error.details)
+            # Queue a copy, because raising an error adds to its traceback.
+            self.pending[error.message] = type(error)(error.message, details=error.details)
 
     def take(self) -> MillstreamError:
         """Remove and return the oldest pending error."""

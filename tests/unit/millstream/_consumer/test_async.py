@@ -15,6 +15,7 @@ from millstream._errors import (
     MillstreamError,
     NoCommittedOffsetError,
     OffsetOutOfRangeError,
+    PermissionDeniedError,
     UnknownPartitionError,
     UnsupportedError,
 )
@@ -388,3 +389,15 @@ async def test_the_habits_of_other_clients() -> None:
                 reader.list_topics  # noqa: B018
             with pytest.raises(AttributeError, match="poll raises errors"):
                 record.error  # type: ignore[attr-defined] # noqa: B018
+
+
+async def test_a_denial_ends_a_waiting_consume_with_the_records_of_other_partitions() -> None:
+    async with cluster(2) as broker, consumer(broker, "logs") as reader:
+        broker.log("logs", 0).append([b"0", b"1"])
+        pending = asyncio.create_task(reader.consume(1000))
+        await until(lambda: P0 in reader.assignment() and reader.highwater(P0))
+        broker.log("logs", 1).failures.append("PERMISSION_DENIED")
+        broker.wake()
+        assert [record.offset for record in await pending] == [0, 1]
+        with pytest.raises(PermissionDeniedError):
+            await reader.consume(1000)
