@@ -75,7 +75,7 @@ class BufferedFailure:
 
 
 class RecordChunk:
-    """The decoded records of one batch, while they are being delivered to the application.
+    """Decoded records with the same leader epoch, until the application has received them.
 
     The application takes them from ``iterator``, whose steps are atomic. Another thread may take
     back the remaining records with ``withdraw`` at any time.
@@ -153,7 +153,7 @@ class FetchedPartition:
         self.processed: OffsetAndEpoch | None = None
         # The last committed offset, so that auto-commit does not commit it again.
         self.committed: int | None = None
-        # True if a commit has failed since the last rewind. A copy of it may still arrive.
+        # True if a commit has failed since the last rewind. Its request may still arrive.
         self.has_failed_commit = False
         self.basis = CommitBasis()
         # The offset that the application has stored for auto-commit, if it chooses that itself.

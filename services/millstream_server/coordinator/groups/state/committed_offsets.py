@@ -123,8 +123,8 @@ def after_rewind(
     """Return the committed offset after the rewind of a client that is not a member.
 
     No stream orders such a client's calls. The rewind therefore applies only to the generation that
-    it names, and always begins the next one. A late copy of the rewind, and a late commit from
-    before it, then name an outdated generation.
+    it names, and always begins the next one. A late duplicate of the rewind, and a late commit
+    from before it, then name an outdated generation.
 
     Raises ServiceError INVALID_COMMIT_OFFSET or INVALID_REQUEST.
     """
