@@ -331,7 +331,7 @@ def test_an_assigned_partition_of_a_topic_made_again_is_committed(
 # --- positions ----------------------------------------------------------------------------------
 
 
-def test_commits_go_forward_and_only_a_reset_goes_back(shared_node: EmbeddedNode) -> None:
+def test_commits_go_forward_and_only_a_seek_or_a_reset_goes_back(shared_node: EmbeddedNode) -> None:
     make_topic(shared_node, "positions", 1)
     part = TopicPartition("positions", 0)
     produce(shared_node, "positions", range(100), 1)
@@ -346,12 +346,13 @@ def test_commits_go_forward_and_only_a_reset_goes_back(shared_node: EmbeddedNode
         consumer.seek(part, 10)
         records = consumer.getmany(timeout_ms=_JOINED_MS, max_records=3)[part]
         assert [record.offset for record in records] == [10, 11, 12]
-        for offset in (13, 101):
+        for offset in (9, 14, 101):
             with pytest.raises(InvalidCommitOffsetError):
                 consumer.commit({part: offset})
         assert consumer.committed(part) == 100
+        consumer.commit({part: 12})
         consumer.seek_to_committed()
-        assert consumer.position(part) == 100
+        assert consumer.position(part) == 12
         consumer.seek_to_beginning()
         assert consumer.position(part) == 0
         with pytest.raises(GroupNotEmptyError):

@@ -13,6 +13,8 @@ class CommitBasis:
 
     # How often the committed offset had been reset, or None if the client has not read that yet.
     generation: int | None = None
+    # The committed offset when the generation was read after a seek.
+    stored_offset: int = 0
     # True from a seek until a commit has stored the new position, which may be lower.
     is_sought: bool = False
     # The lowest position that the partition has had with this basis, or None if it has had none.

@@ -1,6 +1,6 @@
 """What a transactional producer needs from the consumer whose records it processes."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import count
 from typing import Any, Protocol
@@ -42,6 +42,21 @@ class GroupOffsets:
     # Returns True if the consumer has since lost one of the partitions and received it again. Any
     # thread may call it.
     was_reassigned: Callable[[], bool]
+    # Receives the highest offset of each partition once the transaction has committed. Any thread
+    # may call it.
+    on_commit: Callable[[Mapping[TopicPartition, int]], None] = lambda _: None
+
+
+def report_commit(sent: Sequence[GroupOffsets]) -> None:
+    """Notify the consumers whose offsets a transaction has committed."""
+    highest: dict[str, dict[TopicPartition, int]] = {}
+    for offsets in sent:
+        of_group = highest.setdefault(offsets.group_id, {})
+        for entry in offsets.offsets:
+            name = TopicPartition(entry.topic, entry.partition)
+            of_group[name] = max(entry.offset, of_group.get(name, 0))
+    for offsets in sent:
+        offsets.on_commit(highest[offsets.group_id])
 
 
 class TransactionInput(Protocol):

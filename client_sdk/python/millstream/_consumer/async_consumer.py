@@ -187,6 +187,8 @@ class AsyncConsumer(UnsupportedConsumerNames):
             handled, _ = await asyncio.wait((self._handling,), timeout=limit_ms / 1000)
             for task in handled:
                 task.result()  # Raise the listener's exception, if there is one.
+        if core.auto_commit.is_enabled:
+            await self._wait(lambda: not core.commits.awaits_seek, min(limit_ms, _LEAVE_MS_MAX))
         names = list(core.fetcher.partitions)
         event = core.revoke_all()
         if event is not None:
@@ -603,6 +605,11 @@ class AsyncConsumer(UnsupportedConsumerNames):
         if done is not None:
             offsets = {TopicPartition(done.topic, done.partition): done.offset + 1}
         assert not isinstance(offsets, ConsumerRecord)
+        if not asynchronous and self._core.commits.awaits_seek:
+            await self._connect(timeout_ms)
+            if not await self._wait(lambda: not self._core.commits.awaits_seek, timeout_ms):
+                text = self._client.reachability.explain("the target of a seek is not known yet")
+                raise TimedOutError(text, indeterminate=False)
         ticket = await self._begin_commit(offsets, timeout_ms)
         if asynchronous:
             ticket.listeners.append(warn_of_failures)
@@ -728,16 +735,18 @@ class AsyncConsumer(UnsupportedConsumerNames):
 
     # --- waiting ----------------------------------------------------------------------------------
 
-    async def _wait(self, condition: Callable[[], bool], timeout_ms: int | None = None) -> None:
-        """Wait until the condition is true, or the timeout (default.api.timeout.ms) has passed."""
+    async def _wait(self, condition: Callable[[], bool], timeout_ms: int | None = None) -> bool:
+        """Wait until the condition is true. Returns False if the timeout, by default
+        default.api.timeout.ms, passes first."""
         limit_ms = self._config.default_api_timeout_ms if timeout_ms is None else timeout_ms
         deadline_ms = self._now_ms() + limit_ms
         while not condition():
             left_ms = deadline_ms - self._now_ms()
             if left_ms <= 0:
-                return
+                return False
             await self._waiters.add(left_ms)
             self._client.check_open()
+        return True
 
 
 def _as_list(found: Records | None) -> list[ConsumerRecord]:

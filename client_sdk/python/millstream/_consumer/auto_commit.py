@@ -26,7 +26,7 @@ class AutoCommit:
         self._commits = commits
         self._fetcher = fetcher
         self._delivery = delivery
-        self._enabled = config.enable_auto_commit and commits.possible
+        self.is_enabled = config.enable_auto_commit and commits.possible
         self._uses_stored_offsets = False
         self._interval_ms = config.auto_commit_interval_ms
         self._timeout_ms = config.request_timeout_ms
@@ -39,7 +39,7 @@ class AutoCommit:
 
     def enable_for_stored_offsets(self) -> None:
         """Commit the offsets that the application stores, instead of the processed records."""
-        self._enabled = self._commits.possible
+        self.is_enabled = self._commits.possible
         self._uses_stored_offsets = True
 
     def commit_if_due(self, as_member: bool, now_ms: int) -> bool:
@@ -48,7 +48,7 @@ class AutoCommit:
         Returns True if there may be a commit to send, or a new ``next_tick_ms``.
         """
         due_ms = self._due_at_ms
-        if not self._enabled or (due_ms is not None and now_ms < due_ms):
+        if not self.is_enabled or (due_ms is not None and now_ms < due_ms):
             return False
         self._due_at_ms = now_ms + self._interval_ms
         if due_ms is not None and (self._ticket is None or self._ticket.done):
@@ -71,7 +71,7 @@ class AutoCommit:
         self, names: Iterable[TopicPartition], as_member: bool, now_ms: int
     ) -> CommitTicket | None:
         """Commit the processed records of these partitions. Returns None if no commit is needed."""
-        if not self._enabled:
+        if not self.is_enabled:
             return None
         self._delivery.update_position()
         offsets = {}

@@ -3,7 +3,7 @@
 This module does no I/O, and receives the monotonic time as ``now_ms``.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 
 from millstream._client import methods
@@ -14,7 +14,7 @@ from millstream._consumer.effects import UnaryCall
 from millstream._errors import InvalidCommitOffsetError, InvalidConfigError, MillstreamError
 from millstream._errors.base import MakeError
 from millstream._fetch.fetcher import Fetcher
-from millstream._fetch.partition import FetchedPartition, OffsetAndEpoch
+from millstream._fetch.partition import FetchedPartition, FetchPhase, OffsetAndEpoch
 from millstream._group.commits import (
     CommitQueue,
     CommitTicket,
@@ -41,6 +41,8 @@ class CommitSender:
         # Commits without membership, and the last correlation id used for them.
         self._queue = CommitQueue(config.retry_backoff_ms, make_error)
         self._correlation_id = 0
+        # Without membership, the partitions whose generation must be read because of a seek.
+        self._sought: set[TopicPartition] = set()
 
     @property
     def possible(self) -> bool:
@@ -87,6 +89,20 @@ class CommitSender:
         known = self._fetcher.partitions
         return {name: known[name] for name in ticket.offsets if name in known}
 
+    def sought(self, partition: FetchedPartition, as_member: bool) -> None:
+        """Let the next commit of a partition rewind its offset."""
+        partition.basis = CommitBasis(is_sought=True)
+        if self.possible and not as_member:
+            self._sought.add(partition.name)
+
+    @property
+    def awaits_seek(self) -> bool:
+        """True while the target of a seek is being looked up, so that it cannot be committed."""
+        return any(
+            each.basis.is_sought and each.phase is FetchPhase.AWAITING and not each.revoked
+            for each in self._fetcher.partitions.values()
+        )
+
     def pending(self) -> list[CommitTicket]:
         """Return the commits that are not done, with or without membership."""
         return self._queue.pending() + self._group.commits.pending()
@@ -105,12 +121,21 @@ class CommitSender:
         self._queue.expire(now_ms)
         ticket = self._queue.next_to_send(now_ms)
         if ticket is None:
-            return None
+            return None if self._queue else self._lookup_after_seeks()
         self._correlation_id += 1
         self._queue.sent(self._correlation_id, 0)
         timeout_ms = max(1, ticket.deadline_ms - now_ms)
-        if _without_generation(ticket):
-            return self._generation_lookup(ticket, self._correlation_id, timeout_ms)
+        unknown = {
+            name: (ticket.offsets[name][0], basis)
+            for name, basis in ticket.bases.items()
+            if basis.generation is None and name in ticket.offsets
+        }
+        if unknown:
+            done = partial(self._queue.prepared, self._correlation_id)
+            return self._generation_lookup(unknown, timeout_ms, done)
+        for name in ticket.offsets:
+            if ticket.rewinds(name) and not self._may_go_back(ticket, name):
+                ticket.bases[name].is_sought = False
         return self._commit_call(ticket, self._correlation_id, timeout_ms)
 
     def _commit_call(self, ticket: CommitTicket, correlation_id: int, timeout_ms: int) -> UnaryCall:
@@ -130,46 +155,61 @@ class CommitSender:
 
         return UnaryCall(methods.COMMIT_OFFSETS, request, True, timeout_ms, answered)
 
+    def _lookup_after_seeks(self) -> UnaryCall | None:
+        """Read the generations as soon as possible, so that no later reset is undone. If this
+        fails, the next commit reads them."""
+        unknown = {}
+        for name in sorted(self._sought):
+            partition = self._fetcher.partitions.get(name)
+            if partition is not None and partition.position is None:
+                continue
+            self._sought.remove(name)
+            if partition is not None and partition.basis.generation is None:
+                unknown[name] = partition.topic_id, partition.basis
+        if not unknown:
+            return None
+        return self._generation_lookup(unknown, self._config.request_timeout_ms, lambda _: None)
+
     def _generation_lookup(
-        self, ticket: CommitTicket, correlation_id: int, timeout_ms: int
+        self,
+        unknown: Mapping[TopicPartition, tuple[bytes, CommitBasis]],
+        timeout_ms: int,
+        done: Callable[[MillstreamError | None], None],
     ) -> UnaryCall:
-        """Read the generations that a commit lacks, as after a seek, and then send the commit."""
-        unknown = _without_generation(ticket)
+        topic_ids = {name: topic_id for name, (topic_id, _) in unknown.items()}
         request = pb.FetchOffsetsRequest(
-            group_id=self._config.group_id,
-            partitions=by_topic({name: ticket.offsets[name][0] for name in unknown}),
+            group_id=self._config.group_id, partitions=by_topic(topic_ids)
         )
 
         def answered(
             response: pb.FetchOffsetsResponse | None, error: MillstreamError | None, now_ms: int
         ) -> None:
-            if response is None:
-                assert error is not None
-                self._queue.failed(correlation_id, error)
-                return
-            found = {TopicPartition(each.topic, each.partition): each for each in response.offsets}
-            for name, basis in unknown.items():
-                stored = found.get(name, pb.CommittedOffset())
-                basis.generation = stored.generation
-                if ticket.rewinds(name) and not self._may_go_back(ticket, name, stored.offset):
-                    basis.is_sought = False
-            self._queue.send_again(correlation_id)
+            if response is not None:
+                found = {(each.topic, each.partition): each for each in response.offsets}
+                for name, (_, basis) in unknown.items():
+                    if basis.generation is None:
+                        stored = found.get(name, pb.CommittedOffset())
+                        basis.generation, basis.stored_offset = stored.generation, stored.offset
+            done(error)
 
         return UnaryCall(methods.FETCH_OFFSETS, request, True, timeout_ms, answered)
 
-    def _may_go_back(self, ticket: CommitTicket, name: TopicPartition, stored_offset: int) -> bool:
+    def _may_go_back(self, ticket: CommitTicket, name: TopicPartition) -> bool:
         """An earlier commit that has timed out may still arrive, and only a rewind excludes it."""
         partition = self._fetcher.partitions.get(name)
         if partition is None or partition.has_failed_commit:
             return True
+        stored_offset = max(ticket.bases[name].stored_offset, partition.committed or 0)
         return ticket.offsets[name][1].offset < stored_offset
 
 
-def _without_generation(ticket: CommitTicket) -> dict[TopicPartition, CommitBasis]:
-    bases = ticket.bases.items()
-    return {
-        name: basis for name, basis in bases if basis.generation is None and name in ticket.offsets
-    }
+def note_transaction(ticket: CommitTicket, committed: Mapping[TopicPartition, int]) -> None:
+    """End the rewinds of a transaction that has committed. Of several offsets that a transaction
+    has for one partition, only the highest is stored."""
+    for name, (_, offset) in ticket.offsets.items():
+        if ticket.rewinds(name) and committed[name] == offset.offset:
+            basis = ticket.bases[name]
+            basis.is_sought, basis.generation = False, None
 
 
 def _note_results(

@@ -9,14 +9,14 @@ This module does no I/O, and receives the monotonic time as ``now_ms``. It is no
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 
 from millstream._client.cluster import ClusterCache, ClusterChange
-from millstream._client.commit_basis import CommitBasis
 from millstream._client.config import ConsumerConfig
 from millstream._client.offsets import OffsetAndMetadata, TopicPartition
 from millstream._client.transaction_input import GroupOffsets
 from millstream._consumer.auto_commit import AutoCommit
-from millstream._consumer.commits import CommitSender
+from millstream._consumer.commits import CommitSender, note_transaction
 from millstream._consumer.delivery import RecordDelivery
 from millstream._consumer.denials import Denials, MissingTopics
 from millstream._consumer.effects import (
@@ -364,7 +364,7 @@ class ConsumerCore:
         self.starting_offsets.forget(partition.name)
         self.transaction_offsets.sought(partition)
         partition.seeks += 1
-        partition.basis = CommitBasis(is_sought=True)
+        self.commits.sought(partition, self._is_member)
         self.fetcher.seek(partition, position)
         self._changed = True
 
@@ -380,7 +380,7 @@ class ConsumerCore:
             self.fetcher.seek(partition, None)
             self.starting_offsets.begin(partition, now_ms)
         else:
-            partition.basis = CommitBasis(is_sought=True)
+            self.commits.sought(partition, self._is_member)
             self.starting_offsets.look_up(partition, position, now_ms)
         self._changed = True
 
@@ -454,15 +454,16 @@ class ConsumerCore:
                 known.get(name, partition) is not partition for name, partition in held.items()
             )
 
-        if not self._is_member:
-            return GroupOffsets(self.config.group_id, "", 0, messages, was_reassigned)
-        for name in offsets:
-            if name not in group.owned:
-                raise TransactionAbortedError(
-                    f"{name.topic}-{name.partition} is not assigned to the consumer"
-                )
-        member = group.member_id, group.member_epoch
-        return GroupOffsets(self.config.group_id, *member, messages, was_reassigned)
+        member = "", 0
+        if self._is_member:
+            member = group.member_id, group.member_epoch
+            for name in offsets:
+                if name not in group.owned:
+                    raise TransactionAbortedError(
+                        f"{name.topic}-{name.partition} is not assigned to the consumer"
+                    )
+        on_commit = partial(note_transaction, ticket)
+        return GroupOffsets(self.config.group_id, *member, messages, was_reassigned, on_commit)
 
     def rewind(self, now_ms: int) -> None:
         """Return all partitions to their committed offsets, because a transaction was aborted."""

@@ -163,9 +163,11 @@ class CommitQueue:
             self._waiting.appendleft(self._sent)
         self._sent = None
 
-    def send_again(self, correlation_id: int) -> None:
-        """Return a commit to the front of the queue, because its call has only prepared it."""
-        if correlation_id == self._sent_correlation_id:
+    def prepared(self, correlation_id: int, error: MillstreamError | None) -> None:
+        """Handle the end of a call that has only prepared the commit, which is sent next."""
+        if error is not None:
+            self.failed(correlation_id, error)
+        elif correlation_id == self._sent_correlation_id:
             self.stream_ended()
 
     def answered(

@@ -11,7 +11,7 @@ from typing import Any
 
 from millstream._client.async_client import AsyncClient
 from millstream._client.timed_lock import hold_within
-from millstream._client.transaction_input import GroupOffsets
+from millstream._client.transaction_input import GroupOffsets, report_commit
 from millstream._errors import (
     BufferFullError,
     ClientClosedError,
@@ -62,6 +62,8 @@ class Transactions:
         self._initializing = asyncio.Lock()
         # Keeps offsets in order, and makes a commit wait for them.
         self._sending_offsets = asyncio.Lock()
+        # The offsets that the open transaction has.
+        self._offsets: list[GroupOffsets] = []
         # The commit whose outcome the application has not received yet.
         self._commit: _Ending | None = None
         self._abort: _Ending | None = None
@@ -110,6 +112,7 @@ class Transactions:
         self._sender.drop_transaction()  # A send may have overlapped the previous commit.
         # An aborted transaction's offsets may still be waiting for their coordinator.
         self._sending_offsets = asyncio.Lock()
+        self._offsets = []
         state.phase = TransactionPhase.OPEN
 
     async def send_offsets(self, offsets: GroupOffsets, timeout: float | None = None) -> None:
@@ -122,6 +125,7 @@ class Transactions:
             return
         identity = self._sender.identity
         self._state.is_used = True
+        self._offsets.append(offsets)
         lock = hold_within(self._sending_offsets, self._timeout_ms(timeout), "send_offsets()")
         async with AsyncExitStack() as held:
             try:
@@ -213,6 +217,7 @@ class Transactions:
             await self._end(commit=True)
         except MillstreamError as error:
             return self._commit_failed(error)
+        report_commit(self._offsets)
         state.reset()
         return None
 

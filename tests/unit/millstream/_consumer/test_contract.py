@@ -1,5 +1,6 @@
 """The blocking consumer keeps the contract in docs/design/groups.md, with a real coordinator."""
 
+import asyncio
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -9,6 +10,7 @@ import pytest
 
 from millstream import (
     Admin,
+    AsyncConsumer,
     ClientClosedError,
     Consumer,
     InvalidCommitOffsetError,
@@ -334,6 +336,71 @@ def test_a_transaction_commits_a_replay(orders, is_member):
             wait_until(lambda expected=expected: orders.committed() == expected)
             if expected == 10:
                 consumer.seek(orders.first, 0)
+
+
+def test_only_the_first_transaction_after_a_seek_may_lower_the_offset(orders):
+    orders.fill(10)
+    producer = Producer(bootstrap_servers=orders.servers, transactional_id=orders.name)
+    with producer, orders.consumer(False, enable_auto_commit=False) as consumer:
+        consumer.seek(orders.first, 0)
+        with producer.transaction(consumer):
+            consumer.consume(2, LIMIT_S)
+        wait_until(lambda: orders.committed() == 2)
+        orders.admin.alter_group_offsets(orders.name, {orders.first: 9})
+        with pytest.raises(InvalidCommitOffsetError), producer.transaction(consumer):
+            consumer.consume(2, LIMIT_S)
+    assert orders.committed() == 9
+
+
+def test_a_seek_after_the_offsets_of_a_transaction_is_committed_by_the_next(orders):
+    orders.fill(10)
+    producer = Producer(bootstrap_servers=orders.servers, transactional_id=orders.name)
+    with producer, orders.consumer(enable_auto_commit=False) as consumer:
+        with producer.transaction(consumer):
+            consumer.consume(10, LIMIT_S)
+            producer.send_offsets(consumer)
+            consumer.seek(orders.first, 3)
+        with producer.transaction(consumer):
+            consumer.consume(2, LIMIT_S)
+        wait_until(lambda: orders.committed() == 5)
+
+
+@both_modes
+@pytest.mark.parametrize("end", ["commit", "close"])
+def test_a_seek_is_committed_although_its_target_is_still_being_looked_up(orders, is_member, end):
+    async def replay():
+        options = {"bootstrap_servers": orders.servers, "group_id": orders.name}
+        async with AsyncConsumer(**options, auto_offset_reset="earliest") as consumer:
+            consumer.subscribe([orders.name]) if is_member else consumer.assign([orders.first])
+            await consumer.consume(10, LIMIT_S)
+            await consumer.commit()
+            consumer.seek_to_beginning(orders.first)
+            await getattr(consumer, end)()
+            return orders.committed()
+
+    orders.fill(10)
+    assert asyncio.run(replay()) == 0
+
+
+@pytest.mark.parametrize("in_transaction", [False, True], ids=["commit", "transaction"])
+def test_a_reset_between_a_seek_and_its_commit_is_kept(orders, in_transaction):
+    def commit():
+        if not in_transaction:
+            return consumer.commit()
+        producer = Producer(bootstrap_servers=orders.servers, transactional_id=orders.name)
+        with producer, producer.transaction(consumer):
+            pass
+
+    orders.fill(10)
+    with orders.consumer(False, enable_auto_commit=False) as consumer:
+        consumer.seek(orders.first, 0)
+        consumer.consume(2, LIMIT_S)
+        partition = consumer._client._core.partition(orders.first)
+        wait_until(lambda: partition.basis.generation is not None, "the lookup after the seek")
+        orders.admin.alter_group_offsets(orders.name, {orders.first: 9})
+        with pytest.raises(InvalidCommitOffsetError, match="was reset"):
+            commit()
+    assert orders.committed() == 9
 
 
 READ_UP_TO_THE_THIRD_RECORD = {

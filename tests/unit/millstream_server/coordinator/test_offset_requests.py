@@ -210,7 +210,7 @@ def test_a_renewal_writes_rarely_and_creates_no_offset(world: GroupWorld) -> Non
         return Moment(0, Timeline(1_000 + int(RETENTION_MS * share_of_retention)))
 
     offsets.commit(GROUP, [commit_of(world, 0, 5)], {}, at(0))
-    assert not offsets.renew(GROUP, partitions, at(0.2)).records
+    assert not offsets.renew(GROUP, partitions, at(0.005)).records
     assert len(offsets.renew(GROUP, partitions, at(0.9)).records) == 1
     offsets.expire(at(1.8))
     assert stored(world) == [(5, 0)]

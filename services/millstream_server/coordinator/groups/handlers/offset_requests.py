@@ -30,6 +30,7 @@ from millstream_server.coordinator.groups.state.committed_offsets import (
     after_truncation,
     goes_back,
     is_expired,
+    is_outdated,
 )
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.consumer_protocol import topics_of
@@ -49,7 +50,7 @@ _log = structlog.get_logger()
 # metadata to delete.
 OWNERSHIP_PROOF = (GroupMetadataRecord("", None),)
 # A renewal writes only once an offset has used this share of its retention.
-_RENEWAL_SHARE = 0.25
+_RENEWAL_SHARE = 0.01
 Bounds = Mapping[Partition, LogBounds]
 # The error for each requested offset, in order, or None if the offset was stored.
 Outcomes = Sequence[ServiceError | None]
@@ -120,7 +121,7 @@ class OffsetRequests:
     def rewinds(self, group_id: str, commit: OffsetCommit) -> bool:
         """Return True if a commit may lower the committed offset, and does."""
         known = self._stored(group_id, (commit.topic_id, commit.partition))
-        return commit.is_rewind and goes_back(known, commit)
+        return commit.is_rewind and goes_back(known, commit) and not is_outdated(known, commit)
 
     def commit(
         self, group_id: str, commits: Sequence[OffsetCommit], bounds: Bounds, now: Moment

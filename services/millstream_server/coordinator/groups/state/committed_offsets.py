@@ -75,7 +75,7 @@ def after_commit(
     _check(commit, bounds, limits)
     if known is None:
         known = CommittedOffset(0)
-    elif commit.generation is not None and commit.generation < known.generation:
+    elif is_outdated(known, commit):
         raise _reset_since(known)
     elif _was_truncated(known, commit, bounds):
         known = CommittedOffset(0, generation=known.generation)
@@ -98,6 +98,13 @@ def after_commit(
         known.generation,
         ranges,
     )
+
+
+def is_outdated(known: CommittedOffset | None, commit: OffsetCommit) -> bool:
+    """Return True if the offset has been reset since the generation that a commit names."""
+    if known is None or commit.generation is None:
+        return False
+    return commit.generation < known.generation
 
 
 def _reset_since(known: CommittedOffset) -> ServiceError:
@@ -133,7 +140,7 @@ def after_rewind(
     rewound = replace(
         after_reset(known, commit, bounds, limits, wall_ms), generation=commit.generation + 1
     )
-    if known is None or known.generation <= commit.generation:
+    if known is None or not is_outdated(known, commit):
         return rewound
     is_retry = (known.generation, known.offset) == (rewound.generation, rewound.offset)
     if not is_retry:
@@ -173,8 +180,7 @@ def after_commit_beyond_end(
     """Like ``after_commit``, for a ``known`` offset that was found to be beyond the end of its log.
     Such an offset says nothing about the records of this log, so the commit replaces it."""
     assert known is not None
-    outdated = commit.generation is not None and commit.generation < known.generation
-    start = known if outdated else CommittedOffset(0, generation=known.generation)
+    start = known if is_outdated(known, commit) else CommittedOffset(0, generation=known.generation)
     return after_commit(start, commit, bounds, limits, wall_ms)
 
 
