@@ -7,9 +7,11 @@ each line of stdin with one line on stdout:
     {"op": "producer", "config": {…}}                   {}
     {"op": "send", "records": [RECORD, …]}              {}, without waiting for the brokers
     {"op": "flush"}                                     {"results": [RESULT, …]} since the last one
-    {"op": "consumer", "topics": […], "config": {…}}    {}
-    {"op": "poll", "timeout_ms": 100}                   {"records": [RECORD, …],
-                                                         "assignment": [[topic, partition], …]}
+    {"op": "consumer", "topics": […], "config": {…},    {}
+     "commit_on_revoke": false}
+    {"op": "poll", "timeout_ms": 100}                   POLL
+    {"op": "begin_read", "count": 10}                   {}, without waiting for the records
+    {"op": "end_read", "cancel": false}                 {"polls": [POLL, …]}
     {"op": "seek", "topic", "partition", "offset"}      {}
     {"op": "commit"}                                    {}, once all that was polled is committed
     {"op": "close"}                                     {}; the program ends when stdin does
@@ -20,6 +22,11 @@ each line of stdin with one line on stdout:
 ``offset`` (null if not known), or ``error``. A command that fails is answered with ``error`` too:
 ``{"reason": "UNKNOWN_TOPIC", "message": "…", "retriable": true}``. For a denial, the Go, TypeScript
 and Java drivers add ``principal``, ``operation``, ``resourceType`` and ``resource``.
+
+A POLL is the result of one read call: ``{"records": [RECORD, …], "assignment": [[topic, partition],
+…]}``. After ``begin_read``, the driver reads without a timeout until it has ``count`` records, in
+as few calls as its SDK allows, and runs other commands concurrently. ``end_read`` waits for those
+records, or cancels the waiting call in the language's usual way.
 """
 
 import json
@@ -92,9 +99,10 @@ class Driver:
         self.ask("producer", config=self._config(keys))
         return self
 
-    def consumer(self, *topics, **keys):
+    def consumer(self, *topics, commit_on_revoke=False, **keys):
         keys = {"auto_offset_reset": "earliest", "enable_auto_commit": "false", **keys}
-        self.ask("consumer", topics=topics, config=self._config(keys))
+        config = self._config(keys)
+        self.ask("consumer", topics=topics, config=config, commit_on_revoke=commit_on_revoke)
         return self
 
     def send(self, records):
@@ -112,7 +120,16 @@ class Driver:
         return results
 
     def poll(self):
-        answer = self.ask("poll", timeout_ms=50)
+        self._keep(self.ask("poll", timeout_ms=50))
+
+    def end_read(self, *, cancel=False):
+        """Finish a ``begin_read``, and return the result of each call that it completed."""
+        polls = self.ask("end_read", cancel=cancel)["polls"]
+        for one in polls:
+            self._keep(one)
+        return polls
+
+    def _keep(self, answer):
         self.records += answer["records"]
         self.assignment = {tuple(one) for one in answer["assignment"]}
 

@@ -1,9 +1,12 @@
 """The driver of the Python SDK; see ``driver.py``."""
 
 import json
+import signal
 import sys
+import threading
+from contextlib import suppress
 
-from millstream import Consumer, MillstreamError, Producer, TopicPartition
+from millstream import Consumer, MillstreamError, Producer, RebalanceListener, TopicPartition
 from tests.sdks.driver import decoded, encoded
 
 
@@ -21,10 +24,19 @@ def result(receipt):
     return {"partition": metadata.partition, "offset": metadata.offset}
 
 
+class CommitOnRevoke(RebalanceListener):
+    def __init__(self, consumer):
+        self._consumer = consumer
+
+    def on_revoke(self, partitions):
+        self._consumer.commit()
+
+
 class Commands:
     def __init__(self):
         self._producer = self._consumer = None
         self._receipts = []
+        self._poll_records_max = 0
 
     def producer(self, config):
         self._producer = Producer(config)
@@ -43,11 +55,34 @@ class Commands:
         receipts, self._receipts = self._receipts, []
         return {"results": [result(one) for one in receipts]}
 
-    def consumer(self, topics, config):
+    def consumer(self, topics, config, commit_on_revoke):
         self._consumer = Consumer(config)
-        self._consumer.subscribe(topics)
+        self._poll_records_max = int(config.get("max.poll.records", 500))
+        listener = CommitOnRevoke(self._consumer) if commit_on_revoke else None
+        self._consumer.subscribe(topics, listener=listener)
 
     def poll(self, timeout_ms):
+        return self._consume(self._poll_records_max, timeout_ms / 1000)
+
+    def begin_read(self, count):
+        """Read in the main thread, because Ctrl-C interrupts no other. Another thread runs the
+        commands in the meantime, and the result of this method is the response to ``end_read``."""
+        polls, server = [], threading.Thread(target=self._serve_during_read)
+        with suppress(KeyboardInterrupt):
+            server.start()
+            try:
+                polls.append(self._consume(count, None))
+            finally:
+                server.join()
+        return {"polls": polls}
+
+    def _serve_during_read(self):
+        respond({})
+        end = serve(self)
+        if end is None or end["cancel"]:
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+
+    def _consume(self, count, timeout_s):
         records = [
             {
                 "topic": one.topic,
@@ -58,8 +93,7 @@ class Commands:
                 "value": encoded(one.value),
                 "headers": [[name, encoded(value)] for name, value in one.headers],
             }
-            for some in self._consumer.getmany(timeout_ms=timeout_ms).values()
-            for one in some
+            for one in self._consumer.consume(count, timeout_s)
         ]
         return {"records": records, "assignment": list(self._consumer.assignment())}
 
@@ -75,15 +109,27 @@ class Commands:
                 client.close()
 
 
-def main():
-    commands = Commands()
+def respond(answer):
+    print(json.dumps(answer), flush=True)
+
+
+def serve(commands):
+    """Run commands until stdin closes, or until an ``end_read``, which is returned."""
     for line in sys.stdin:
         arguments = json.loads(line)
+        if arguments["op"] == "end_read":
+            return arguments
         try:
             answer = getattr(commands, arguments.pop("op"))(**arguments)
         except MillstreamError as error:
             answer = failure(error)
-        print(json.dumps(answer or {}), flush=True)
+        respond(answer or {})
+    return None
+
+
+def main():
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # A background job ignores it.
+    serve(Commands())
 
 
 if __name__ == "__main__":

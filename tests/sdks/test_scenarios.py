@@ -23,11 +23,15 @@ from tests.sdks.driver import PATIENCE_S, DriverError, decoded, poll_until, reco
 from tests.sdks.languages import LANGUAGES, WITH_BATCHES, missing
 from tests.sdks.relay import Abort
 from tests.sdks.restores import NEW
+from tests.waiting import wait_until
 
 # The first test of a language builds its SDK.
 pytestmark = pytest.mark.slow
 UNKNOWN = 9_999
 NOISE = b"noise"
+# A read for this many records waits until it is cancelled.
+TOO_MANY = 1_000
+HOUR_MS = 3_600_000
 
 
 def numbers(*bounds):
@@ -40,6 +44,25 @@ def numbered(topic, *bounds, partitions=1):
 
 def committed(stage, group):
     return sum(one.offset for one in stage.admin.list_group_offsets(group).values())
+
+
+def member_with_backlog(stage, count, partitions=1, **keys):
+    """Return a new topic with records, and a member of the group that has the topic's name.
+
+    Each partition has one batch, so its first poll leaves the other records in the buffer.
+    """
+    topic = stage.topic(partitions)
+    driver = stage.driver().producer(linger_ms=60_000)
+    driver.deliver(numbered(topic, count, partitions=partitions))
+    return topic, driver.consumer(topic, group_id=topic, **{"max_poll_records": 1, **keys})
+
+
+def automatic(interval_ms):
+    return {"enable_auto_commit": "true", "auto_commit_interval_ms": interval_ms}
+
+
+def wait_until_empty(stage, group):
+    wait_until(lambda: not stage.admin.describe_groups([group])[0].members)
 
 
 @pytest.fixture
@@ -156,7 +179,7 @@ def test_drops_records_of_the_old_position_after_a_seek(stage):
         assert offsets == list(range(offset, offset + len(offsets)))
 
 
-def test_follows_a_topic_that_is_deleted_and_recreated(stage, relay, language):
+def test_follows_a_topic_that_is_deleted_and_recreated(stage, relay):
     topic = stage.topic()
     alone = stage.driver().producer().consumer(topic)
     member = stage.driver().consumer(topic, group_id=topic)
@@ -168,15 +191,20 @@ def test_follows_a_topic_that_is_deleted_and_recreated(stage, relay, language):
     stage.admin.delete_topics([topic])
     stage.topic(name=topic)
     # More than before, so that the old position exists in the new topic too.
-    records = numbered(topic, 100, 120)
-    alone.send(records)
+    alone.send(numbered(topic, 100, 120))
     news.set()
-    results = alone.flush()
-    if language in WITH_BATCHES:  # batches name their topic by its id, which was still the old one
-        assert [one["error"]["reason"] for one in results] == ["UNKNOWN_TOPIC"] * 20
-        results = alone.deliver(records)
-    assert [one["offset"] for one in results] == list(range(20))
+    assert [one.get("offset", one) for one in alone.flush()] == list(range(20))
     assert values(alone.read(20)) == values(member.read(20)) == numbers(100, 120)
+
+
+def test_delivers_its_first_records_to_a_recreated_topic(stage):
+    topic = stage.topic(2)
+    driver = stage.driver().producer()
+    for _ in range(3):
+        results = driver.deliver(numbered(topic, 4, partitions=2))
+        assert [one["offset"] for one in results] == [0, 0, 1, 1]
+        stage.admin.delete_topics([topic])
+        stage.topic(2, name=topic)
 
 
 def test_resumes_at_the_committed_offset_of_its_group(stage):
@@ -194,6 +222,151 @@ def test_resumes_at_the_committed_offset_of_its_group(stage):
     second.poll()
     second.ask("close")
     assert committed(stage, topic) == 60
+
+
+def test_commits_only_delivered_records_while_a_read_is_waiting(stage):
+    topic, driver = member_with_backlog(stage, 20)
+    driver.read(1)
+    driver.ask("commit")
+    assert committed(stage, topic) == 1
+    driver.ask("begin_read", count=TOO_MANY)
+    for first in (20, 30):
+        driver.deliver(numbered(topic, first, first + 10))
+        driver.ask("commit")
+    driver.end_read(cancel=True)
+    assert committed(stage, topic) <= 1 + len(driver.records)
+
+
+def test_commits_only_delivered_records_in_the_revoke_listener_of_a_waiting_read(stage):
+    topic, first = member_with_backlog(stage, 20, partitions=2, commit_on_revoke=True)
+    poll_until(lambda: first.records, first)
+    first.ask("begin_read", count=TOO_MANY)
+    second = stage.driver().consumer(topic, group_id=topic)
+    poll_until(lambda: second.assignment, second)
+    first.end_read(cancel=True)
+    assert committed(stage, topic) <= len(first.records)
+    poll_until(lambda: len(first.records + second.records) >= 20, first, second)
+    assert sorted(values(first.records + second.records), key=int) == numbers(20)
+
+
+def test_leaves_the_buffered_records_of_a_revoked_partition_to_its_next_owner(stage):
+    topic, first = member_with_backlog(stage, 60, partitions=2, commit_on_revoke=True)
+    poll_until(lambda: first.records, first)
+    second = stage.driver().consumer(topic, group_id=topic)
+    poll_until(lambda: second.assignment, second, first)
+    before = len(first.records)
+    poll_until(lambda: len(first.records + second.records) >= 60, first, second)
+    assert {(topic, one["partition"]) for one in first.records[before:]} <= first.assignment
+    assert sorted(values(first.records + second.records), key=int) == numbers(60)
+
+
+def test_returns_no_record_of_a_partition_that_was_revoked_during_the_read(stage):
+    topic, first = member_with_backlog(stage, 20, partitions=2)
+    first.read(1)
+    first.ask("begin_read", count=40)
+    second = stage.driver().consumer(topic, group_id=topic)
+    poll_until(lambda: second.assignment, second)
+    first.deliver(numbered(topic, 20, 100, partitions=2))
+    for poll in first.end_read():
+        assert all([topic, one["partition"]] in poll["assignment"] for one in poll["records"])
+
+
+def test_loses_no_record_when_reads_are_cancelled(stage):
+    topic, driver = member_with_backlog(stage, 10, **automatic(10))
+    poll_until(lambda: driver.records, driver)
+    for first in range(10, 40, 3):
+        driver.ask("begin_read", count=TOO_MANY)
+        driver.deliver(numbered(topic, first, first + 3))
+        driver.end_read(cancel=True)
+        assert committed(stage, topic) <= len(driver.records)
+    assert values(driver.read(40)) == numbers(40)
+
+
+def test_commits_the_first_two_records_at_the_interval_while_it_hangs_in_the_third(stage):
+    topic, driver = member_with_backlog(stage, 10, **automatic(50))
+    driver.read(3)
+    wait_until(lambda: committed(stage, topic) >= 2)
+    assert committed(stage, topic) == 2
+
+
+def test_commits_the_first_two_records_before_it_leaves_when_it_hangs_in_the_third(stage):
+    topic, driver = member_with_backlog(stage, 10, max_poll_interval_ms=1_000, **automatic(HOUR_MS))
+    poll_until(lambda: b"2" in values(driver.records), driver)
+    wait_until_empty(stage, topic)
+    assert committed(stage, topic) == 2
+    driver.records.clear()
+    assert values(driver.read(1)) == [b"2"]
+
+
+def test_commits_no_record_of_the_list_in_which_it_hangs(stage):
+    keys = {"max_poll_records": 3, "max_poll_interval_ms": 1_000, **automatic(50)}
+    topic, driver = member_with_backlog(stage, 10, **keys)
+    while (last := driver.read(1))[0]["offset"] == 0:
+        pass
+    assert len(last) > 1
+    wait_until_empty(stage, topic)
+    assert committed(stage, topic) == last[0]["offset"]
+
+
+def test_continues_a_replay_after_a_restart_with_automatic_commits(stage):
+    topic, driver = member_with_backlog(stage, 10, **automatic(50))
+    driver.read(10)
+    poll_until(lambda: committed(stage, topic) == 10, driver)
+    driver.ask("seek", topic=topic, partition=0, offset=2)
+    assert values(driver.read(3)) == numbers(2, 5)
+    driver.ask("seek", topic=topic, partition=0, offset=4)
+    wait_until(lambda: committed(stage, topic) == 4)
+    driver.ask("close")
+    assert values(driver.consumer(topic, group_id=topic).read(6)) == numbers(4, 10)
+
+
+def test_continues_a_replay_after_a_restart_with_manual_commits(stage):
+    topic, driver = member_with_backlog(stage, 10)
+    driver.read(10)
+    driver.ask("commit")
+    driver.ask("seek", topic=topic, partition=0, offset=2)
+    driver.read(3)
+    driver.ask("commit")
+    assert committed(stage, topic) == 5
+    driver.ask("close")
+    assert values(driver.consumer(topic, group_id=topic).read(5)) == numbers(5, 10)
+
+
+def test_commits_the_target_of_a_seek_when_it_is_closed(stage):
+    topic, driver = member_with_backlog(stage, 10, **automatic(HOUR_MS))
+    for target in (7, 3):
+        driver.read(1)
+        driver.ask("seek", topic=topic, partition=0, offset=target)
+        driver.ask("close")
+        assert committed(stage, topic) == target
+        driver.consumer(topic, group_id=topic, **automatic(HOUR_MS))
+
+
+def test_cannot_lower_the_committed_offset_without_a_seek(stage, relay):
+    topic = stage.topic()
+    driver = stage.driver().producer()
+    driver.deliver(numbered(topic, 10))
+    stage.admin.alter_group_offsets(topic, {TopicPartition(topic, 0): 8})
+    relay.on_response["FetchOffsets"] = lambda response: setattr(response.offsets[0], "offset", 2)
+    driver.consumer(topic, group_id=topic, max_poll_records=1)
+    assert values(driver.read(1)) == [b"2"]
+    relay.on_response.clear()
+    with pytest.raises(DriverError, match="INVALID_COMMIT_OFFSET"):
+        driver.ask("commit")
+    assert committed(stage, topic) == 8
+
+
+def test_asks_to_lower_the_offset_only_in_the_first_commit_after_a_seek(stage, relay):
+    sent = []
+    relay.on_request["Session"] = lambda request: sent.extend(request.commit.offsets)
+    topic, driver = member_with_backlog(stage, 10)
+    driver.read(5)
+    driver.ask("commit")
+    driver.ask("seek", topic=topic, partition=0, offset=1)
+    for _ in range(2):
+        driver.read(1)
+        driver.ask("commit")
+    assert {(one.offset, one.rewind) for one in sent} == {(5, False), (2, True), (3, False)}
 
 
 def test_resumes_at_the_log_start_offset_when_its_position_was_deleted(stage):

@@ -3,7 +3,7 @@
 
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
-import { Consumer, MillstreamError, Producer } from "@millstream/client";
+import { Consumer, MillstreamError, type PollOptions, Producer } from "@millstream/client";
 
 type Config = Record<string, string>;
 interface Sent {
@@ -16,14 +16,17 @@ interface Sent {
 }
 type Command =
   | { op: "producer"; config: Config }
-  | { op: "consumer"; config: Config; topics: string[] }
+  | { op: "consumer"; config: Config; topics: string[]; commit_on_revoke: boolean }
   | { op: "send"; records: Sent[] }
   | { op: "poll"; timeout_ms: number }
+  | { op: "begin_read"; count: number }
+  | { op: "end_read"; cancel: boolean }
   | { op: "seek"; topic: string; partition: number; offset: number }
   | { op: "flush" | "commit" | "close" };
 
 let producer: Producer;
 let consumer: Consumer;
+let reading: { controller: AbortController; result: Promise<object> };
 const results: Promise<object>[] = [];
 
 function optionsOf(config: Config): object {
@@ -65,6 +68,30 @@ async function send({ key, value, headers, timestamp_ms, ...place }: Sent): Prom
   return { partition, offset: offset === null ? null : Number(offset) };
 }
 
+async function poll(options: PollOptions) {
+  return {
+    records: (await consumer.poll(options)).map((record) => {
+      const { timestampMs, offset, ...others } = record.toJSON();
+      return { ...others, offset: Number(offset), timestamp_ms: timestampMs };
+    }),
+    assignment: consumer.assignment().map(({ topic, partition }) => [topic, partition]),
+  };
+}
+
+async function read(count: number, signal: AbortSignal): Promise<object> {
+  const polls = [];
+  try {
+    for (let left = count; left > 0; ) {
+      const polled = await poll({ signal });
+      polls.push(polled);
+      left -= polled.records.length;
+    }
+  } catch (error) {
+    if (!(error instanceof MillstreamError && error.reason === "ABORTED")) return failure(error);
+  }
+  return { polls };
+}
+
 async function execute(command: Command): Promise<object> {
   switch (command.op) {
     case "producer":
@@ -80,16 +107,22 @@ async function execute(command: Command): Promise<object> {
       await producer.flush();
       return { results: await Promise.all(results.splice(0)) };
     case "consumer":
-      consumer = new Consumer({ topics: command.topics, ...optionsOf(command.config) });
+      consumer = new Consumer({
+        topics: command.topics,
+        onRevoke: () => command.commit_on_revoke && consumer.commit(),
+        ...optionsOf(command.config),
+      });
       return {};
     case "poll":
-      return {
-        records: (await consumer.poll({ timeoutMs: command.timeout_ms })).map((record) => {
-          const { timestampMs, offset, ...others } = record.toJSON();
-          return { ...others, offset: Number(offset), timestamp_ms: timestampMs };
-        }),
-        assignment: consumer.assignment().map(({ topic, partition }) => [topic, partition]),
-      };
+      return poll({ timeoutMs: command.timeout_ms });
+    case "begin_read": {
+      const controller = new AbortController();
+      reading = { controller, result: read(command.count, controller.signal) };
+      return {};
+    }
+    case "end_read":
+      if (command.cancel) reading.controller.abort();
+      return reading.result;
     case "seek":
       await consumer.seek(command, BigInt(command.offset));
       return {};

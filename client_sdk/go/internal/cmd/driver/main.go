@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"sync"
 	"time"
 
 	millstream "millstream.dev/sdk/go"
@@ -17,13 +18,16 @@ import (
 type object = map[string]any
 
 type command struct {
-	Op, Topic string
-	Config    map[string]string
-	Topics    []string
-	Records   []record
-	Partition int
-	Offset    int64
-	TimeoutMs int `json:"timeout_ms"`
+	Op, Topic      string
+	Config         map[string]string
+	Topics         []string
+	Records        []record
+	Partition      int
+	Offset         int64
+	Count          int
+	Cancel         bool
+	TimeoutMs      int  `json:"timeout_ms"`
+	CommitOnRevoke bool `json:"commit_on_revoke"`
 }
 
 type record struct {
@@ -48,6 +52,8 @@ type sent struct {
 type driver struct {
 	producer, consumer *millstream.Client
 	sent               []sent
+	// Set by begin_read.
+	endRead func(cancel bool) (object, error)
 }
 
 func main() {
@@ -84,7 +90,11 @@ func (d *driver) run(ctx context.Context, c command) (_ object, err error) {
 	case "producer":
 		d.producer, err = connect(ctx, c.Config)
 	case "consumer":
-		d.consumer, err = connect(ctx, c.Config, millstream.WithTopics(c.Topics...))
+		options := []millstream.Option{millstream.WithTopics(c.Topics...)}
+		if c.CommitOnRevoke {
+			options = append(options, millstream.OnRevoke(commit))
+		}
+		d.consumer, err = connect(ctx, c.Config, options...)
 	case "send":
 		for _, r := range c.Records {
 			receipt, err := d.send(ctx, r)
@@ -93,7 +103,13 @@ func (d *driver) run(ctx context.Context, c command) (_ object, err error) {
 	case "flush":
 		return d.flush(ctx), nil
 	case "poll":
-		return d.poll(ctx, time.Duration(c.TimeoutMs)*time.Millisecond)
+		ctx, cancel := context.WithTimeout(ctx, time.Duration(c.TimeoutMs)*time.Millisecond)
+		defer cancel()
+		return d.poll(ctx)
+	case "begin_read":
+		d.beginRead(ctx, c.Count)
+	case "end_read":
+		return d.endRead(c.Cancel)
 	case "seek":
 		err = d.consumer.Seek(millstream.TopicPartition{Topic: c.Topic, Partition: c.Partition}, c.Offset)
 	case "commit":
@@ -141,9 +157,40 @@ func (d *driver) flush(ctx context.Context) object {
 	return object{"results": results}
 }
 
-func (d *driver) poll(ctx context.Context, timeout time.Duration) (object, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
+func commit(ctx context.Context, client *millstream.Client, _ []millstream.TopicPartition) {
+	if err := client.Commit(ctx); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func (d *driver) beginRead(ctx context.Context, count int) {
+	ctx, stop := context.WithCancel(ctx)
+	var reader sync.WaitGroup
+	var err error
+	polls := []object{}
+	reader.Go(func() {
+		for count > 0 {
+			var polled object
+			if polled, err = d.poll(ctx); err != nil {
+				return
+			}
+			polls = append(polls, polled)
+			count -= len(polled["records"].([]object))
+		}
+	})
+	d.endRead = func(cancel bool) (object, error) {
+		defer stop()
+		if cancel {
+			stop()
+		}
+		if reader.Wait(); errors.Is(err, context.Canceled) {
+			err = nil
+		}
+		return object{"polls": polls}, err
+	}
+}
+
+func (d *driver) poll(ctx context.Context) (object, error) {
 	polled, err := d.consumer.Poll(ctx)
 	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		return nil, err

@@ -31,6 +31,9 @@ public final class Driver {
   private final List<CompletableFuture<Receipt>> receipts = new ArrayList<>();
   private Producer producer;
   private Consumer consumer;
+  // The thread of the last begin_read, and its response.
+  private Thread reader;
+  private CompletableFuture<JsonObject> readResult;
 
   private Driver() {}
 
@@ -61,16 +64,22 @@ public final class Driver {
       case "consumer" -> {
         List<String> topics = new ArrayList<>();
         command.getAsJsonArray("topics").forEach(one -> topics.add(one.getAsString()));
-        consumer = configure(Consumer.builder(), command).topics(topics).build();
+        var builder = configure(Consumer.builder(), command).topics(topics);
+        if (command.get("commit_on_revoke").getAsBoolean()) {
+          builder.rebalanceListener((self, partitions) -> self.commit());
+        }
+        consumer = builder.build();
       }
-      case "poll" -> {
-        var records = new JsonArray();
-        var assignment = new JsonArray();
-        Duration timeout = Duration.ofMillis(command.get("timeout_ms").getAsLong());
-        consumer.poll(timeout).forEach(one -> records.add(Json.of(one)));
-        consumer.assignment().forEach(one -> assignment.add(Json.of(one)));
-        answer.add("records", records);
-        answer.add("assignment", assignment);
+      case "poll" -> answer = poll(Duration.ofMillis(command.get("timeout_ms").getAsLong()));
+      case "begin_read" ->
+          readResult =
+              CompletableFuture.supplyAsync(
+                  () -> read(command.get("count").getAsInt()), this::startReader);
+      case "end_read" -> {
+        if (command.get("cancel").getAsBoolean()) {
+          reader.interrupt();
+        }
+        answer = readResult.join();
       }
       case "seek" ->
           consumer.seek(
@@ -90,6 +99,41 @@ public final class Driver {
       builder.tokenCallback(() -> new Token(Files.readString(Path.of(path))));
     }
     return builder.config(config);
+  }
+
+  private JsonObject poll(Duration timeout) {
+    var records = new JsonArray();
+    var assignment = new JsonArray();
+    consumer.poll(timeout).forEach(one -> records.add(Json.of(one)));
+    consumer.assignment().forEach(one -> assignment.add(Json.of(one)));
+    var answer = new JsonObject();
+    answer.add("records", records);
+    answer.add("assignment", assignment);
+    return answer;
+  }
+
+  private void startReader(Runnable work) {
+    reader = new Thread(work);
+    reader.setDaemon(true);
+    reader.start();
+  }
+
+  private JsonObject read(int count) {
+    var polls = new JsonArray();
+    try {
+      for (int left = count; left > 0; ) {
+        JsonObject polled = poll(Duration.ofDays(1));
+        polls.add(polled);
+        left -= polled.getAsJsonArray("records").size();
+      }
+    } catch (MillstreamException error) {
+      if (!error.reason().equals("INTERRUPTED")) {
+        return Json.of(error);
+      }
+    }
+    var answer = new JsonObject();
+    answer.add("polls", polls);
+    return answer;
   }
 
   private JsonArray flush() {
