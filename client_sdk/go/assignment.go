@@ -118,7 +118,7 @@ func (c *consumer) announce(ctx context.Context) bool {
 		c.run(ctx, c.cluster.onLost, lost)
 	} else if leaving := c.between(revoking, revoking); leaving != nil {
 		c.run(ctx, c.cluster.onRevoke, namesOf(leaving))
-		c.release(leaving)
+		c.release(ctx, leaving)
 	} else if added := c.between(assigned, assigned); added != nil {
 		for _, p := range added {
 			p.stage = reading
@@ -138,14 +138,14 @@ func (c *consumer) run(ctx context.Context, hook Hook, partitions []TopicPartiti
 	}
 }
 
-func (c *consumer) release(cursors []*cursor) {
+func (c *consumer) release(ctx context.Context, cursors []*cursor) {
 	if c.member == nil {
 		c.drop(cursors...)
 		c.reconcile()
 		return
 	}
+	c.member.commitLast(ctx, cursors).releases = cursors
 	for _, p := range cursors {
 		p.stage = max(p.stage, releasing) // it may have been lost during the hook
 	}
-	c.member.commitAutomatically(cursors).releases = cursors
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	pb "millstream.dev/sdk/go/millstream/v1"
 )
@@ -21,6 +22,9 @@ type (
 )
 
 var testTopicID = []byte("0123456789abcdef")
+
+// The result of every look-up of an offset.
+const listedOffset = 7
 
 // scriptedBroker leads the topic "t" of two partitions, and hands its streams to the test.
 type scriptedBroker struct {
@@ -35,6 +39,8 @@ type scriptedBroker struct {
 	// For restore.
 	breakWatch, resumeWatch chan struct{}
 	watchBroken             atomic.Bool
+	// For recreateTopic.
+	changes chan *pb.WatchClusterResponse
 }
 
 func startBroker(t *testing.T, options ...grpc.ServerOption) *scriptedBroker {
@@ -46,6 +52,7 @@ func startBroker(t *testing.T, options ...grpc.ServerOption) *scriptedBroker {
 		sessions:    make(chan sessionCall, 100),
 		breakWatch:  make(chan struct{}),
 		resumeWatch: make(chan struct{}),
+		changes:     make(chan *pb.WatchClusterResponse),
 	}
 	server := grpc.NewServer(options...)
 	pb.RegisterBrokerServiceServer(server, b)
@@ -84,11 +91,27 @@ func (b *scriptedBroker) WatchCluster(request *pb.WatchClusterRequest, call pb.M
 		Nodes:    []*pb.Node{{NodeId: id, Host: "127.0.0.1", Port: uint32(b.address.Port), Roles: []pb.NodeRole{pb.NodeRole_NODE_ROLE_BROKER}}},
 		Topics:   []*pb.Topic{{Name: "t", TopicId: testTopicID, Partitions: []*pb.Partition{{LeaderId: &id}, {Partition: 1, LeaderId: &id}}}},
 	})
-	select {
-	case <-call.Context().Done():
-	case <-b.breakWatch:
+	for err == nil {
+		select {
+		case change := <-b.changes:
+			err = call.Send(change)
+		case <-call.Context().Done():
+			return nil
+		case <-b.breakWatch:
+			return nil
+		}
 	}
 	return err
+}
+
+// recreateTopic gives "t" another id and a single partition, and waits until the client knows that.
+func (b *scriptedBroker) recreateTopic(t *testing.T, c *Client) {
+	b.changes <- &pb.WatchClusterResponse{
+		Version:         1,
+		RemovedTopicIds: [][]byte{testTopicID},
+		Topics:          []*pb.Topic{{Name: "t", TopicId: []byte("fedcba9876543210"), Partitions: []*pb.Partition{{LeaderId: proto.Uint32(1)}}}},
+	}
+	equal(t, c.cluster.await(t.Context(), func(v *view) bool { return v.version == 1 }), nil)
 }
 
 // restore breaks the client's watch. The next watch reports a restore once report is called.
@@ -105,6 +128,10 @@ func (b *scriptedBroker) AllocateProducerId(context.Context, *pb.AllocateProduce
 
 func (b *scriptedBroker) FetchOffsets(context.Context, *pb.FetchOffsetsRequest) (*pb.FetchOffsetsResponse, error) {
 	return &pb.FetchOffsetsResponse{Offsets: []*pb.CommittedOffset{{TopicId: testTopicID}}}, nil
+}
+
+func (b *scriptedBroker) ListOffsets(context.Context, *pb.ListOffsetsRequest) (*pb.ListOffsetsResponse, error) {
+	return &pb.ListOffsetsResponse{Answers: []*pb.OffsetAnswer{{Offset: proto.Uint64(listedOffset)}}}, nil
 }
 
 func must[T any](value T, err error) T {

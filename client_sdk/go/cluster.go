@@ -91,8 +91,8 @@ func (c *cluster) call(ctx context.Context, method string, request, response pro
 	return callError(address, err)
 }
 
-// findTopic brings a topic into the view, and creates it where the cluster allows that.
-func (c *cluster) findTopic(ctx context.Context, name string) *Error {
+// findTopic brings a topic into the view. With create, it creates the topic where the cluster allows that.
+func (c *cluster) findTopic(ctx context.Context, name string, create bool) *Error {
 	if err := checkTopic(name); err != nil {
 		return err
 	}
@@ -106,9 +106,9 @@ func (c *cluster) findTopic(ctx context.Context, name string) *Error {
 		case err == nil:
 			c.watchTopic(name)
 			return c.await(ctx, func(v *view) bool { return v.topics[name] != nil })
-		case err.Reason == "UNKNOWN_TOPIC" && !request.CreateMissing:
+		case err.Reason == "UNKNOWN_TOPIC" && request.Consistency == nil:
 			// The broker may lag. Only now ask the quorum: existing topics should work without it.
-			request.CreateMissing = true
+			request.CreateMissing = create
 			request.Consistency = &pb.ReadConsistency{Demand: &pb.ReadConsistency_Linearizable{Linearizable: true}}
 			continue
 		case err.Reason == "UNKNOWN_TOPIC" || !err.transient():

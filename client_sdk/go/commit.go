@@ -9,9 +9,11 @@ import (
 	pb "millstream.dev/sdk/go/millstream/v1"
 )
 
-// Commit commits the offsets of all records that Poll has returned, and waits for the result. It
-// fails if the partitions were lost since the last Poll. Their records are then redelivered to this
-// or another member. If ctx is done first, the commit may still succeed.
+// Commit commits the position of each partition, and waits for the result. The position follows the
+// last record that Poll has returned, or is the target of a later seek.
+//
+// Commit fails if the partitions were lost since the last Poll. Their records are then redelivered
+// to this or another member. If ctx is done first, the commit may still succeed.
 func (c *Client) Commit(ctx context.Context) error {
 	m := c.consumer.member
 	if m == nil {
@@ -19,6 +21,9 @@ func (c *Client) Commit(ctx context.Context) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if err := m.awaitSeeks(ctx, m.between(assigned, revoking)); err != nil {
+		return err
+	}
 	if m.checkSession(); m.loss != nil {
 		return m.loss
 	}
@@ -26,7 +31,7 @@ func (c *Client) Commit(ctx context.Context) error {
 	for _, p := range m.between(assigned, revoking) {
 		if p.position.known {
 			p.processed = p.position
-			offsets = append(offsets, offsetToCommit{p, p.position})
+			offsets = append(offsets, offsetToCommit{p, p.position, p.seeks})
 		}
 	}
 	return m.await(ctx, m.enqueue(offsets))
@@ -51,7 +56,13 @@ type commit struct {
 type offsetToCommit struct {
 	cursor *cursor
 	position
+	// The cursor's number of seeks when the commit was requested.
+	seeks int
 }
+
+// rewinds reports whether the offset may replace a higher one. Only the first offset that is stored
+// after a seek may.
+func (o offsetToCommit) rewinds() bool { return o.seeks > o.cursor.committedSeeks }
 
 func (m *member) enqueue(offsets []offsetToCommit) *commit {
 	c := &commit{offsets: offsets, deadline: time.Now().Add(m.cluster.requestTimeout), done: make(chan struct{})}
@@ -65,13 +76,22 @@ func (m *member) enqueue(offsets []offsetToCommit) *commit {
 func (m *member) commitAutomatically(cursors []*cursor) *commit {
 	var offsets []offsetToCommit
 	for _, p := range cursors {
-		if m.cluster.autoCommit > 0 && p.processed.known && p.processed != p.committed {
-			offsets = append(offsets, offsetToCommit{p, p.processed})
+		o := offsetToCommit{p, p.processed, p.seeks}
+		if m.cluster.autoCommit > 0 && o.known && (o.position != p.committed || o.rewinds()) {
+			offsets = append(offsets, o)
 		}
 	}
 	c := m.enqueue(offsets)
 	c.automatic = true
 	return c
+}
+
+// commitLast makes the last automatic commit of partitions that the member gives up.
+func (m *member) commitLast(ctx context.Context, cursors []*cursor) *commit {
+	if m.cluster.autoCommit > 0 {
+		_ = m.awaitSeeks(ctx, cursors) // the other partitions are still worth a commit
+	}
+	return m.commitAutomatically(cursors)
 }
 
 func (m *member) await(ctx context.Context, c *commit) error {
@@ -132,6 +152,7 @@ func (m *member) sendCommit(c *commit) {
 			Partition:   uint32(o.cursor.Partition),
 			Offset:      uint64(o.offset),
 			LeaderEpoch: o.lastEpoch(),
+			Rewind:      o.rewinds(),
 		})
 	}
 	c.correlationID, c.wasSent = m.send(&pb.SessionRequest{Kind: &pb.SessionRequest_Commit{Commit: request}}), true
@@ -150,7 +171,7 @@ func (m *member) commitAnswered(correlationID uint64, results []*pb.OffsetCommit
 	for i, o := range c.offsets {
 		switch err := resultError(results[i]); {
 		case err == nil:
-			o.cursor.committed = o.position
+			o.cursor.committed, o.cursor.committedSeeks = o.position, o.seeks
 		case err.Retriable && err.Reason != "UNKNOWN_TOPIC": // a deleted topic does not come back
 			again = append(again, o)
 			c.retry.failed(err)

@@ -73,6 +73,10 @@ type cursor struct {
 	position, processed, committed position
 	// How to find a position that is not known. Nil: ask the group.
 	query *pb.Position
+	// The query is the target of a seek.
+	seeking bool
+	// How often the program has sought, and how often it had when it reached the committed position.
+	seeks, committedSeeks int
 	// Changes with every move, so that late pushes and look-ups can be dropped.
 	token uint64
 	retry retry

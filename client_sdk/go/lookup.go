@@ -14,7 +14,7 @@ func (c *consumer) lookUpPositions(clock *alarm) {
 	var ofGroup, ofLog []*cursor
 	for _, p := range c.cursors {
 		switch {
-		case p.position.known || p.failure != nil || p.stage > reading || !clock.due(p.retry.at):
+		case p.position.known || p.failure != nil || p.stage > reading && !p.seeking || !clock.due(p.retry.at):
 		case p.query == nil:
 			ofGroup = append(ofGroup, p)
 		default:

@@ -26,6 +26,8 @@ type member struct {
 	away bool
 	// The reason is that Poll is overdue.
 	overdue bool
+	// The commit that precedes leaving for that reason. A Poll during it keeps the member in the group.
+	overdueCommit *commit
 	// Why the records of the last Poll cannot be committed.
 	loss *Error
 	// The denials of the topics that are left out of the subscription, and when to try those again.
@@ -49,11 +51,14 @@ func (m *member) step(clock *alarm) {
 	if m.waiting {
 		m.polled = clock.now
 	}
-	if !m.away && clock.due(m.polled.Add(m.cluster.pollInterval)) {
-		m.away, m.overdue = true, true
-		m.lose(newError("UNKNOWN_MEMBER", "Poll was not called for %v (max.poll.interval.ms), so the client left its group and uncommitted records will be delivered again: poll more often or raise WithMaxPollInterval", m.cluster.pollInterval))
+	if !m.away && m.overdueCommit == nil && clock.due(m.polled.Add(m.cluster.pollInterval)) {
+		m.overdueCommit = m.commitAutomatically(m.between(reading, revoking))
 	}
 	m.stepCommits(clock)
+	if m.overdueCommit != nil && !slices.Contains(m.commits, m.overdueCommit) {
+		m.away, m.overdue, m.overdueCommit = true, true, nil
+		m.lose(newError("UNKNOWN_MEMBER", "Poll was not called for %v (max.poll.interval.ms), so the client left its group and uncommitted records will be delivered again: poll more often or raise WithMaxPollInterval", m.cluster.pollInterval))
+	}
 	switch {
 	case m.stream == nil:
 		if !m.away && clock.due(m.retry.at) {
@@ -86,7 +91,7 @@ func (m *member) step(clock *alarm) {
 
 func (m *member) notePoll() {
 	m.checkSession()
-	m.polled, m.loss = time.Now(), nil
+	m.polled, m.loss, m.overdueCommit = time.Now(), nil, nil
 	if m.away {
 		m.away, m.overdue = false, false
 		m.wake.ring()
@@ -238,7 +243,7 @@ func (c *consumer) leave(ctx context.Context) error {
 		c.drop(c.between(assigned, releasing)...)
 		return nil
 	}
-	err := m.await(ctx, m.commitAutomatically(c.between(reading, revoking)))
+	err := m.await(ctx, m.commitLast(ctx, c.between(reading, revoking)))
 	c.drop(c.between(assigned, releasing)...)
 	m.away = true
 	m.lose(closedError())

@@ -68,10 +68,14 @@ func (s *script) assign(epoch uint32, partitions ...uint32) *pb.Heartbeat {
 
 func (s *script) answerCommit(reason pb.ErrorReason) (offset uint64) {
 	request := must(s.session.Recv())
+	s.answer(request, reason)
+	return request.GetCommit().Offsets[0].Offset
+}
+
+func (s *script) answer(request *pb.SessionRequest, reason pb.ErrorReason) {
 	s.session.Send(&pb.SessionResponse{CorrelationId: request.CorrelationId, Kind: &pb.SessionResponse_CommitResult{
 		CommitResult: &pb.SessionCommitResult{Results: []*pb.OffsetCommitResult{{Error: reason}}},
 	}})
-	return request.GetCommit().Offsets[0].Offset
 }
 
 // change stands in for the passing of time.
@@ -126,6 +130,51 @@ func TestMemberThatDoesNotPollLeavesUntilItDoes(t *testing.T) {
 	failsWith(t, s.Commit(t.Context()), "UNKNOWN_MEMBER")
 	equal(t, errorOf(s.Poll(briefly(t))), context.DeadlineExceeded)
 	equal(t, s.acceptJoin().MemberId, "")
+}
+
+func TestPollDuringTheCommitOfAnOverdueMemberKeepsItsPartitions(t *testing.T) {
+	s := startMember(t)
+	must(s.Poll(t.Context()))
+	s.change(func(m *member) { m.polled = m.polled.Add(-time.Hour) })
+	s.consumer.wake.ring()
+	request := must(s.session.Recv())
+	equal(t, request.GetCommit().Offsets[0].Offset, 2)
+	equal(t, errorOf(s.Poll(briefly(t))), context.DeadlineExceeded)
+	s.answer(request, 0)
+	committed := inBackground(func() error { return s.Commit(t.Context()) })
+	equal(t, s.answerCommit(0), 3)
+	equal(t, <-committed, nil)
+}
+
+func TestOnlyACommitThatWasRequestedAfterASeekRewinds(t *testing.T) {
+	s := startMember(t)
+	go s.Commit(t.Context())
+	before := must(s.session.Recv())
+	equal(t, s.Seek(TopicPartition{"t", 0}, 0), nil)
+	go s.Commit(t.Context())
+	s.answer(before, pb.ErrorReason_ERROR_REASON_STALE_MEMBER_EPOCH)
+	for _, want := range []string{"2 false", "0 true"} {
+		request := must(s.session.Recv())
+		offset := request.GetCommit().Offsets[0]
+		equal(t, fmt.Sprint(offset.Offset, offset.Rewind), want)
+		s.answer(request, 0)
+	}
+}
+
+func TestCommitWaitsForTheOffsetOfASeek(t *testing.T) {
+	s := startMember(t)
+	equal(t, s.Seek(TopicPartition{"t", 0}, OffsetLatest), nil)
+	go s.Commit(t.Context())
+	equal(t, s.answerCommit(0), listedOffset)
+}
+
+func TestSeekInTheRevokeHookIsCommitted(t *testing.T) {
+	s := startMember(t, OnRevoke(func(_ context.Context, c *Client, partitions []TopicPartition) {
+		c.SeekTime(partitions[0], time.Now())
+	}))
+	s.assign(2)
+	go s.Poll(briefly(t))
+	equal(t, s.answerCommit(0), listedOffset)
 }
 
 func TestCloseDoesNotCommitTheLastPoll(t *testing.T) {

@@ -95,7 +95,7 @@ func WithAutoCommit(interval time.Duration) Option {
 func WithSessionTimeout(d time.Duration) Option { return func(s *settings) { s.sessionTimeout = d } }
 
 // WithMaxPollInterval sets the longest time allowed between calls of Poll. A member that exceeds it
-// leaves its group until it polls again. The default is 5 minutes.
+// makes an automatic commit, and leaves its group until it polls again. The default is 5 minutes.
 func WithMaxPollInterval(d time.Duration) Option { return func(s *settings) { s.pollInterval = d } }
 
 // OnAssigned sets a hook that runs before the first records of newly assigned partitions are

@@ -1,21 +1,23 @@
 package millstream
 
 import (
-	"bytes"
 	"hash/crc32"
 	"math/rand/v2"
-	"slices"
 
 	pb "millstream.dev/sdk/go/millstream/v1"
 )
 
 // topicQueues spreads the records of a topic over its partitions.
 type topicQueues struct {
-	view   *view
-	topic  *pb.Topic
+	view  *view
+	topic *pb.Topic
+	// The queues outlive a topic that is recreated, which keeps the records in order. There may
+	// therefore be more queues than partitions.
 	queues []*queue
 	// Where records without a key go until its batch is sealed.
 	sticky int
+	// The topic is missing from the view, and a look-up is in progress.
+	searching bool
 }
 
 // queuesOf returns nil if the topic is not in the view.
@@ -30,23 +32,19 @@ func (p *producer) queuesOf(name string) *topicQueues {
 	if topic == nil {
 		return nil
 	}
-	if t == nil || !bytes.Equal(t.topic.TopicId, topic.TopicId) {
+	if t == nil {
 		t = &topicQueues{sticky: rand.N(len(topic.Partitions))}
 		p.topics[name] = t
 	}
-	t.view, t.topic = v, topic
+	t.view, t.topic, t.sticky = v, topic, t.sticky%len(topic.Partitions)
 	for n := len(t.queues); n < len(topic.Partitions); n++ {
 		t.queues = append(t.queues, &queue{partitionID: partitionID{TopicPartition{name, n}, string(topic.TopicId)}})
 	}
 	return t
 }
 
-func (t *topicQueues) hasBatches() bool {
-	return slices.ContainsFunc(t.queues, func(q *queue) bool { return len(q.batches) > 0 })
-}
-
 func (t *topicQueues) choose(partition int, key []byte) (*queue, error) {
-	count := len(t.queues)
+	count := len(t.topic.Partitions)
 	switch {
 	case partition >= count:
 		return nil, newError("UNKNOWN_PARTITION", "the topic %q has the partitions 0 to %d, not %d", t.topic.Name, count-1, partition)
@@ -56,7 +54,7 @@ func (t *topicQueues) choose(partition int, key []byte) (*queue, error) {
 		if t.queues[t.sticky].open() == nil {
 			for range count {
 				t.sticky = (t.sticky + 1) % count
-				if t.view.leader(t.queues[t.sticky].partitionID).address != "" {
+				if t.view.leader(partitionID{t.queues[t.sticky].TopicPartition, string(t.topic.TopicId)}).address != "" {
 					break
 				}
 			}

@@ -40,9 +40,8 @@ type producer struct {
 
 	mu     sync.Mutex
 	topics map[string]*topicQueues
-	// The restores of the cluster that were followed, and the topics that are missing since.
-	restores  int
-	displaced map[string]*topicQueues
+	// The restores of the cluster that were followed.
+	restores int
 	// The queues that have batches.
 	active        map[*queue]struct{}
 	routes        map[string]*route
@@ -59,12 +58,11 @@ type producer struct {
 
 func newProducer(c *cluster) *producer {
 	p := &producer{
-		cluster:   c,
-		wake:      newBell(),
-		topics:    map[string]*topicQueues{},
-		displaced: map[string]*topicQueues{},
-		active:    map[*queue]struct{}{},
-		routes:    map[string]*route{},
+		cluster: c,
+		wake:    newBell(),
+		topics:  map[string]*topicQueues{},
+		active:  map[*queue]struct{}{},
+		routes:  map[string]*route{},
 	}
 	c.drive(&p.mu, p.wake, p.step)
 	return p
@@ -101,6 +99,9 @@ func (p *producer) send(ctx context.Context, partition int, r *Record) (Receipt,
 		p.active[q] = struct{}{}
 		p.wake.ring()
 	}
+	if b.keysMappedBy == nil && partition == anyPartition && len(r.Key) > 0 {
+		b.keysMappedBy = topic.view
+	}
 	b.records.Add(r.Key, r.Value, r.Headers, timeMs)
 	b.bytes += size
 	p.buffered += size
@@ -122,7 +123,7 @@ func (p *producer) admit(ctx context.Context, name string, size int) (*topicQueu
 		switch topic := p.queuesOf(name); {
 		case topic == nil:
 			p.mu.Unlock()
-			err = p.cluster.findTopic(ctx, name).orNil()
+			err = p.cluster.findTopic(ctx, name, true).orNil()
 			p.mu.Lock()
 		case p.buffered > 0 && p.buffered+size > p.cluster.bufferBytes:
 			p.blocked++

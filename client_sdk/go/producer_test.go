@@ -93,6 +93,60 @@ func TestRecordThatIsTooLargeFailsAlone(t *testing.T) {
 	equal(t, c.Flush(t.Context()), nil)
 }
 
+func TestRejectedBatchPrecedesLaterRecordsInARecreatedTopic(t *testing.T) {
+	b := startBroker(t)
+	c := b.client(t)
+	first := sendOne(t, c, 0)
+	call := <-b.produces
+	answer := expectBatch(t, call, 1, 0, 0)
+	b.recreateTopic(t, c)
+	second := sendOne(t, c, 0)
+	answer("UNKNOWN_TOPIC")
+	expectBatch(t, call, 1, 1, 0)("")
+	expectBatch(t, call, 1, 1, 1)("")
+	equal(t, must(first.Wait(t.Context())).Offset, 0)
+	equal(t, must(second.Wait(t.Context())).Offset, 1)
+}
+
+func TestSequencesBeginAgainInARecreatedTopic(t *testing.T) {
+	b := startBroker(t)
+	c := b.client(t)
+	sendOne(t, c, 0)
+	call := <-b.produces
+	expectBatch(t, call, 1, 0, 0)("")
+	equal(t, c.Flush(t.Context()), nil)
+	b.recreateTopic(t, c)
+	must(c.Send(t.Context(), Record{Topic: "t"}))
+	expectBatch(t, call, 1, 0, 0)("")
+	equal(t, c.Flush(t.Context()), nil)
+}
+
+func TestBatchThatADeletedTopicMayHaveStoredIsNotSentToItsSuccessor(t *testing.T) {
+	b := startBroker(t)
+	c := b.client(t)
+	receipt := sendOne(t, c, 0)
+	answer := expectBatch(t, <-b.produces, 1, 0, 0)
+	b.recreateTopic(t, c)
+	answer("TIMED_OUT")
+	equal(t, failsWith(t, errorOf(receipt.Wait(t.Context())), "UNKNOWN_TOPIC").Indeterminate, true)
+}
+
+func TestBatchFailsIfItsKeysMoveInTheRecreatedTopic(t *testing.T) {
+	b := startBroker(t)
+	c := b.client(t, WithLinger(time.Minute))
+	receipt := must(c.Send(t.Context(), Record{Topic: "t", Key: []byte("4")})) // partition 0 of 2
+	b.recreateTopic(t, c)
+	equal(t, failsWith(t, errorOf(receipt.Wait(t.Context())), "UNKNOWN_TOPIC").Indeterminate, false)
+}
+
+func TestBatchFailsIfTheRecreatedTopicLacksItsPartition(t *testing.T) {
+	b := startBroker(t)
+	c := b.client(t, WithLinger(time.Minute))
+	receipt := sendOne(t, c, 1)
+	b.recreateTopic(t, c)
+	failsWith(t, errorOf(receipt.Wait(t.Context())), "UNKNOWN_PARTITION")
+}
+
 func TestSendWaitsForRoomAndCloseFailsTheRest(t *testing.T) {
 	b := startBroker(t)
 	c := b.client(t, WithBufferBytes(30))

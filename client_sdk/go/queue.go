@@ -14,6 +14,8 @@ type pendingBatch struct {
 	outcome *outcome
 	bytes   int
 	created time.Time
+	// The view by which its first key was mapped to the partition. Nil if no key was.
+	keysMappedBy *view
 	// It takes no more records.
 	sealed bool
 	// Zero until it is first sent, and then the same for a whole epoch (invariant 23).

@@ -5,68 +5,15 @@ package millstream
 
 const restored = "the cluster was restored from a backup or emptied"
 
-// followRestore gives the producer a new id, and moves waiting records to the topics that now have
-// their topics' names.
+// followRestore gives the producer a new id.
 func (p *producer) followRestore(v *view) {
-	if p.restores != v.restores {
-		p.restores = v.restores
-		p.identity.epochDue, p.identity.retired = true, true
-		for _, r := range p.routes {
-			p.disconnect(r, newError("UNAVAILABLE", restored))
-		}
-		for name, t := range p.topics {
-			if v.topics[name] == nil && p.displaced[name] == nil {
-				if !t.hasBatches() {
-					delete(p.topics, name)
-					continue
-				}
-				p.cluster.goroutines.Go(func() { p.recreate(name) })
-			}
-			p.displaced[name] = t
-		}
+	if p.restores == v.restores {
+		return
 	}
-	for name, t := range p.displaced {
-		if v.topics[name] != nil {
-			p.rebind(t, v)
-			delete(p.displaced, name)
-		}
-	}
-}
-
-// recreate has a missing topic created as for a first send, or fails the records that wait for it.
-func (p *producer) recreate(name string) {
-	err := p.cluster.findTopic(p.cluster.life, name)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if t := p.displaced[name]; t != nil && err != nil {
-		own := *err
-		own.Message = restored + ": " + err.Message
-		for _, q := range t.queues {
-			p.failQueue(q, &own)
-		}
-		delete(p.displaced, name)
-		delete(p.topics, name)
-		p.wake.ring()
-	}
-}
-
-func (p *producer) rebind(t *topicQueues, v *view) {
-	topic := v.topics[t.topic.Name]
-	kept := min(len(t.queues), len(topic.Partitions))
-	for _, q := range t.queues[kept:] {
-		p.failQueue(q, newError("UNKNOWN_PARTITION", "%s, and %v no longer exists", restored, q.TopicPartition))
-	}
-	t.view, t.topic, t.queues, t.sticky = nil, topic, t.queues[:kept], t.sticky%kept
-	for _, q := range t.queues {
-		if q.topicID == string(topic.TopicId) {
-			continue
-		}
-		q.topicID = string(topic.TopicId)
-		for _, b := range q.batches {
-			if b.number.ID != 0 {
-				b.needsEpoch, p.identity.epochDue = true, true
-			}
-		}
+	p.restores = v.restores
+	p.identity.epochDue, p.identity.retired = true, true
+	for _, r := range p.routes {
+		p.disconnect(r, newError("UNAVAILABLE", restored))
 	}
 }
 

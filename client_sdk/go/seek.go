@@ -1,6 +1,9 @@
 package millstream
 
 import (
+	"cmp"
+	"context"
+	"slices"
 	"time"
 
 	pb "millstream.dev/sdk/go/millstream/v1"
@@ -14,9 +17,8 @@ const (
 
 // Seek sets the position of a partition in [Client.Assignment].
 //
-// A commit never moves a group's offset backward. After a seek to before the committed offset,
-// commits for that partition fail with INVALID_COMMIT_OFFSET until Poll has reached that offset
-// again.
+// All records before the new position count as processed. The next commit stores the position even
+// if it is below the group's committed offset, so a replay continues after a restart.
 func (c *Client) Seek(partition TopicPartition, offset int64) error {
 	switch {
 	case offset == OffsetLatest:
@@ -30,7 +32,7 @@ func (c *Client) Seek(partition TopicPartition, offset int64) error {
 }
 
 // SeekTime sets the position to the first record at or after t, or to the latest offset if there is
-// no such record.
+// no such record. Otherwise it is like [Client.Seek].
 func (c *Client) SeekTime(partition TopicPartition, t time.Time) error {
 	return c.consumer.seek(partition, position{}, &pb.Position{Kind: &pb.Position_TimestampMs{TimestampMs: t.UnixMilli()}})
 }
@@ -49,7 +51,22 @@ func (c *consumer) seek(partition TopicPartition, to position, query *pb.Positio
 	if p == nil || p.stage > revoking {
 		return newError("INVALID_REQUEST", "%v is not assigned to this client", partition)
 	}
+	p.seeks++
+	p.seeking = true
 	c.move(p, to, query)
+	return nil
+}
+
+// awaitSeeks waits until the targets of all seeks are known, so that a commit can include them.
+func (c *consumer) awaitSeeks(ctx context.Context, cursors []*cursor) error {
+	limited, cancel := context.WithTimeout(ctx, c.cluster.requestTimeout)
+	defer cancel()
+	pending := func(p *cursor) bool { return p.seeking && p.failure == nil && p.stage <= revoking }
+	for slices.ContainsFunc(cursors, pending) {
+		if c.news.wait(limited, &c.mu) != nil {
+			return cmp.Or(ctx.Err(), error(timeoutError("no broker returned the offset of a seek in time", nil, nil)))
+		}
+	}
 	return nil
 }
 
@@ -59,9 +76,13 @@ func (c *consumer) move(p *cursor, to position, query *pb.Position) {
 	if to.known {
 		c.visits[p.TopicPartition] = visit{topicID: p.topicID, restores: c.restores}
 	}
-	// Records that are to be read again are not done.
-	if !to.known || to.offset < p.processed.offset {
+	// Records that are to be read again are not done. Only a seek skips those that are in progress.
+	if p.seeking || !to.known || to.offset < p.processed.offset {
 		p.processed = to
+	}
+	if p.seeking && to.known {
+		p.seeking = false
+		c.news.broadcast()
 	}
 }
 

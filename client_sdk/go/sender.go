@@ -78,8 +78,8 @@ func (p *producer) expire(q *queue, v *view, clock *alarm) {
 		p.disconnect(p.routes[q.leader.address], newError("TIMED_OUT", "%s did not respond", q.leader.address))
 		p.wake.ring() // other queues were on that stream too
 	}
-	if !v.has(q.partitionID) && p.displaced[q.Topic] == nil {
-		p.failQueue(q, cmp.Or(v.denied[q.Topic], newError("UNKNOWN_TOPIC", "the topic %q was deleted", q.Topic)))
+	if !v.has(q.partitionID) {
+		p.followTopic(q, v)
 	}
 	for len(q.batches) > 0 && overdue(q.batches[0]) {
 		message := fmt.Sprintf("%v did not acknowledge the record within %v", q.TopicPartition, p.cluster.deliveryTimeout)
