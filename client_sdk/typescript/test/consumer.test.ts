@@ -91,6 +91,44 @@ test("leaves its group while it does not poll", async (t) => {
   assert.equal(await polled(consumer), "abc");
 });
 
+test("commits the processed records of a loop that hangs while its partition is revoked", async (t) => {
+  const fake = await FakeBroker.start(t);
+  const loop = fake.consumer({ groupId, autoCommitIntervalMs: 200 }).records();
+  for (const _ of fake.values) await loop.next();
+  fake.assign([]);
+  await eventually(() => fake.committed === 2n);
+});
+
+test("commits the processed records of a loop that hangs, and then leaves", async (t) => {
+  const fake = await FakeBroker.start(t);
+  const loop = fake.consumer({ groupId, maxPollIntervalMs: 1000 }).records();
+  for (const _ of fake.values) await loop.next();
+  await eventually(() => fake.events.includes("leave"));
+  assert.equal(fake.committed, 2n);
+});
+
+test("rewinds only in a commit that was requested after a seek", async (t) => {
+  const fake = await FakeBroker.start(t);
+  const consumer = fake.consumer({ groupId });
+  const sent: string[] = [];
+  fake.onSession = (request) => {
+    if (request.case !== "commit") return;
+    sent.push(...request.value.offsets.map(({ offset, rewind }) => `${offset} ${rewind}`));
+  };
+  await consumer.poll();
+  await Promise.all([consumer.commit(), consumer.seek(first, 1n), consumer.commit()]);
+  assert.deepEqual(sent, ["3 false", "1 true"]);
+});
+
+test("commits a seek in onAssign to before the committed offset", async (t) => {
+  const fake = await FakeBroker.start(t);
+  fake.committed = 3n;
+  const consumer: Consumer = fake.consumer({ groupId, onAssign: () => consumer.seek(first, 1n) });
+  assert.equal(await polled(consumer), "bc");
+  await consumer.close();
+  assert.equal(fake.committed, 1n);
+});
+
 test("never commits a position from before a restore", async (t) => {
   const fake = await FakeBroker.start(t);
   const consumer = fake.consumer({ groupId });

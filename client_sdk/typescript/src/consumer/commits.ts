@@ -10,8 +10,18 @@ import type { Position } from "./offsets.js";
 import type { Reader } from "./reader.js";
 import { nameOf } from "./record.js";
 
+interface PositionToCommit extends Position {
+  /** The reader's number of seeks when the commit was requested. */
+  readonly seeks: number;
+}
+
+/** Only the first offset that is stored after a seek may replace a higher one. */
+function rewinds(reader: Reader, { seeks }: PositionToCommit): boolean {
+  return seeks > reader.committedSeeks;
+}
+
 interface Commit {
-  positions: Map<Reader, Position>;
+  positions: Map<Reader, PositionToCommit>;
   /** The first failure that no retry mends. Other partitions go on. */
   refusal?: MillstreamError;
   /** True if an attempt was left without an answer. */
@@ -33,7 +43,9 @@ export class Commits {
   add(readers: Reader[], mark: "delivered" | "processed"): Promise<void> {
     const { settings, cluster } = this.assignment;
     const commit: Commit = { positions: new Map(), unsure: false, oldDenial: this.member().denial };
-    for (const reader of readers) if (reader[mark]) commit.positions.set(reader, reader[mark]);
+    for (const reader of readers) {
+      if (reader[mark]) commit.positions.set(reader, { ...reader[mark], seeks: reader.seeks });
+    }
     const earlier = this.settled;
     const late = "the commit did not complete within defaultApiTimeoutMs";
     const done = within(settings.defaultApiTimeoutMs, late, cluster.closed, async (signal) => {
@@ -62,7 +74,12 @@ export class Commits {
     }
     const sent = [...commit.positions];
     if (!sent.length) return;
-    const offsets = sent.map(([reader, position]) => ({ ...reader.id, ...position }));
+    const offsets = sent.map(([reader, position]) => ({
+      ...reader.id,
+      offset: position.offset,
+      leaderEpoch: position.leaderEpoch,
+      rewind: rewinds(reader, position),
+    }));
     const results = await this.member()
       .commit(offsets, signal)
       .catch((caught) => {
@@ -70,7 +87,7 @@ export class Commits {
         throw caught;
       });
     let again: MillstreamError | undefined;
-    for (const [index, [reader, { offset }]] of sent.entries()) {
+    for (const [index, [reader, { offset, seeks }]] of sent.entries()) {
       const result = results[index];
       if (!result) throw new MillstreamError("INTERNAL", "the commit response omits a result");
       const error = result.error ? resultError(result) : undefined;
@@ -81,8 +98,12 @@ export class Commits {
         continue;
       }
       commit.positions.delete(reader);
-      if (error) commit.refusal ??= error;
-      else reader.committed = offset;
+      if (error) {
+        commit.refusal ??= error;
+      } else {
+        reader.committed = offset;
+        reader.committedSeeks = seeks;
+      }
     }
     if (again) throw again;
   }
@@ -91,11 +112,10 @@ export class Commits {
   #prune(commit: Commit): boolean {
     const { denial, excluded } = this.member();
     const newDenial = denial === commit.oldDenial ? undefined : denial;
-    for (const [reader, { offset }] of commit.positions) {
+    for (const [reader, position] of commit.positions) {
       // One forbidden topic would fail the whole commit.
       const refusal = excluded.get(reader.id.topic) ?? newDenial;
-      // After a seek back there is nothing to store: only a reset moves a group back (invariant 29).
-      if (offset <= (reader.committed ?? -1n)) {
+      if (position.offset <= (reader.committed ?? -1n) && !rewinds(reader, position)) {
         commit.positions.delete(reader);
       } else if (reader.stopped) {
         commit.positions.delete(reader);

@@ -69,7 +69,10 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
     return this.records();
   }
 
-  /** Commits all records returned so far. An aborted commit may still succeed. */
+  /**
+   * Commits the position of each partition: the offset after the last record returned, or the
+   * target of a later seek. An aborted commit may still succeed.
+   */
   async commit(options?: WaitOptions): Promise<void> {
     const signal = signalOf(options);
     throwIfAborted(signal);
@@ -88,7 +91,10 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
   /**
    * Sets the position of an assigned partition, and returns its next offset. Records that were
    * prefetched from the old position are dropped. In a group, `onAssign` is the earliest time to
-   * seek. A committed offset never moves backward.
+   * seek.
+   *
+   * All records before the new position count as processed. The next commit stores the position
+   * even if it is below the group's committed offset, so a replay continues after a restart.
    */
   async seek(partition: TopicPartition, to: SeekTarget, options?: WaitOptions): Promise<bigint> {
     const signal = signalOf(options);
@@ -201,7 +207,7 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
   /** After a restore of the cluster, the logs may be shorter or hold other records. */
   #dropPositions(): void {
     if (this.#group) this.#group.expire(RESTORED);
-    else for (const reader of this.#assignment.readers) reader.seek(undefined);
+    else for (const reader of this.#assignment.readers) reader.startAt(undefined);
     this.#assignment.doubted.notify();
   }
 

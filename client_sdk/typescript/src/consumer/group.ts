@@ -14,19 +14,22 @@ export class Group {
   #member: Member;
   // Infinity while a poll waits.
   #polledAtMs = performance.now();
+  // True from when `maxPollIntervalMs` has passed until the next poll.
+  #overdue = false;
 
   constructor(
     private readonly assignment: Assignment,
-    closing: AbortSignal,
+    private readonly closing: AbortSignal,
   ) {
     this.#member = new Member(assignment);
     this.commits = new Commits(assignment, () => this.#member);
-    if (assignment.settings.enableAutoCommit) void this.#commitRegularly(closing);
+    if (assignment.settings.enableAutoCommit) void this.#commitRegularly();
   }
 
   pollBegan(): void {
     this.tick();
     this.#polledAtMs = Infinity;
+    this.#overdue = false;
     if (this.#member.left) this.#member = new Member(this.assignment);
   }
 
@@ -35,15 +38,9 @@ export class Group {
   }
 
   tick(): void {
-    const { settings, cluster } = this.assignment;
-    if (!this.#member.left && performance.now() - this.#polledAtMs > settings.maxPollIntervalMs) {
-      cluster.warnings.tell(
-        `no poll for ${settings.maxPollIntervalMs} ms (max.poll.interval.ms), so the consumer leaves ` +
-          "its group until the next poll, and uncommitted records will be delivered again: " +
-          "poll more often or raise maxPollIntervalMs",
-      );
-      this.assignment.loseAll();
-      void this.#member.leave({ pollIntervalExceeded: true });
+    const idleMs = performance.now() - this.#polledAtMs;
+    if (!this.#overdue && idleMs > this.assignment.settings.maxPollIntervalMs) {
+      void this.#commitAndLeave();
     }
     this.#member.tick();
   }
@@ -57,18 +54,37 @@ export class Group {
     return this.#member.leave();
   }
 
-  async #commitRegularly(closing: AbortSignal): Promise<void> {
-    const { assignment } = this;
+  /** A poll during the commit keeps the member in its group. */
+  async #commitAndLeave(): Promise<void> {
+    const { settings, cluster } = this.assignment;
+    const polledAtMs = this.#polledAtMs;
+    this.#overdue = true;
+    if (settings.enableAutoCommit) void this.#commitProcessed();
+    await this.commits.settled;
+    if (this.#polledAtMs !== polledAtMs || this.#member.left) return;
+    cluster.warnings.tell(
+      `no poll for ${settings.maxPollIntervalMs} ms (max.poll.interval.ms), so the consumer leaves ` +
+        "its group until the next poll, and uncommitted records will be delivered again: " +
+        "poll more often or raise maxPollIntervalMs",
+    );
+    this.assignment.loseAll();
+    await this.#member.leave({ pollIntervalExceeded: true });
+  }
+
+  async #commitRegularly(): Promise<void> {
     for (;;) {
-      await pause(assignment.settings.autoCommitIntervalMs, closing);
-      if (closing.aborted) return;
-      // Hooks have the last word on partitions that come or go.
-      const steady = assignment.readers.filter(
-        (one) => !assignment.fresh.has(one) && !assignment.revoked.includes(one),
-      );
-      await this.commits.add(steady, "processed").catch((caught) => {
-        if (!closing.aborted) assignment.cluster.warnings.retrying("commit", asError(caught));
-      });
+      await pause(this.assignment.settings.autoCommitIntervalMs, this.closing);
+      if (this.closing.aborted) return;
+      await this.#commitProcessed();
     }
+  }
+
+  async #commitProcessed(): Promise<void> {
+    const { readers, fresh, cluster } = this.assignment;
+    // `onAssign` may still choose another start for a new partition.
+    const announced = readers.filter((one) => !fresh.has(one));
+    await this.commits.add(announced, "processed").catch((caught) => {
+      if (!this.closing.aborted) cluster.warnings.retrying("commit", asError(caught));
+    });
   }
 }

@@ -79,7 +79,7 @@ export class Member {
 
   /** One attempt, while connected. */
   async commit(
-    offsets: (PartitionId & Position)[],
+    offsets: (PartitionId & Position & { rewind: boolean })[],
     signal: AbortSignal,
   ): Promise<OffsetCommitResult[]> {
     const value = { ...this.#identity, offsets };

@@ -41,8 +41,8 @@ export interface ConsumerOptions extends ClientOptions {
   /** A member that sends no heartbeat for this long loses its partitions. Default: 10 s. */
   sessionTimeoutMs?: number;
   /**
-   * A member that does not poll for this long leaves its group until it polls again. Default: 5
-   * minutes.
+   * A member that does not poll for this long makes an automatic commit, and leaves its group until
+   * it polls again. Default: 5 minutes.
    */
   maxPollIntervalMs?: number;
   /** The maximum number of records that a poll returns. Default: 500. */

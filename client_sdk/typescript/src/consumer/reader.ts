@@ -43,6 +43,10 @@ export class Reader {
   /** After the last record that it is done with. */
   processed: Position | undefined;
   committed: bigint | undefined;
+  /** How often the application has sought. */
+  seeks = 0;
+  /** How often it had sought when it reached the committed offset. */
+  committedSeeks = 0;
   /** To be thrown by the next poll. */
   failure: MillstreamError | undefined;
   /** The last denial since the last seek. A seek that waits for its offset throws it. */
@@ -54,7 +58,7 @@ export class Reader {
   #next: SeekTarget | undefined;
   // Of the record before that. With it the broker notices a log that was cut and has grown again.
   #lastEpoch: number | undefined;
-  #committedKnown = false;
+  #needsCommitted = true;
   #leader: number | undefined;
   // Whoever comes back from an await checks this before changing anything: a seek may have come.
   #run = new AbortController();
@@ -64,10 +68,18 @@ export class Reader {
     readonly id: PartitionId,
     start: SeekTarget | undefined,
   ) {
-    this.seek(start);
+    this.startAt(start);
   }
 
-  seek(target: SeekTarget | undefined): void {
+  /** Moves at the application's request, so the next commit may lower the group's offset. */
+  seek(target: SeekTarget): void {
+    this.seeks++;
+    // That commit replaces the offset, and a look-up could return the old one after it.
+    this.#needsCommitted = false;
+    this.startAt(target);
+  }
+
+  startAt(target: SeekTarget | undefined): void {
     this.#buffer = new RecordBuffer();
     this.failure = undefined;
     this.denial = undefined;
@@ -206,7 +218,7 @@ export class Reader {
         `${nameOf(this.id)}: ${error.message}; the position is reset to offset ${reset}, so records may be skipped`,
       );
       // The log may have been cut below the committed offset, which then has moved too.
-      this.#committedKnown = false;
+      this.#needsCommitted = true;
       this.#moveTo(reset);
     }
   }
@@ -222,13 +234,13 @@ export class Reader {
       );
     const checked = await checkHistory();
     if (!cluster.known(this.id.topic)) await cluster.lookUp(this.id.topic, signal);
-    if (settings.groupId && !this.#committedKnown) {
+    if (settings.groupId && this.#needsCommitted) {
       const committed = await fetchCommitted(cluster, settings.groupId, this.id, signal);
       throwIfAborted(signal);
       this.committed = committed?.offset;
       if (committed && this.#next === undefined)
         this.#moveTo(committed.offset, committed.leaderEpoch);
-      this.#committedKnown = true;
+      this.#needsCommitted = false;
     }
     // Fails if the topic id is gone, which is a reason to wait for its successor, not to give up.
     const earliest = await listOffset(cluster, this.id, "earliest", signal);
