@@ -15,7 +15,7 @@ final class Commits {
   private final ConsumerConfig config;
   private final Brokers brokers;
   private final Ownership ownership;
-  private final Map<PartitionReader, Progress.Mark> underWay = new LinkedHashMap<>();
+  private final Map<PartitionReader, Progress.Commit> underWay = new LinkedHashMap<>();
   private long sentAtMs;
   private long autoCommitAtMs;
 
@@ -52,6 +52,17 @@ final class Commits {
     }
   }
 
+  /** Requests a commit of the processed records, unless automatic commits are off. */
+  void commitAutomatically() {
+    if (config.autoCommit) {
+      ownership.inUse().forEach(reader -> reader.progress.commitProcessed());
+    }
+  }
+
+  boolean pending() {
+    return ownership.owned().stream().anyMatch(reader -> reader.progress.toCommit != null);
+  }
+
   long answerDueMs() {
     return underWay.isEmpty() ? EventLoop.NEVER : sentAtMs + config.requestTimeoutMs;
   }
@@ -59,7 +70,7 @@ final class Commits {
   /** Returns the offsets to send now. Those of excluded topics fail with their denials instead. */
   List<OffsetCommit> next(Map<String, MillstreamException> excluded) {
     if (config.autoCommit && brokers.loop.due(autoCommitAtMs)) {
-      ownership.inUse().forEach(reader -> reader.progress.commitProcessed());
+      commitAutomatically();
       autoCommitAtMs = EventLoop.nowMs() + config.autoCommitIntervalMs;
       brokers.loop.wakeAt(autoCommitAtMs);
     }
@@ -68,21 +79,23 @@ final class Commits {
     }
     List<OffsetCommit> offsets = new ArrayList<>();
     for (PartitionReader reader : ownership.owned()) {
-      Progress.Mark mark = reader.progress.toCommit;
+      Progress.Commit commit = reader.progress.toCommit;
       if (excluded.containsKey(reader.name.topic())) {
         fail(reader, excluded.get(reader.name.topic())); // it would fail the whole commit
-      } else if (mark != null) {
+      } else if (commit != null) {
+        Progress.Mark mark = commit.mark();
         var offset =
             OffsetCommit.newBuilder()
                 .setTopic(reader.name.topic())
                 .setTopicId(reader.topicId)
                 .setPartition(reader.name.partition())
-                .setOffset(mark.offset());
+                .setOffset(mark.offset())
+                .setRewind(reader.progress.rewinds(commit));
         if (mark.leaderEpoch() != null) {
           offset.setLeaderEpoch(mark.leaderEpoch());
         }
         offsets.add(offset.build());
-        underWay.put(reader, mark);
+        underWay.put(reader, commit);
       }
     }
     sentAtMs = EventLoop.nowMs();
@@ -97,7 +110,7 @@ final class Commits {
       Progress progress = sent.getKey().progress;
       MillstreamException error = null;
       if (result.getErrorValue() == 0) {
-        progress.committed = sent.getValue();
+        progress.stored(sent.getValue());
       } else {
         error = Errors.ofResult(result.getErrorValue(), result.getMessage(), result.getRetry());
         // The id of a deleted topic never comes back.

@@ -151,7 +151,9 @@ public final class Consumer implements AutoCloseable {
   }
 
   /**
-   * Commits the offsets of all records that have been polled, and waits for the result.
+   * Commits the position of each partition, and waits for the result. The position follows the last
+   * record that was polled, or is the target of a later seek. In a listener that {@link #close} has
+   * called, this omits the records of the last poll, as {@code close} does.
    *
    * @throws MillstreamException if the commit fails. After {@code UNKNOWN_MEMBER}, which means that
    * the session has expired, keep polling. The records are redelivered to this or another member.
@@ -178,7 +180,10 @@ public final class Consumer implements AutoCloseable {
 
   /**
    * Sets the offset at which the next poll continues in a partition. Without a group, this also
-   * works before the first poll. A group rejects commits below its committed offset.
+   * works before the first poll.
+   *
+   * <p>All records before the offset count as processed. The next commit stores the position even
+   * if it is below the group's committed offset, so a replay continues after a restart.
    *
    * @throws MillstreamException {@code UNKNOWN_PARTITION} if the partition is not assigned
    */

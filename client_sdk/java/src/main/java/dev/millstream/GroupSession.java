@@ -45,6 +45,8 @@ final class GroupSession {
   private long heartbeatIntervalMs;
   private long heartbeatAtMs;
   private long pollByMs;
+  // The next poll is late, and the commit that precedes leaving has been requested.
+  private boolean overdue;
   // Stays out of the group until the next poll.
   private boolean stalled;
   private boolean closed;
@@ -71,6 +73,7 @@ final class GroupSession {
 
   void pollBegan() {
     pollByMs = EventLoop.NEVER;
+    overdue = false;
     if (stalled) {
       stalled = false;
       loop.wake();
@@ -107,11 +110,7 @@ final class GroupSession {
     checkLease();
     // Looks again within the interval, so that the end of a poll need not wake the loop.
     if (!stalled && loop.due(Math.min(pollByMs, EventLoop.nowMs() + config.pollIntervalMs))) {
-      stalled = true;
-      String message =
-          "no poll within max.poll.interval.ms, so uncommitted records will be delivered again:"
-              + " poll more often, lower max.poll.records or raise the interval";
-      leave(new MillstreamException("UNKNOWN_MEMBER", message));
+      commitAndLeave();
     }
     if (Call.underWay(stream) && EventLoop.nowMs() >= answerDueMs()) {
       stream.timeOut();
@@ -133,6 +132,21 @@ final class GroupSession {
       }
     }
     loop.wakeAt(Math.min(lease.endMs, answerDueMs()));
+  }
+
+  /** A poll during the commit keeps the member in its group. */
+  private void commitAndLeave() {
+    if (!overdue) {
+      overdue = true;
+      commits.commitAutomatically();
+    }
+    if (!commits.pending() || loop.due(pollByMs + config.requestTimeoutMs)) {
+      stalled = true;
+      String message =
+          "no poll within max.poll.interval.ms, so uncommitted records will be delivered again:"
+              + " poll more often, lower max.poll.records or raise the interval";
+      leave(new MillstreamException("UNKNOWN_MEMBER", message));
+    }
   }
 
   private long answerDueMs() {

@@ -117,7 +117,13 @@ final class PartitionReader {
     }
   }
 
+  /** Moves at the application's request, so the next commit may lower the group's offset. */
   void seek(long offset) {
+    moveTo(offset);
+    progress.markSought();
+  }
+
+  private void moveTo(long offset) {
     dropPosition();
     nextOffset = offset;
     progress.moveTo(offset);
@@ -130,12 +136,12 @@ final class PartitionReader {
     if (last != null && last.topicId().equals(topicId) && last.restores() == cluster.restores()) {
       continueAt(last.progress().polled); // the topic was not deleted, only forbidden
     } else {
-      seek(0); // all of it is newer than the consumer; coordinators do the same
+      moveTo(0); // all of it is newer than the consumer; coordinators do the same
     }
   }
 
   private void continueAt(Progress.Mark mark) {
-    seek(mark.offset());
+    moveTo(mark.offset());
     lastEpoch = mark.leaderEpoch();
     progress.polled = mark;
   }
@@ -243,9 +249,9 @@ final class PartitionReader {
                     .formatted(name, offset, cause.getMessage()));
           } else if (toEnd && config.autoCommit) {
             // The next owner would find a later end, and skip what came in between.
-            progress.toCommit = new Progress.Mark(offset, null);
+            progress.commit(new Progress.Mark(offset, null));
           }
-          seek(offset);
+          moveTo(offset);
           subscribe();
         });
   }

@@ -1,11 +1,13 @@
 package dev.millstream;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import dev.millstream.v1.Assignment;
 import dev.millstream.v1.Joined;
+import dev.millstream.v1.OffsetCommit;
 import dev.millstream.v1.OffsetCommitResult;
 import dev.millstream.v1.SessionCommitResult;
 import dev.millstream.v1.SessionRequest;
@@ -96,11 +98,14 @@ class ConsumerTest {
 
   /** The very next message must be a commit; returns its offset. */
   private long storeCommit() throws InterruptedException {
-    var commit = broker.session.take();
+    return store(broker.session.take()).getOffset();
+  }
+
+  private static OffsetCommit store(ScriptedBroker.Asked<SessionRequest, SessionResponse> commit) {
     var stored =
         SessionCommitResult.newBuilder().addResults(OffsetCommitResult.getDefaultInstance());
     commit.answers().onNext(SessionResponse.newBuilder().setCommitResult(stored).build());
-    return commit.request().getCommit().getOffsets(0).getOffset();
+    return commit.request().getCommit().getOffsets(0);
   }
 
   private static String reasonOfPoll(Consumer consumer) {
@@ -164,6 +169,30 @@ class ConsumerTest {
       consumer.poll(LONG);
       var closed = CompletableFuture.runAsync(consumer::close);
       assertEquals(1, storeCommit());
+      closed.join();
+    }
+  }
+
+  @Test
+  void commitsASeekBackToTheCommittedOffsetWhileAHigherOneIsInFlight() throws InterruptedException {
+    try (var consumer = member().set("max.poll.records", 1).build()) {
+      admitWithTwoRecords();
+      consumer.poll(LONG);
+      var first = CompletableFuture.runAsync(consumer::commit);
+      assertEquals(1, storeCommit());
+      first.join();
+      consumer.poll(LONG);
+      CompletableFuture.runAsync(consumer::commit);
+      var higher = next(SessionRequest::hasCommit);
+      consumer.seek(ScriptedBroker.PARTITION, 1);
+      var closed = CompletableFuture.runAsync(consumer::close);
+      while (!consumer.assignment().isEmpty()) {
+        Thread.sleep(1);
+      }
+      assertFalse(store(higher).getRewind());
+      OffsetCommit last = store(next(SessionRequest::hasCommit));
+      assertEquals(1, last.getOffset());
+      assertTrue(last.getRewind());
       closed.join();
     }
   }
