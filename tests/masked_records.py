@@ -9,7 +9,7 @@ import pyarrow as pa
 from millstream_server.logs.columns.buffers import binary_array, listed
 from millstream_server.logs.columns.header_sets import HEADERS_TYPE
 from millstream_server.logs.masking.columns import RecordColumns, mask_columns
-from millstream_server.logs.masking.records import RawRecord, record_mask
+from millstream_server.logs.masking.records import RawRecord, record_mask, with_binary_parts
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
 
@@ -50,13 +50,15 @@ def masked_records(
     """Mask all records. Check that exactly the changed ones are reported, and that a list of
     records gets the same result as columns."""
     everything = np.ones(len(records), bool)
-    columns, is_changed = mask_columns(
-        rule, columns_of(records), everything, parsers, may_grow=may_grow
+    columns, found = mask_columns(
+        rule, columns_of(records), everything, parsers, may_grow=may_grow, is_log_topic=True
     )
     masked = records_of(columns)
-    assert is_changed.tolist() == [new != old for new, old in zip(masked, records, strict=True)]
+    changes = [new != old for new, old in zip(masked, records, strict=True)]
+    assert found.is_changed.tolist() == changes
     mask = record_mask(rule, parsers)
-    assert mask.masked_records(_raw(records), may_grow=may_grow) == _raw(masked)
+    pairs = zip(_raw(records), mask.masked_records(_raw(records), may_grow=may_grow), strict=True)
+    assert [with_binary_parts(*pair, is_log_topic=True) for pair in pairs] == _raw(masked)
     return masked
 
 

@@ -12,7 +12,13 @@ type Action = MessageInitShape<typeof PolicySchema>["action"];
 const DROP: Action = { case: "drop", value: {} };
 const MASK: Action = {
   case: "mask",
-  value: { detectors: ["email"], fields: ["a,b", "c"], regexes: [" x=(\\d+)", "y,"], hash: true },
+  value: {
+    detectors: ["email"],
+    fields: ["a,b", "c"],
+    regexes: [" x=(\\d+)", "y,"],
+    hash: true,
+    passBinary: true,
+  },
 };
 const sample = (keptShare: number): Action => ({ case: "sample", value: { keptShare } });
 const policy = (action: Action, where = "a=1") =>

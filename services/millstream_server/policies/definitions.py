@@ -5,6 +5,7 @@ from copy import deepcopy
 
 from millstream.v1 import policy_service_pb2 as pb
 from millstream_metadata.image import INTERNAL_TOPICS, Image, TopicState
+from millstream_metadata.metadata_version import PASS_BINARY_VERSION, check_allowed
 from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
 from millstream_server.catalog.limits import ITEM_BYTES_MAX, POLICY_TOPICS_MAX
 from millstream_server.catalog.names import check_topics, invalid
@@ -25,7 +26,7 @@ from millstream_server.search.terms.secrets import query_of_mask
 
 def checked_policy(requested: pb.Policy, image: Image) -> pb.Policy:
     """Check a definition except for its name, and return it without repeated entries. Raises
-    ServiceError INVALID_REQUEST."""
+    ServiceError INVALID_REQUEST or UNSUPPORTED."""
     if requested.ByteSize() > ITEM_BYTES_MAX:
         raise invalid(f"a policy can have at most {ITEM_BYTES_MAX} bytes")
     policy = deepcopy(requested)
@@ -43,6 +44,8 @@ def checked_policy(requested: pb.Policy, image: Image) -> pb.Policy:
         except ValueError as error:
             raise invalid(str(error)) from None
         policy.mask.regexes[:] = list(map(normalized_regex, policy.mask.regexes))
+    if policy.mask.pass_binary:
+        check_allowed("masks that pass binary records", PASS_BINARY_VERSION, image.metadata_version)
     return policy
 
 
@@ -98,7 +101,9 @@ def rule_of(record: PolicyRecord) -> PolicyRule:
             policy.name, policy.where, policy.sample.kept_share, None, record.uses_own_values
         )
     mask = mask_rule(policy, record.hash_key)
-    return PolicyRule(policy.name, policy.where, 1.0, mask, record.uses_own_values)
+    return PolicyRule(
+        policy.name, policy.where, 1.0, mask, record.uses_own_values, policy.mask.pass_binary
+    )
 
 
 def mentions_for(policy: pb.Policy) -> Mentions:
@@ -115,13 +120,19 @@ def query_of(policy: pb.Policy) -> str:
 
 
 def topic_rules(
-    topic_name: str, records: Iterable[PolicyRecord], parsers: Iterable[ParserRule]
+    topic_name: str,
+    records: Iterable[PolicyRecord],
+    parsers: Iterable[ParserRule],
+    log_topics: LogTopics,
 ) -> TopicRules:
-    """Return the rules for a topic with these policies and parsers."""
-    return TopicRules(topic_name, tuple(map(rule_of, records)), ParserSet(parsers).encoded)
+    """Return the rules for a topic with these policies and parsers. An empty name stands for log
+    lines without a topic."""
+    is_log_topic = not topic_name or log_topics.includes(topic_name)
+    rules = tuple(map(rule_of, records))
+    return TopicRules(topic_name, rules, ParserSet(parsers).encoded, is_log_topic=is_log_topic)
 
 
 def current_rules(image: Image, topic: TopicState, log_topics: LogTopics) -> TopicRules:
     """Return the rules that the leaders of a topic apply."""
     parsers = rules_for(image, topic.name, log_topics)
-    return topic_rules(topic.name, policies_of(image, topic, log_topics), parsers)
+    return topic_rules(topic.name, policies_of(image, topic, log_topics), parsers, log_topics)

@@ -31,8 +31,9 @@ async def rewritten_records(
     records: Sequence[PlainRecord],
     count: Callable[[Sequence[RuleCount]], None] = lambda counts: None,
 ) -> list[PlainRecord | None]:
-    """Return each record as it would be stored, or None if it would be removed. The records must
-    fit into one batch. ``count`` receives the effect of each policy. Raises ServiceError."""
+    """Return each record as it would be stored, or None if it would be removed or rejected. The
+    records must fit into one batch. ``count`` receives the effect of each policy. Raises
+    ServiceError."""
     if not records:
         return []
     keys, values, headers = zip(*records, strict=True)

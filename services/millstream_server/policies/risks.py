@@ -54,6 +54,10 @@ def stored_risks(stored: pb.StoredPolicy) -> Iterator[str]:
     """Yield the phrases of ``StoredPolicy.risks``, given its other fields."""
     if stored.counts.recent_error_lines:
         yield dropping_risk(stored.counts.recent_error_lines)
+    if stored.counts.recent_rejected_records:
+        yield rejecting_risk(stored.counts.recent_rejected_records)
+    if stored.counts.recent_passed_records:
+        yield passing_risk(stored.counts.recent_passed_records)
     if stored.skipped_topics:
         yield f"skips these compacted topics: {', '.join(stored.skipped_topics)}"
     if stored.unconfirmed:
@@ -72,6 +76,21 @@ def dropping_risk(error_count: int) -> str:
     """Return the phrase for a policy that has recently removed errors."""
     lines = counted(error_count, "error line")
     return f"has dropped {lines} in the last {RECENT_MINUTES} minutes. {_KEEP_ERRORS}"
+
+
+def rejecting_risk(record_count: int) -> str:
+    """Return the phrase for a mask that has recently rejected binary records."""
+    return (
+        f"has rejected {counted(record_count, 'binary record')} in the last {RECENT_MINUTES} "
+        "minutes, because masking would corrupt them. Remove the secrets in the producer, or alter "
+        "the policy with `--pass-binary` to store them unmasked"
+    )
+
+
+def passing_risk(record_count: int) -> str:
+    """Return the phrase for a mask that has recently passed binary records."""
+    records = counted(record_count, "binary record")
+    return f"has passed {records} with unmasked secrets in the last {RECENT_MINUTES} minutes"
 
 
 def definition_warnings(policy: pb.Policy, replaced: pb.Policy) -> Iterator[str]:

@@ -39,6 +39,12 @@ def test_a_stored_snapshot_keeps_its_downtime_and_the_confirmation_of_a_policy()
     assert confirmed == {"confirmed": True, "unconfirmed": False}
 
 
+def test_a_stored_snapshot_keeps_whether_a_mask_passes_binary_records():
+    policies = golden_image("version-17-pass-binary.hex").catalog.policies
+    passing = {name: record.policy.mask.pass_binary for name, record in policies.items()}
+    assert passing == {"passing": True, "rejecting": False}
+
+
 def test_a_stored_snapshot_keeps_whether_the_cluster_was_upgraded():
     assert golden_image("version-16-initial-version.hex").initial_metadata_version == 16
     assert not golden_image("version-16.hex").stores_spans_by_default

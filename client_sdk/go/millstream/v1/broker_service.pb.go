@@ -465,8 +465,12 @@ type ProduceResult struct {
 	Retry RetryAdvice `protobuf:"varint,13,opt,name=retry,proto3,enum=millstream.v1.RetryAdvice" json:"retry,omitempty"`
 	// The number of records that the topic's policies have dropped. Their offsets stay unused.
 	DroppedRecords uint32 `protobuf:"varint,14,opt,name=dropped_records,json=droppedRecords,proto3" json:"dropped_records,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// On INVALID_REQUEST: the ascending indexes of the records that the topic's policies reject, counted through all batches. Nothing was
+	// appended, and the other records may be sent again. The leader checks an idempotent producer's sequence number first, so this also
+	// proves that no earlier attempt has appended this batch or a later one. With acks none, the leader stores the other records.
+	RejectedRecords []uint32 `protobuf:"varint,15,rep,packed,name=rejected_records,json=rejectedRecords,proto3" json:"rejected_records,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ProduceResult) Reset() {
@@ -595,6 +599,13 @@ func (x *ProduceResult) GetDroppedRecords() uint32 {
 		return x.DroppedRecords
 	}
 	return 0
+}
+
+func (x *ProduceResult) GetRejectedRecords() []uint32 {
+	if x != nil {
+		return x.RejectedRecords
+	}
+	return nil
 }
 
 // Changes the partitions that the stream reads, and grants credit.
@@ -1160,9 +1171,12 @@ type PublishRequest struct {
 	// Append only if the log end offset of `partition` has this value. Not supported yet: rejected with UNSUPPORTED.
 	ExpectedOffset *uint64 `protobuf:"varint,10,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
 	// Append only if the partition has not seen a larger token. Not supported yet: rejected with UNSUPPORTED.
-	FencingToken  *uint64 `protobuf:"varint,11,opt,name=fencing_token,json=fencingToken,proto3,oneof" json:"fencing_token,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FencingToken *uint64 `protobuf:"varint,11,opt,name=fencing_token,json=fencingToken,proto3,oneof" json:"fencing_token,omitempty"`
+	// If the topic's policies reject some records, store the others, and report these in `PublishedRecord.rejection`. It cannot be combined
+	// with `producer_id`, because the response to a duplicate could not report them.
+	SkipRejectedRecords bool `protobuf:"varint,1000,opt,name=skip_rejected_records,json=skipRejectedRecords,proto3" json:"skip_rejected_records,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *PublishRequest) Reset() {
@@ -1270,6 +1284,13 @@ func (x *PublishRequest) GetFencingToken() uint64 {
 		return *x.FencingToken
 	}
 	return 0
+}
+
+func (x *PublishRequest) GetSkipRejectedRecords() bool {
+	if x != nil {
+		return x.SkipRejectedRecords
+	}
+	return false
 }
 
 // A plain record.
@@ -1490,7 +1511,9 @@ type PublishedRecord struct {
 	// Offset of the record. Unset if the request was a duplicate whose offset is no longer known.
 	Offset *uint64 `protobuf:"varint,2,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
 	// Timestamp of the record, milliseconds since 1970 UTC.
-	TimestampMs   int64 `protobuf:"varint,3,opt,name=timestamp_ms,json=timestampMs,proto3" json:"timestamp_ms,omitempty"`
+	TimestampMs int64 `protobuf:"varint,3,opt,name=timestamp_ms,json=timestampMs,proto3" json:"timestamp_ms,omitempty"`
+	// With `skip_rejected_records`: the reason why the record was not stored. Empty if it was stored.
+	Rejection     string `protobuf:"bytes,4,opt,name=rejection,proto3" json:"rejection,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1544,6 +1567,13 @@ func (x *PublishedRecord) GetTimestampMs() int64 {
 		return x.TimestampMs
 	}
 	return 0
+}
+
+func (x *PublishedRecord) GetRejection() string {
+	if x != nil {
+		return x.Rejection
+	}
+	return ""
 }
 
 // The topic, the partitions and the range of records to read.
@@ -3176,7 +3206,7 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\x0fProduceResponse\x126\n" +
 	"\aresults\x18\x01 \x03(\v2\x1c.millstream.v1.ProduceResultR\aresults\x12%\n" +
 	"\x0eexceeded_quota\x18\x02 \x01(\tR\rexceededQuota\x12#\n" +
-	"\rquota_message\x18\x03 \x01(\tR\fquotaMessage\"\x87\x05\n" +
+	"\rquota_message\x18\x03 \x01(\tR\fquotaMessage\"\xb2\x05\n" +
 	"\rProduceResult\x12%\n" +
 	"\x0ecorrelation_id\x18\x01 \x01(\x04R\rcorrelationId\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12\x1c\n" +
@@ -3195,7 +3225,8 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\x0eretry_after_ms\x18\v \x01(\rR\fretryAfterMs\x12$\n" +
 	"\rindeterminate\x18\f \x01(\bR\rindeterminate\x120\n" +
 	"\x05retry\x18\r \x01(\x0e2\x1a.millstream.v1.RetryAdviceR\x05retry\x12'\n" +
-	"\x0fdropped_records\x18\x0e \x01(\rR\x0edroppedRecordsB\x0e\n" +
+	"\x0fdropped_records\x18\x0e \x01(\rR\x0edroppedRecords\x12)\n" +
+	"\x10rejected_records\x18\x0f \x03(\rR\x0frejectedRecordsB\x0e\n" +
 	"\f_base_offsetB\x16\n" +
 	"\x14_append_timestamp_msB\x13\n" +
 	"\x11_log_start_offset\"\xe0\x01\n" +
@@ -3250,7 +3281,7 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\abatches\x18\x0f \x03(\v2\x1a.millstream.v1.RecordBatchR\abatchesB\x13\n" +
 	"\x11_truncated_offsetB\x15\n" +
 	"\x13_nearest_replica_idB\x15\n" +
-	"\x13_last_stable_offset\"\xe0\x03\n" +
+	"\x13_last_stable_offset\"\x95\x04\n" +
 	"\x0ePublishRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x126\n" +
@@ -3265,7 +3296,8 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\tforwarded\x18\t \x01(\bR\tforwarded\x12,\n" +
 	"\x0fexpected_offset\x18\n" +
 	" \x01(\x04H\x01R\x0eexpectedOffset\x88\x01\x01\x12(\n" +
-	"\rfencing_token\x18\v \x01(\x04H\x02R\ffencingToken\x88\x01\x01B\f\n" +
+	"\rfencing_token\x18\v \x01(\x04H\x02R\ffencingToken\x88\x01\x01\x123\n" +
+	"\x15skip_rejected_records\x18\xe8\a \x01(\bR\x13skipRejectedRecordsB\f\n" +
 	"\n" +
 	"_partitionB\x12\n" +
 	"\x10_expected_offsetB\x10\n" +
@@ -3287,11 +3319,12 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\arecords\x18\x01 \x03(\v2\x1e.millstream.v1.PublishedRecordR\arecords\x129\n" +
 	"\n" +
 	"durability\x18\x02 \x01(\x0e2\x19.millstream.v1.DurabilityR\n" +
-	"durability\"z\n" +
+	"durability\"\x98\x01\n" +
 	"\x0fPublishedRecord\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x1b\n" +
 	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x88\x01\x01\x12!\n" +
-	"\ftimestamp_ms\x18\x03 \x01(\x03R\vtimestampMsB\t\n" +
+	"\ftimestamp_ms\x18\x03 \x01(\x03R\vtimestampMs\x12\x1c\n" +
+	"\trejection\x18\x04 \x01(\tR\trejectionB\t\n" +
 	"\a_offset\"\xc7\x03\n" +
 	"\x10SubscribeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +

@@ -71,7 +71,8 @@ type BrokerServiceClient interface {
 	Fetch(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[FetchRequest, FetchResponse], error)
 	// Appends plain records. Any broker accepts the call and forwards it to the leader. Delivery is at least once, unless the caller
 	// provides a producer id and a sequence number. The whole call fails with the reason of the first record that failed; see
-	// `PublishResponse`.
+	// `PublishResponse`. If the topic's policies reject records, the error's key `rejected_records` names them, and the other records of
+	// their partition are not stored, unless the request has `skip_rejected_records`.
 	Publish(ctx context.Context, in *PublishRequest, opts ...grpc.CallOption) (*PublishResponse, error)
 	// Streams the decoded records of a topic from a start position to a stop position. Any broker accepts the call and forwards it to
 	// the leaders. Records are in order within each partition. The stream ends with OK when every partition has reached the stop
@@ -232,7 +233,8 @@ type BrokerServiceServer interface {
 	Fetch(grpc.BidiStreamingServer[FetchRequest, FetchResponse]) error
 	// Appends plain records. Any broker accepts the call and forwards it to the leader. Delivery is at least once, unless the caller
 	// provides a producer id and a sequence number. The whole call fails with the reason of the first record that failed; see
-	// `PublishResponse`.
+	// `PublishResponse`. If the topic's policies reject records, the error's key `rejected_records` names them, and the other records of
+	// their partition are not stored, unless the request has `skip_rejected_records`.
 	Publish(context.Context, *PublishRequest) (*PublishResponse, error)
 	// Streams the decoded records of a topic from a start position to a stop position. Any broker accepts the call and forwards it to
 	// the leaders. Records are in order within each partition. The stream ends with OK when every partition has reached the stop

@@ -166,7 +166,13 @@ type MaskAction struct {
 	// RE2 expressions. If an expression has groups, only they are replaced.
 	Regexes []string `protobuf:"bytes,3,rep,name=regexes,proto3" json:"regexes,omitempty"`
 	// Append a keyed hash of the value to the replacement. The policy keeps its key until it is deleted.
-	Hash          bool `protobuf:"varint,4,opt,name=hash,proto3" json:"hash,omitempty"`
+	Hash bool `protobuf:"varint,4,opt,name=hash,proto3" json:"hash,omitempty"`
+	// A mask never changes a binary key, value or header, because that would corrupt it. If the mask matches one, the record is rejected
+	// with INVALID_REQUEST. With this option, the record is stored instead, and only its other parts are masked. Needs metadata version 17.
+	//
+	// A part is binary if it has a schema registry's prefix or header. Outside of log topics, it is also binary if it has a control byte
+	// other than whitespace and escape.
+	PassBinary    bool `protobuf:"varint,5,opt,name=pass_binary,json=passBinary,proto3" json:"pass_binary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -225,6 +231,13 @@ func (x *MaskAction) GetRegexes() []string {
 func (x *MaskAction) GetHash() bool {
 	if x != nil {
 		return x.Hash
+	}
+	return false
+}
+
+func (x *MaskAction) GetPassBinary() bool {
+	if x != nil {
+		return x.PassBinary
 	}
 	return false
 }
@@ -442,8 +455,12 @@ type PolicyCounts struct {
 	// The number of records with `level>=error` that the current definition has removed in the last 15 minutes. Leaders of version 0.5.0
 	// do not count them.
 	RecentErrorLines uint64 `protobuf:"varint,3,opt,name=recent_error_lines,json=recentErrorLines,proto3" json:"recent_error_lines,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The number of binary records that the current definition has rejected in the last 15 minutes. Each attempt to send a record counts.
+	RecentRejectedRecords uint64 `protobuf:"varint,4,opt,name=recent_rejected_records,json=recentRejectedRecords,proto3" json:"recent_rejected_records,omitempty"`
+	// The number of records that the current definition has stored with an unmasked binary part in the last 15 minutes.
+	RecentPassedRecords uint64 `protobuf:"varint,5,opt,name=recent_passed_records,json=recentPassedRecords,proto3" json:"recent_passed_records,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *PolicyCounts) Reset() {
@@ -493,6 +510,20 @@ func (x *PolicyCounts) GetSizeBytes() uint64 {
 func (x *PolicyCounts) GetRecentErrorLines() uint64 {
 	if x != nil {
 		return x.RecentErrorLines
+	}
+	return 0
+}
+
+func (x *PolicyCounts) GetRecentRejectedRecords() uint64 {
+	if x != nil {
+		return x.RecentRejectedRecords
+	}
+	return 0
+}
+
+func (x *PolicyCounts) GetRecentPassedRecords() uint64 {
+	if x != nil {
+		return x.RecentPassedRecords
 	}
 	return 0
 }
@@ -986,7 +1017,10 @@ type TestPolicyResponse struct {
 	Topics []*PolicyTopicCounts `protobuf:"bytes,7,rep,name=topics,proto3" json:"topics,omitempty"`
 	// The reasons to ask a user before storing a drop or a sample. Each continues the words "The policy", such as "would drop most lines
 	// of logs.shop: 3 of 4". Empty for a mask. For the lines of the request, only dropped errors are reported.
-	Risks         []string `protobuf:"bytes,8,rep,name=risks,proto3" json:"risks,omitempty"`
+	Risks []string `protobuf:"bytes,8,rep,name=risks,proto3" json:"risks,omitempty"`
+	// The number of affected lines in which a mask matches a binary part, so that it would reject or pass them. Of stored lines, only the
+	// newest are examined, so there may be more. A warning reports them too.
+	BinaryRecords uint64 `protobuf:"varint,9,opt,name=binary_records,json=binaryRecords,proto3" json:"binary_records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1075,6 +1109,13 @@ func (x *TestPolicyResponse) GetRisks() []string {
 		return x.Risks
 	}
 	return nil
+}
+
+func (x *TestPolicyResponse) GetBinaryRecords() uint64 {
+	if x != nil {
+		return x.BinaryRecords
+	}
+	return 0
 }
 
 // The effect that a policy would have had on one topic.
@@ -1336,13 +1377,15 @@ const file_millstream_v1_policy_service_proto_rawDesc = "" +
 	"\x04mask\x18\x04 \x01(\v2\x19.millstream.v1.MaskActionH\x00R\x04mask\x12/\n" +
 	"\x04drop\x18\x05 \x01(\v2\x19.millstream.v1.DropActionH\x00R\x04drop\x125\n" +
 	"\x06sample\x18\x06 \x01(\v2\x1b.millstream.v1.SampleActionH\x00R\x06sampleB\b\n" +
-	"\x06action\"p\n" +
+	"\x06action\"\x91\x01\n" +
 	"\n" +
 	"MaskAction\x12\x1c\n" +
 	"\tdetectors\x18\x01 \x03(\tR\tdetectors\x12\x16\n" +
 	"\x06fields\x18\x02 \x03(\tR\x06fields\x12\x18\n" +
 	"\aregexes\x18\x03 \x03(\tR\aregexes\x12\x12\n" +
-	"\x04hash\x18\x04 \x01(\bR\x04hash\"\f\n" +
+	"\x04hash\x18\x04 \x01(\bR\x04hash\x12\x1f\n" +
+	"\vpass_binary\x18\x05 \x01(\bR\n" +
+	"passBinary\"\f\n" +
 	"\n" +
 	"DropAction\"-\n" +
 	"\fSampleAction\x12\x1d\n" +
@@ -1359,12 +1402,14 @@ const file_millstream_v1_policy_service_proto_rawDesc = "" +
 	"\x0eskipped_topics\x18\x06 \x03(\tR\rskippedTopics\x12 \n" +
 	"\vunconfirmed\x18\a \x01(\bR\vunconfirmed\x12\x1a\n" +
 	"\brevision\x18\b \x01(\x04R\brevision\x12\x14\n" +
-	"\x05risks\x18\t \x03(\tR\x05risks\"q\n" +
+	"\x05risks\x18\t \x03(\tR\x05risks\"\xdd\x01\n" +
 	"\fPolicyCounts\x12\x14\n" +
 	"\x05lines\x18\x01 \x01(\x04R\x05lines\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\x12,\n" +
-	"\x12recent_error_lines\x18\x03 \x01(\x04R\x10recentErrorLines\"\xb9\x02\n" +
+	"\x12recent_error_lines\x18\x03 \x01(\x04R\x10recentErrorLines\x126\n" +
+	"\x17recent_rejected_records\x18\x04 \x01(\x04R\x15recentRejectedRecords\x122\n" +
+	"\x15recent_passed_records\x18\x05 \x01(\x04R\x13recentPassedRecords\"\xb9\x02\n" +
 	"\x14ApplyPoliciesRequest\x121\n" +
 	"\bpolicies\x18\x01 \x03(\v2\x15.millstream.v1.PolicyR\bpolicies\x12\x1f\n" +
 	"\vcreate_only\x18\x02 \x01(\bR\n" +
@@ -1395,7 +1440,7 @@ const file_millstream_v1_policy_service_proto_rawDesc = "" +
 	"\x06policy\x18\x01 \x01(\v2\x15.millstream.v1.PolicyR\x06policy\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\tR\x05since\x12\x14\n" +
 	"\x05until\x18\x03 \x01(\tR\x05until\x12\x14\n" +
-	"\x05lines\x18\x04 \x03(\tR\x05lines\"\xd4\x02\n" +
+	"\x05lines\x18\x04 \x03(\tR\x05lines\"\xfb\x02\n" +
 	"\x12TestPolicyResponse\x12!\n" +
 	"\ftested_lines\x18\x01 \x01(\x04R\vtestedLines\x12%\n" +
 	"\x0eaffected_lines\x18\x02 \x01(\x04R\raffectedLines\x128\n" +
@@ -1404,7 +1449,8 @@ const file_millstream_v1_policy_service_proto_rawDesc = "" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x128\n" +
 	"\bfailures\x18\x06 \x03(\v2\x1c.millstream.v1.SearchFailureR\bfailures\x128\n" +
 	"\x06topics\x18\a \x03(\v2 .millstream.v1.PolicyTopicCountsR\x06topics\x12\x14\n" +
-	"\x05risks\x18\b \x03(\tR\x05risks\"\xa5\x01\n" +
+	"\x05risks\x18\b \x03(\tR\x05risks\x12%\n" +
+	"\x0ebinary_records\x18\t \x01(\x04R\rbinaryRecords\"\xa5\x01\n" +
 	"\x11PolicyTopicCounts\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\ftested_lines\x18\x02 \x01(\x04R\vtestedLines\x12%\n" +

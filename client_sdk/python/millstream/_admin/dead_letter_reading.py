@@ -80,6 +80,20 @@ class DeadLetterReader:
                             left -= len(portion.letters)
                         yield portion
 
+    async def original_of(self, letter: DeadLetter) -> ConsumerRecord:
+        """Read the record that a withheld letter stands for. Raises MillstreamError."""
+        place = TopicPartition(letter.source_topic, letter.source_partition or 0)
+        offset = letter.source_offset or 0
+        if offset in (await self._offsets_from({place: 0}))[place]:
+            async with self._consumer() as consumer:
+                found, _ = await _read(consumer, place, range(offset, offset + 1), self.timeout_ms)
+            if found and found[0].timestamp_ms == letter.original_timestamp_ms:
+                return found[0]
+        raise DeadLetterError(
+            "a mask has withheld its content, and its original "
+            f"{place.topic}:{place.partition}@{offset} no longer exists"
+        )
+
     def _consumer(self) -> AsyncConsumer:
         own = {"auto_offset_reset": "earliest", "isolation_level": _COMMITTED}
         config = {**self.settings, **own, **self.overrides}
@@ -91,13 +105,19 @@ class DeadLetterReader:
             for backlog in queue.dead_letter_backlogs
             for number, offset in enumerate(backlog.next_offsets)
         }
+        return await self._offsets_from(retried)
+
+    async def _offsets_from(
+        self, firsts: Mapping[TopicPartition, int]
+    ) -> dict[TopicPartition, range]:
+        """Return the readable offsets of some partitions, from these offsets on."""
         starts, ends = [
-            await list_offsets(self.operation(), dict.fromkeys(retried, spec), _COMMITTED)
+            await list_offsets(self.operation(), dict.fromkeys(firsts, spec), _COMMITTED)
             for spec in (OffsetSpec.earliest(), OffsetSpec.latest())
         ]
         return {
             place: range(max(offset, starts[place].offset or 0), ends[place].offset or 0)
-            for place, offset in retried.items()
+            for place, offset in firsts.items()
         }
 
 

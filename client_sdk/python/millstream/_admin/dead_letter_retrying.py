@@ -66,7 +66,7 @@ async def _send(
     """Send a portion. If a letter fails, store the progress up to it, and raise DeadLetterError."""
     # This changes nothing, but fails before any letter is sent if the user may not store progress.
     await _mark(reader, queue, portion, 0, 0)
-    if (failure := await _first_failure(producer, queue, portion.letters)) is None:
+    if (failure := await _first_failure(reader, producer, queue, portion.letters)) is None:
         return
     index, reason = failure
     (topic, partition), offset = portion.place, portion.letters[index].record.offset
@@ -78,18 +78,20 @@ async def _send(
 
 
 async def _first_failure(
-    producer: AsyncProducer, queue: QueueInfo, letters: list[DeadLetter]
+    reader: DeadLetterReader, producer: AsyncProducer, queue: QueueInfo, letters: list[DeadLetter]
 ) -> tuple[int, str] | None:
     """Send copies and wait for them. Returns the index of the first that failed, and the reason."""
     receipts, failure = [], None
     for index, letter in enumerate(letters):
-        record, topic = letter.record, letter.source_topic
+        topic = letter.source_topic
         # A writer of the dead-letter topic must not direct this user's writes to another topic.
         if topic not in queue.topics:
             failure = index, f"the queue does not read its topic {topic!r}"
             break
-        headers = [*letter.headers, (queue_headers.ONLY_GROUP, queue.group_id.encode())]
         try:
+            job = DeadLetter(await reader.original_of(letter)) if letter.is_withheld else letter
+            record = job.record
+            headers = [*job.headers, (queue_headers.ONLY_GROUP, queue.group_id.encode())]
             receipts.append(await producer.send(topic, record.value, record.key, headers))
         except MillstreamError as error:
             failure = index, error.message

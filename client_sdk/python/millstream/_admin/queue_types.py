@@ -97,6 +97,17 @@ class DeadLetter:
         return self._text(queue_headers.ERROR)
 
     @property
+    def is_withheld(self) -> bool:
+        """True if the record lacks the job's binary parts, because a mask has rejected them. A
+        retry then sends the original record."""
+        return self.original_timestamp_ms is not None
+
+    @property
+    def original_timestamp_ms(self) -> int | None:
+        """The timestamp of the original record, if the letter is withheld."""
+        return self._number(queue_headers.WITHHELD)
+
+    @property
     def headers(self) -> "Headers":
         """The job's own headers, without those of the queue."""
         headers = self.record.headers

@@ -15,13 +15,16 @@ GROUP = "millstream-group"
 TOPIC = "millstream-topic"
 PARTITION = "millstream-partition"
 OFFSET = "millstream-offset"
+#: Marks a dead letter that lacks the binary parts of its original, because a mask has rejected
+#: them. It has the original's timestamp, which identifies it even if its topic is recreated.
+WITHHELD = "millstream-withheld"
 
 #: By default, the dead letters of a topic go to the topic with this suffix.
 DEAD_LETTER_SUFFIX = ".failed"
 
 #: A dead letter keeps all other headers of its original, and so does a copy that is sent again.
 QUEUE_HEADERS = frozenset(
-    {NOT_BEFORE, ONLY_GROUP, ERROR, ATTEMPTS, GROUP, TOPIC, PARTITION, OFFSET}
+    {NOT_BEFORE, ONLY_GROUP, ERROR, ATTEMPTS, GROUP, TOPIC, PARTITION, OFFSET, WITHHELD}
 )
 
 #: In a queue's description, stands for a dead-letter topic that the caller may not describe.

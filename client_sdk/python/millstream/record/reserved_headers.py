@@ -1,4 +1,4 @@
-"""The record headers that Millstream itself writes and reads, and the forms of their values.
+"""The record headers that Millstream and schema registries use, and the forms of their values.
 
 Features depend on these values, so a mask never changes one that has its form. Any other value
 under a reserved name is masked as usual.
@@ -6,7 +6,7 @@ under a reserved name is masked as usual.
 
 import re
 
-from millstream.record import queue_headers
+from millstream.record import queue_headers, schema_ids
 
 #: The id that the pieces of a long line share.
 SPLIT_HEADER = "split_line"
@@ -41,6 +41,9 @@ RESERVED_HEADERS: dict[str, re.Pattern[bytes] | None] = {
     queue_headers.TOPIC: _NAME,
     queue_headers.PARTITION: _INT32,
     queue_headers.OFFSET: _INT64,
+    queue_headers.WITHHELD: _INT64,
+    schema_ids.KEY_SCHEMA_HEADER: schema_ids.SCHEMA_ID,
+    schema_ids.VALUE_SCHEMA_HEADER: schema_ids.SCHEMA_ID,
 }
 
 #: The forms of the members of ``CELERY_HEADER`` that route, schedule and identify a task, by their

@@ -262,6 +262,7 @@ class ProduceResult(_message.Message):
     INDETERMINATE_FIELD_NUMBER: _builtins.int
     RETRY_FIELD_NUMBER: _builtins.int
     DROPPED_RECORDS_FIELD_NUMBER: _builtins.int
+    REJECTED_RECORDS_FIELD_NUMBER: _builtins.int
     correlation_id: _builtins.int
     """Correlation id of the request."""
     topic_id: _builtins.bytes
@@ -290,6 +291,13 @@ class ProduceResult(_message.Message):
     """Whether to retry. Unset on success."""
     dropped_records: _builtins.int
     """The number of records that the topic's policies have dropped. Their offsets stay unused."""
+    @_builtins.property
+    def rejected_records(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """On INVALID_REQUEST: the ascending indexes of the records that the topic's policies reject, counted through all batches. Nothing was
+        appended, and the other records may be sent again. The leader checks an idempotent producer's sequence number first, so this also
+        proves that no earlier attempt has appended this batch or a later one. With acks none, the leader stores the other records.
+        """
+
     def __init__(
         self,
         *,
@@ -307,10 +315,11 @@ class ProduceResult(_message.Message):
         indeterminate: _builtins.bool = ...,
         retry: _errors_pb2.RetryAdvice.ValueType = ...,
         dropped_records: _builtins.int = ...,
+        rejected_records: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_append_timestamp_ms", b"_append_timestamp_ms", "_base_offset", b"_base_offset", "_log_start_offset", b"_log_start_offset", "append_timestamp_ms", b"append_timestamp_ms", "base_offset", b"base_offset", "log_start_offset", b"log_start_offset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_append_timestamp_ms", b"_append_timestamp_ms", "_base_offset", b"_base_offset", "_log_start_offset", b"_log_start_offset", "append_timestamp_ms", b"append_timestamp_ms", "base_offset", b"base_offset", "correlation_id", b"correlation_id", "dropped_records", b"dropped_records", "durability", b"durability", "error", b"error", "indeterminate", b"indeterminate", "leader_epoch", b"leader_epoch", "log_start_offset", b"log_start_offset", "message", b"message", "partition", b"partition", "retry", b"retry", "retry_after_ms", b"retry_after_ms", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_append_timestamp_ms", b"_append_timestamp_ms", "_base_offset", b"_base_offset", "_log_start_offset", b"_log_start_offset", "append_timestamp_ms", b"append_timestamp_ms", "base_offset", b"base_offset", "correlation_id", b"correlation_id", "dropped_records", b"dropped_records", "durability", b"durability", "error", b"error", "indeterminate", b"indeterminate", "leader_epoch", b"leader_epoch", "log_start_offset", b"log_start_offset", "message", b"message", "partition", b"partition", "rejected_records", b"rejected_records", "retry", b"retry", "retry_after_ms", b"retry_after_ms", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__append_timestamp_ms: _TypeAlias = _typing.Literal["append_timestamp_ms"]  # noqa: Y015
     _WhichOneofArgType__append_timestamp_ms: _TypeAlias = _typing.Literal["_append_timestamp_ms", b"_append_timestamp_ms"]  # noqa: Y015
@@ -636,6 +645,7 @@ class PublishRequest(_message.Message):
     FORWARDED_FIELD_NUMBER: _builtins.int
     EXPECTED_OFFSET_FIELD_NUMBER: _builtins.int
     FENCING_TOKEN_FIELD_NUMBER: _builtins.int
+    SKIP_REJECTED_RECORDS_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name of the topic."""
     partition: _builtins.int
@@ -659,6 +669,10 @@ class PublishRequest(_message.Message):
     """Append only if the log end offset of `partition` has this value. Not supported yet: rejected with UNSUPPORTED."""
     fencing_token: _builtins.int
     """Append only if the partition has not seen a larger token. Not supported yet: rejected with UNSUPPORTED."""
+    skip_rejected_records: _builtins.bool
+    """If the topic's policies reject some records, store the others, and report these in `PublishedRecord.rejection`. It cannot be combined
+    with `producer_id`, because the response to a duplicate could not report them.
+    """
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[Global___PublishRecord]:
         """The records, in order; at most 20,000."""
@@ -677,10 +691,11 @@ class PublishRequest(_message.Message):
         forwarded: _builtins.bool = ...,
         expected_offset: _builtins.int | None = ...,
         fencing_token: _builtins.int | None = ...,
+        skip_rejected_records: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_expected_offset", b"_expected_offset", "_fencing_token", b"_fencing_token", "_partition", b"_partition", "expected_offset", b"expected_offset", "fencing_token", b"fencing_token", "partition", b"partition"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_expected_offset", b"_expected_offset", "_fencing_token", b"_fencing_token", "_partition", b"_partition", "acks", b"acks", "base_sequence", b"base_sequence", "expected_offset", b"expected_offset", "fencing_token", b"fencing_token", "forwarded", b"forwarded", "partition", b"partition", "producer_epoch", b"producer_epoch", "producer_id", b"producer_id", "records", b"records", "timeout_ms", b"timeout_ms", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_expected_offset", b"_expected_offset", "_fencing_token", b"_fencing_token", "_partition", b"_partition", "acks", b"acks", "base_sequence", b"base_sequence", "expected_offset", b"expected_offset", "fencing_token", b"fencing_token", "forwarded", b"forwarded", "partition", b"partition", "producer_epoch", b"producer_epoch", "producer_id", b"producer_id", "records", b"records", "skip_rejected_records", b"skip_rejected_records", "timeout_ms", b"timeout_ms", "topic", b"topic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__expected_offset: _TypeAlias = _typing.Literal["expected_offset"]  # noqa: Y015
     _WhichOneofArgType__expected_offset: _TypeAlias = _typing.Literal["_expected_offset", b"_expected_offset"]  # noqa: Y015
@@ -789,22 +804,26 @@ class PublishedRecord(_message.Message):
     PARTITION_FIELD_NUMBER: _builtins.int
     OFFSET_FIELD_NUMBER: _builtins.int
     TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
+    REJECTION_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
     """Partition number."""
     offset: _builtins.int
     """Offset of the record. Unset if the request was a duplicate whose offset is no longer known."""
     timestamp_ms: _builtins.int
     """Timestamp of the record, milliseconds since 1970 UTC."""
+    rejection: _builtins.str
+    """With `skip_rejected_records`: the reason why the record was not stored. Empty if it was stored."""
     def __init__(
         self,
         *,
         partition: _builtins.int = ...,
         offset: _builtins.int | None = ...,
         timestamp_ms: _builtins.int = ...,
+        rejection: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_offset", b"_offset", "offset", b"offset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_offset", b"_offset", "offset", b"offset", "partition", b"partition", "timestamp_ms", b"timestamp_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_offset", b"_offset", "offset", b"offset", "partition", b"partition", "rejection", b"rejection", "timestamp_ms", b"timestamp_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__offset: _TypeAlias = _typing.Literal["offset"]  # noqa: Y015
     _WhichOneofArgType__offset: _TypeAlias = _typing.Literal["_offset", b"_offset"]  # noqa: Y015

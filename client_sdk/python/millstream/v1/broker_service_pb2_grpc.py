@@ -137,7 +137,8 @@ class BrokerServiceServicer(object):
     def Publish(self, request, context):
         """Appends plain records. Any broker accepts the call and forwards it to the leader. Delivery is at least once, unless the caller
         provides a producer id and a sequence number. The whole call fails with the reason of the first record that failed; see
-        `PublishResponse`.
+        `PublishResponse`. If the topic's policies reject records, the error's key `rejected_records` names them, and the other records of
+        their partition are not stored, unless the request has `skip_rejected_records`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

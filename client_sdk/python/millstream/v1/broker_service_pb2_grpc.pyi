@@ -71,7 +71,8 @@ class BrokerServiceStub:
     Publish: _grpc.UnaryUnaryMultiCallable[_broker_service_pb2.PublishRequest, _broker_service_pb2.PublishResponse]
     """Appends plain records. Any broker accepts the call and forwards it to the leader. Delivery is at least once, unless the caller
     provides a producer id and a sequence number. The whole call fails with the reason of the first record that failed; see
-    `PublishResponse`.
+    `PublishResponse`. If the topic's policies reject records, the error's key `rejected_records` names them, and the other records of
+    their partition are not stored, unless the request has `skip_rejected_records`.
     """
     Subscribe: _grpc.UnaryStreamMultiCallable[_broker_service_pb2.SubscribeRequest, _broker_service_pb2.SubscribeResponse]
     """Streams the decoded records of a topic from a start position to a stop position. Any broker accepts the call and forwards it to
@@ -134,7 +135,8 @@ class BrokerServiceAsyncStub(BrokerServiceStub):
     Publish: _aio.UnaryUnaryMultiCallable[_broker_service_pb2.PublishRequest, _broker_service_pb2.PublishResponse]  # type: ignore[assignment]
     """Appends plain records. Any broker accepts the call and forwards it to the leader. Delivery is at least once, unless the caller
     provides a producer id and a sequence number. The whole call fails with the reason of the first record that failed; see
-    `PublishResponse`.
+    `PublishResponse`. If the topic's policies reject records, the error's key `rejected_records` names them, and the other records of
+    their partition are not stored, unless the request has `skip_rejected_records`.
     """
     Subscribe: _aio.UnaryStreamMultiCallable[_broker_service_pb2.SubscribeRequest, _broker_service_pb2.SubscribeResponse]  # type: ignore[assignment]
     """Streams the decoded records of a topic from a start position to a stop position. Any broker accepts the call and forwards it to
@@ -212,7 +214,8 @@ class BrokerServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_broker_service_pb2.PublishResponse, _abc.Awaitable[_broker_service_pb2.PublishResponse]]:
         """Appends plain records. Any broker accepts the call and forwards it to the leader. Delivery is at least once, unless the caller
         provides a producer id and a sequence number. The whole call fails with the reason of the first record that failed; see
-        `PublishResponse`.
+        `PublishResponse`. If the topic's policies reject records, the error's key `rejected_records` names them, and the other records of
+        their partition are not stored, unless the request has `skip_rejected_records`.
         """
 
     @_abc_1.abstractmethod

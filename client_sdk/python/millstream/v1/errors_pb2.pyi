@@ -194,6 +194,7 @@ class ErrorReason(_ErrorReason, metaclass=_ErrorReasonEnumTypeWrapper):
     - `indeterminate`: `true` if the change may have happened or may still happen. Absent: nothing was changed.
     - `retry_after_ms`: how long to wait before a retry, in milliseconds. Absent: the client chooses.
     - `topic`, `partition`: the affected topic and partition, if any.
+    - `rejected_records`: as in `ProduceResult`, for the records of a `PublishRequest`, such as `0,4-7`. A long list lacks its end.
 
     Later versions may add reasons and keys. A client that does not know a reason should rely on `retry` and `indeterminate`.
     """

@@ -85,8 +85,16 @@ class MaskAction(_message.Message):
     FIELDS_FIELD_NUMBER: _builtins.int
     REGEXES_FIELD_NUMBER: _builtins.int
     HASH_FIELD_NUMBER: _builtins.int
+    PASS_BINARY_FIELD_NUMBER: _builtins.int
     hash: _builtins.bool
     """Append a keyed hash of the value to the replacement. The policy keeps its key until it is deleted."""
+    pass_binary: _builtins.bool
+    """A mask never changes a binary key, value or header, because that would corrupt it. If the mask matches one, the record is rejected
+    with INVALID_REQUEST. With this option, the record is stored instead, and only its other parts are masked. Needs metadata version 17.
+
+    A part is binary if it has a schema registry's prefix or header. Outside of log topics, it is also binary if it has a control byte
+    other than whitespace and escape.
+    """
     @_builtins.property
     def detectors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The names of built-in detectors, such as `email` and `card-number`."""
@@ -106,10 +114,11 @@ class MaskAction(_message.Message):
         fields: _abc.Iterable[_builtins.str] | None = ...,
         regexes: _abc.Iterable[_builtins.str] | None = ...,
         hash: _builtins.bool = ...,
+        pass_binary: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["detectors", b"detectors", "fields", b"fields", "hash", b"hash", "regexes", b"regexes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["detectors", b"detectors", "fields", b"fields", "hash", b"hash", "pass_binary", b"pass_binary", "regexes", b"regexes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -229,6 +238,8 @@ class PolicyCounts(_message.Message):
     LINES_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     RECENT_ERROR_LINES_FIELD_NUMBER: _builtins.int
+    RECENT_REJECTED_RECORDS_FIELD_NUMBER: _builtins.int
+    RECENT_PASSED_RECORDS_FIELD_NUMBER: _builtins.int
     lines: _builtins.int
     """The number of records."""
     size_bytes: _builtins.int
@@ -237,16 +248,22 @@ class PolicyCounts(_message.Message):
     """The number of records with `level>=error` that the current definition has removed in the last 15 minutes. Leaders of version 0.5.0
     do not count them.
     """
+    recent_rejected_records: _builtins.int
+    """The number of binary records that the current definition has rejected in the last 15 minutes. Each attempt to send a record counts."""
+    recent_passed_records: _builtins.int
+    """The number of records that the current definition has stored with an unmasked binary part in the last 15 minutes."""
     def __init__(
         self,
         *,
         lines: _builtins.int = ...,
         size_bytes: _builtins.int = ...,
         recent_error_lines: _builtins.int = ...,
+        recent_rejected_records: _builtins.int = ...,
+        recent_passed_records: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["lines", b"lines", "recent_error_lines", b"recent_error_lines", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["lines", b"lines", "recent_error_lines", b"recent_error_lines", "recent_passed_records", b"recent_passed_records", "recent_rejected_records", b"recent_rejected_records", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -526,6 +543,7 @@ class TestPolicyResponse(_message.Message):
     FAILURES_FIELD_NUMBER: _builtins.int
     TOPICS_FIELD_NUMBER: _builtins.int
     RISKS_FIELD_NUMBER: _builtins.int
+    BINARY_RECORDS_FIELD_NUMBER: _builtins.int
     tested_lines: _builtins.int
     """The number of lines in the topics and the time range."""
     affected_lines: _builtins.int
@@ -533,6 +551,10 @@ class TestPolicyResponse(_message.Message):
     query: _builtins.str
     """A query that finds the lines that the policy selects. For a mask, it finds the lines that still have a value to mask, so it also
     suits an erasure. Like every search, it also finds the lines that only mention a value of the condition.
+    """
+    binary_records: _builtins.int
+    """The number of affected lines in which a mask matches a binary part, so that it would reject or pass them. Of stored lines, only the
+    newest are examined, so there may be more. A warning reports them too.
     """
     @_builtins.property
     def examples(self) -> _containers.RepeatedCompositeFieldContainer[Global___PolicyExample]:
@@ -569,10 +591,11 @@ class TestPolicyResponse(_message.Message):
         failures: _abc.Iterable[_search_service_pb2.SearchFailure] | None = ...,
         topics: _abc.Iterable[Global___PolicyTopicCounts] | None = ...,
         risks: _abc.Iterable[_builtins.str] | None = ...,
+        binary_records: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["affected_lines", b"affected_lines", "examples", b"examples", "failures", b"failures", "query", b"query", "risks", b"risks", "tested_lines", b"tested_lines", "topics", b"topics", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["affected_lines", b"affected_lines", "binary_records", b"binary_records", "examples", b"examples", "failures", b"failures", "query", b"query", "risks", b"risks", "tested_lines", b"tested_lines", "topics", b"topics", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

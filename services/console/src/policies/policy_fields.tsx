@@ -73,7 +73,9 @@ export function PolicyFields({ isStored, ...props }: Props & { isStored: boolean
 function MaskFields(props: Props) {
   const { draft, onChange } = props;
   const query = usePolicies();
-  const [startsOpen] = useState(Boolean(draft.fields || draft.regexes || draft.hash));
+  const [startsOpen] = useState(
+    Boolean(draft.fields || draft.regexes || draft.hash || draft.passBinary),
+  );
   return (
     <>
       <fieldset className="form">
@@ -115,6 +117,14 @@ function MaskFields(props: Props) {
               onChange={({ target }) => onChange({ hash: target.checked })}
             />
             Add a hash, so that you can follow the lines of one value
+          </label>
+          <label className="check">
+            <input
+              type="checkbox"
+              checked={draft.passBinary}
+              onChange={({ target }) => onChange({ passBinary: target.checked })}
+            />
+            Store binary records, such as Avro, unmasked instead of rejecting them
           </label>
         </div>
       </details>

@@ -10,6 +10,7 @@ import grpc
 from millstream.record.wire import RawProducePartition, RawProduceRequest
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.rejected_records import RejectedRecordsError
 from millstream_server.runtime.rpc.callers import CHECKED_LINES, Caller
 from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.rpc.forwarding import call_options
@@ -47,6 +48,8 @@ async def forward_batches(
     if not results:
         raise ServiceError(Reason.UNAVAILABLE, "the leader ended the stream without a result")
     [result] = results
+    if result.rejected_records:
+        raise RejectedRecordsError(result.message, result.rejected_records[:])
     if result.error:
         raise ServiceError(
             Reason.of_number(result.error),

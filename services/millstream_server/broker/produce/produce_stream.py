@@ -16,6 +16,7 @@ from msgspec import Struct
 from millstream.transport.tracebacks import without_tracebacks
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.rejected_records import rejected_indexes
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.validation import check_conditions
@@ -232,6 +233,7 @@ class ProduceStream:
             result.retry_after_ms = error.retry_after_ms
             result.indeterminate = error.indeterminate
             result.retry = error.reason.retry
+            result.rejected_records.extend(rejected_indexes(error))
             return
         result.durability = append.durability
         result.leader_epoch = append.acknowledged_epoch

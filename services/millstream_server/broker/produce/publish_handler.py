@@ -15,6 +15,7 @@ from millstream.record.columns import RecordHeaders
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.rejected_records import RejectedRecordsError, rejected_indexes
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import READY_POLL_S, Routing, not_ready
 from millstream_server.broker.produce.appender import Appender
@@ -31,6 +32,7 @@ from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.runtime.transport.client_tasks import results_of
 
 _ACKS = frozenset(pb.Acks.values())
+_DURABILITY_MAX = max(pb.Durability.values())
 
 _Result = TypeVar("_Result")
 
@@ -67,7 +69,6 @@ class PublishHandler:
         """Append the records. Raises ServiceError with the reason of the first record
         that failed."""
         size = request.ByteSize()
-        records = request.records
         self._check(request, size)
         self._appender.check_open()
         topic = self._routing.image.topic(request.topic)
@@ -79,17 +80,17 @@ class PublishHandler:
         self._appender.budget.take(size, self._config.throttle_retry_ms)
         try:
             if len(groups) == 1:
-                [number] = groups
-                return await self._publish_to(topic, number, records[:], request, caller)
+                [(number, indexes)] = groups.items()
+                return await self._publish_some(topic, number, indexes, request, caller)
             responses = await results_of(
                 [
-                    self._publish_to(topic, number, [records[i] for i in indexes], request, caller)
+                    self._publish_some(topic, number, indexes, request, caller)
                     for number, indexes in groups.items()
                 ]
             )
         finally:
             self._appender.budget.give_back(size)
-        return _merge(len(records), groups.values(), responses)
+        return _merge(len(request.records), groups.values(), responses)
 
     async def publish_lines(
         self, name: str, partition: int, lines: PartitionLines, caller: Caller
@@ -184,6 +185,10 @@ class PublishHandler:
             raise ServiceError(
                 Reason.INVALID_REQUEST, "partition: required for an idempotent producer"
             )
+        if request.producer_id and request.skip_rejected_records:
+            raise ServiceError(
+                Reason.INVALID_REQUEST, "skip_rejected_records: not for an idempotent producer"
+            )
         for record in request.records[:]:  # A list is much faster to iterate over.
             if not 0 <= record.timestamp_ms <= TIMESTAMP_MS_MAX:
                 raise _timestamp_out_of_range()
@@ -200,6 +205,42 @@ class PublishHandler:
             number = self.partition_for(topic, key) if key else keyless
             groups.setdefault(number, []).append(index)
         return groups
+
+    async def _publish_some(
+        self,
+        topic: TopicState,
+        number: int,
+        indexes: list[int],
+        request: pb.PublishRequest,
+        caller: Caller,
+    ) -> pb.PublishResponse:
+        """Publish the request's records for one partition, and return an entry for each of them."""
+        sent = request.records
+        rejections: dict[int, str] = {}
+        left = indexes
+        response = pb.PublishResponse(durability=_DURABILITY_MAX)
+        while left:
+            records = sent[:] if len(left) == len(sent) else [sent[index] for index in left]
+            try:
+                response = await self._publish_to(topic, number, records, request, caller)
+                break
+            except ServiceError as error:
+                if not (rejected := [left[place] for place in rejected_indexes(error)]):
+                    raise
+                if not request.skip_rejected_records:
+                    raise RejectedRecordsError(error.message, rejected) from None
+                rejections |= dict.fromkeys(rejected, error.message)
+                left = [index for index in left if index not in rejections]
+        if not rejections:
+            return response
+        stored = iter(response.records)
+        entries = [
+            pb.PublishedRecord(partition=number, rejection=rejections[index])
+            if index in rejections
+            else next(stored)
+            for index in indexes
+        ]
+        return pb.PublishResponse(records=entries, durability=response.durability)
 
     async def _publish_to(
         self,
@@ -386,7 +427,7 @@ def _merge(
 ) -> pb.PublishResponse:
     """Merge the partitions' responses in the order of the records, with the lowest durability."""
     placed: list[pb.PublishedRecord | None] = [None] * count
-    durability: int = max(pb.Durability.values())
+    durability: int = _DURABILITY_MAX
     for indexes, response in zip(groups, responses, strict=True):
         durability = min(durability, response.durability)
         for index, record in zip(indexes, response.records, strict=True):

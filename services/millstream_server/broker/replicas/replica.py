@@ -203,6 +203,8 @@ class Replica:
         timeout_ms = append.timeout_ms or context.config.produce_timeout_ms
         append.deadline_ms = now_ms + min(timeout_ms, context.config.produce_timeout_ms_max)
         if new:
+            if append.rejection is not None:
+                raise append.rejection
             self._write(append, batches, size)
         if state.await_ack(append):
             self._answer(append, None)

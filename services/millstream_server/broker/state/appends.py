@@ -68,6 +68,9 @@ class Append(Struct, eq=False):
     batches: Sequence[IncomingBatch] = ()
     # The reason why the batches are invalid. An error of the partition takes precedence.
     fault: ServiceError | None = None
+    # Set if a policy rejects some records. It is reported only if the batches would be appended
+    # otherwise, so that it proves that no earlier attempt has stored them.
+    rejection: ServiceError | None = None
     # True if the payloads need no validation or conversion on a thread.
     has_valid_payloads: bool = False
     # True if a policy has replaced the batches of a Kafka producer with columnar ones.

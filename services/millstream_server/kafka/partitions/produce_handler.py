@@ -14,6 +14,7 @@ from msgspec import Struct
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
+from millstream_protocol.rejected_records import RejectedRecordsError
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.state.appends import Append
@@ -50,6 +51,8 @@ _OF_TRANSACTIONS = {
 _CLOSING = (Reason.CORRUPT_BATCH, Reason.REQUEST_TOO_LARGE)
 _FIRST_WITH_TOPIC_IDS = 13
 _CAPACITY_RETRY_S = 0.01
+# Further rejected records get no message of their own, so that a response stays small.
+_EXPLAINED_RECORDS_MAX = 100
 # Far longer than a batch waits to be checked on a thread.
 _CHECK_MS_MAX = 600_000
 
@@ -254,6 +257,8 @@ class ProduceHandler:
         result.base_offset = -1
         if refusal.reason != Reason.UNKNOWN_TOPIC:  # That message names an id instead of the topic.
             result.error_message = refusal.message
+        if isinstance(refusal, RejectedRecordsError):
+            _name_records(result, refusal)
         listener = pending.exchange.call.listener
         if found := self._leaders.elsewhere(topic_id, result.index, result.error_code, listener):
             leader, endpoint = found
@@ -282,6 +287,17 @@ class ProduceHandler:
         self._release(pending)
         self._counters.durations["produce"].observe(self._time() - pending.received_at_s)
         pending.exchange.answer(pending.response if pending.acks else None)
+
+
+def _name_records(result: produce.PartitionProduceResponse, error: RejectedRecordsError) -> None:
+    """Name the records that have caused a batch to fail (KIP-467)."""
+    result.error_message = f"record {error.indexes[0]} of the batch: {error.message}"
+    result.record_errors = [
+        produce.BatchIndexAndErrorMessage(
+            index, error.message if number < _EXPLAINED_RECORDS_MAX else None
+        )
+        for number, index in enumerate(error.indexes)
+    ]
 
 
 def all_refused(request: produce.ProduceRequest, code: ErrorCode) -> produce.ProduceResponse:

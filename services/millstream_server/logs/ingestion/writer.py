@@ -28,6 +28,7 @@ from millstream_metadata.topics.topic_config import (
     settings,
 )
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.rejected_records import accepted_runs, rejected_indexes
 from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders, LineHeaders
 from millstream_server.logs.ingestion.partition_lines import PartitionLines
 from millstream_server.logs.ingestion.stored_requests import TopicIds
@@ -345,8 +346,8 @@ class LineWriter:
         return calls[0] if len(calls) == 1 else results_of(calls)
 
     async def _publish(self, destination: tuple[str, int], records: PartitionLines) -> None:
-        """Publish records. If the leader rejects them because of an invalid record, publish each
-        half separately, until only the invalid records remain."""
+        """Publish records. If the leader rejects them because of invalid records, publish the
+        others. Unless it names the invalid ones, halve the records until these are alone."""
         topic, partition = destination
         try:
             # Other partitions add to the count during the wait, so it is read afterwards.
@@ -360,9 +361,12 @@ class LineWriter:
             if error.indeterminate or error.reason not in _PERMANENT_FOR_A_RECORD:
                 step = f"the leader of partition {topic}:{partition} has not acknowledged the lines"
                 raise _unavailable(error, step) from None
-            if len(records.values) == 1:
-                self.reject(1, ServiceError(error.reason, f"{error.message} (topic {topic})"))
-                return
-        middle = len(records.values) // 2
-        await self._publish(destination, records[:middle])
-        await self._publish(destination, records[middle:])
+            count = len(records.values)
+            if rejected := [0] if count == 1 else rejected_indexes(error):
+                failure = ServiceError(error.reason, f"{error.message} (topic {topic})")
+                self.reject(len(rejected), failure)
+                parts = list(accepted_runs(rejected, count))
+            else:
+                parts = [slice(count // 2), slice(count // 2, count)]
+        for part in parts:
+            await self._publish(destination, records[part])

@@ -12,6 +12,7 @@ from millstream.record.reserved_headers import (
 )
 from millstream_server.logs.formats.headers import Headers
 from millstream_server.logs.formats.table import ALIASES
+from millstream_server.logs.masking.binary import is_binary_header, is_binary_key, is_binary_value
 from millstream_server.logs.masking.celery_envelopes import outside_reserved_members
 from millstream_server.logs.masking.finder import finder_for
 from millstream_server.logs.masking.findings import Finding, findings_at, replaced
@@ -189,6 +190,25 @@ class RecordMask:
 def record_mask(rule: MaskRule, parsers: ParserSet) -> RecordMask:
     """Return the compiled form of a valid rule."""
     return RecordMask(rule, parsers)
+
+
+def with_binary_parts(sent: RawRecord, masked: RawRecord, *, is_log_topic: bool) -> RawRecord:
+    """Return a masked record with its binary parts as they were sent."""
+    key, value, headers = masked
+    names = dict(sent.headers)
+    if key != sent.key and is_binary_key(sent.key or b"", names, is_log_topic=is_log_topic):
+        key = sent.key
+    if value != sent.value and is_binary_value(sent.value or b"", names, is_log_topic=is_log_topic):
+        value = sent.value
+    if headers != sent.headers:
+        headers = [
+            (
+                new_name,
+                old if is_binary_header(name, old or b"", is_log_topic=is_log_topic) else new,
+            )
+            for (name, old), (new_name, new) in zip(sent.headers, headers, strict=True)
+        ]
+    return RawRecord(key, value, headers)
 
 
 def _is_plain(text: bytes) -> bool:

@@ -17,8 +17,11 @@ import structlog
 from msgspec import Struct
 
 from millstream.record import parse_header
+from millstream.v1.broker_service_pb2 import ACKS_NONE
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.rejected_records import RejectedRecordsError
 from millstream_server.broker.state.appends import Append, AppendDone
+from millstream_server.policies.binary_records import rejection_of
 from millstream_server.policies.broker.counts import PolicyCounters
 from millstream_server.policies.records import failure_of
 from millstream_server.policies.rewriting.messages import (
@@ -132,10 +135,16 @@ class AppendQueue:
                 self._note_failure(waiting.rules.topic, result.problem)
             return failure_of(result)
         append = waiting.append
-        if result.batches is not None:
+        counts = result.counts
+        # A sender without acknowledgements could not send the other records again.
+        if result.rejected and append.acks != ACKS_NONE:
+            append.rejection = rejection_of(counts, result.rejected)
+            counts = tuple(count for count in counts if count.rejected_count)
+        elif result.batches is not None:
             append.batches = [IncomingBatch(data, parse_header(data)) for data in result.batches]
             append.was_converted = append.from_kafka
-            append.done = partial(self._count, waiting.rules, result.counts, append.done)
+        if counts:
+            append.done = partial(self._count, waiting.rules, counts, append.done)
         return None
 
     def _finish(self, error: ServiceError | None) -> None:
@@ -153,8 +162,8 @@ class AppendQueue:
         append: Append,
         error: ServiceError | None,
     ) -> None:
-        """Count only the records that were appended, so that a retry does not count again."""
-        if append.appended_at_s:
+        """Count only the records that were appended or rejected, and not their duplicates."""
+        if append.appended_at_s or isinstance(error, RejectedRecordsError):
             self._counters.add(rules, counts)
         done(append, error)
 

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Iterator
+from typing import NamedTuple
 
 from prometheus_client.core import CounterMetricFamily, Metric
 from prometheus_client.registry import Collector
@@ -11,6 +12,14 @@ from millstream_protocol.v1.broker_policy_service_pb2 import TopicPolicyCounts
 from millstream_server.policies.dropped_errors import RecentCount
 from millstream_server.policies.rewriting.messages import PolicyRule, RuleCount, TopicRules
 from millstream_server.runtime.system.interfaces import Clock
+
+
+class _RecentCounts(NamedTuple):
+    #: The rule that was applied, because an append can complete after a change of it.
+    rule: PolicyRule
+    errors: RecentCount
+    rejected: RecentCount
+    passed: RecentCount
 
 
 class PolicyCounters(Collector):
@@ -23,8 +32,9 @@ class PolicyCounters(Collector):
         self._lines: Counter[tuple[str, str]] = Counter()
         self._bytes: Counter[tuple[str, str]] = Counter()
         self._errors: Counter[tuple[str, str]] = Counter()
-        # With the rule that removed them, because an append can complete after a change of it.
-        self._recent_errors: dict[tuple[str, str], tuple[PolicyRule, RecentCount]] = {}
+        self._rejected: Counter[tuple[str, str]] = Counter()
+        self._passed: Counter[tuple[str, str]] = Counter()
+        self._recent: dict[tuple[str, str], _RecentCounts] = {}
         #: The appends that were rejected because their policies could not be applied.
         self.failed_appends = 0
 
@@ -35,34 +45,47 @@ class PolicyCounters(Collector):
             self._lines[key] += count.line_count
             self._bytes[key] += count.size_bytes
             self._errors[key] += count.error_count
-            if count.error_count:
-                self._add_recent_errors(rules, count)
+            self._rejected[key] += count.rejected_count
+            self._passed[key] += count.passed_count
+            if count.error_count or count.rejected_count or count.passed_count:
+                self._add_recent(rules, count)
 
-    def _add_recent_errors(self, rules: TopicRules, count: RuleCount) -> None:
+    def _add_recent(self, rules: TopicRules, count: RuleCount) -> None:
         key = count.name, rules.topic
         rule = next(rule for rule in rules.rules if rule.name == count.name)
-        counted_rule, recent = self._recent_errors.get(key, (None, None))
-        if recent is None or counted_rule != rule:
-            recent = RecentCount()
-            self._recent_errors[key] = rule, recent
-        recent.add(count.error_count, self._clock.monotonic_ms())
+        recent = self._recent.get(key)
+        if recent is None or recent.rule != rule:
+            recent = _RecentCounts(rule, RecentCount(), RecentCount(), RecentCount())
+            self._recent[key] = recent
+        now_ms = self._clock.monotonic_ms()
+        recent.errors.add(count.error_count, now_ms)
+        recent.rejected.add(count.rejected_count, now_ms)
+        recent.passed.add(count.passed_count, now_ms)
 
     def keep_only(self, policy_names: Container[str], topic_names: Container[str]) -> None:
         """Forget the policies and the topics that have been deleted."""
         for policy, topic in list(self._lines):
             if policy not in policy_names or topic not in topic_names:
-                del self._lines[policy, topic], self._bytes[policy, topic]
-                del self._errors[policy, topic]
-                self._recent_errors.pop((policy, topic), None)
+                for totals in (
+                    self._lines,
+                    self._bytes,
+                    self._errors,
+                    self._rejected,
+                    self._passed,
+                ):
+                    del totals[policy, topic]
+                self._recent.pop((policy, topic), None)
 
     def messages(self) -> Iterator[TopicPolicyCounts]:
         """Yield the counts of each policy and topic."""
         for (policy, topic), line_count in self._lines.items():
             counts = PolicyCounts(lines=line_count, size_bytes=self._bytes[policy, topic])
-            if (policy, topic) in self._recent_errors:
-                rule, recent = self._recent_errors[policy, topic]
-                if rule in self._rules_of(topic):
-                    counts.recent_error_lines = recent.total(self._clock.monotonic_ms())
+            recent = self._recent.get((policy, topic))
+            if recent is not None and recent.rule in self._rules_of(topic):
+                now_ms = self._clock.monotonic_ms()
+                counts.recent_error_lines = recent.errors.total(now_ms)
+                counts.recent_rejected_records = recent.rejected.total(now_ms)
+                counts.recent_passed_records = recent.passed.total(now_ms)
             yield TopicPolicyCounts(policy=policy, topic=topic, counts=counts)
 
     def describe(self) -> Iterable[Metric]:
@@ -85,6 +108,16 @@ class PolicyCounters(Collector):
             "millstream_policy_dropped_errors",
             "Records with `level>=error` that a policy has dropped or left out of its sample.",
             self._errors,
+        )
+        yield _by_policy(
+            "millstream_policy_rejected_records",
+            "Records that a mask has rejected, because it matches a binary part of them.",
+            self._rejected,
+        )
+        yield _by_policy(
+            "millstream_policy_passed_records",
+            "Records that were stored although a mask matches a binary part of them.",
+            self._passed,
         )
         yield CounterMetricFamily(
             "millstream_policy_failed_appends",

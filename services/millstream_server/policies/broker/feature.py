@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Callable, Container
-from functools import partial
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
@@ -15,8 +14,9 @@ from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.state.appends import Append
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.cluster.health_rules import Finding
-from millstream_server.cluster.topic_policies import policies_of, removes_lines
+from millstream_server.cluster.topic_policies import policies_of
 from millstream_server.logs.ingestion.whole_lines import WholeLine
+from millstream_server.policies.binary_records import binary_findings, rejection_of
 from millstream_server.policies.broker.append_queue import AppendQueue
 from millstream_server.policies.broker.brokers import BROKER_POLICY_SERVICE, PolicyBrokers
 from millstream_server.policies.broker.counts import PolicyCounters
@@ -30,6 +30,7 @@ from millstream_server.policies.rewriting.messages import (
     PolicyRule,
     RewriteResult,
     RewriteWorkers,
+    RuleCount,
     SplitStage,
     TopicRules,
 )
@@ -137,25 +138,27 @@ class BrokerPolicies:
             )
         rules = replace(self._rules_of(topic_id), split_stage=SplitStage.WHOLE)
         records = [PlainRecord(*line)]
-        # The leader counts nothing, because it finds nothing left to change in the pieces.
-        count = partial(self.counters.add, rules)
+        counts: list[RuleCount] = []
         try:
             async with asyncio.timeout(_LINE_TIMEOUT_S):
-                [stored] = await rewritten_records(self._workers, rules, records, count)
+                [stored] = await rewritten_records(self._workers, rules, records, counts.extend)
         except TimeoutError:
             problem = f"the worker took more than {_LINE_TIMEOUT_S} seconds"
             raise failure_of(RewriteResult(problem=problem)) from None
+        # The leader counts nothing, because it finds nothing left to change in the pieces.
+        self.counters.add(rules, counts)
+        if any(count.rejected_count for count in counts):
+            raise rejection_of(counts, [0])
         if stored is None:
             return None
         return WholeLine(stored.key, stored.value or b"", stored.headers)
 
     async def findings(self, may_describe: Callable[[str], bool]) -> list[Finding]:
-        """Ask all brokers for the errors that they have recently dropped."""
-        records = self._cluster.image.catalog.policies.values()
-        if not any(removes_lines(record.policy) for record in records):
+        """Ask all brokers for the dropped errors and the binary records of the last minutes."""
+        if not self._cluster.image.catalog.policies:
             return []
         counts, _ = await self._brokers.counts()  # A silent broker has a finding of its own.
-        return list(error_findings(counts, may_describe))
+        return [*error_findings(counts, may_describe), *binary_findings(counts, may_describe)]
 
     async def close(self) -> None:
         """Reject the appends that still wait, and stop the workers."""

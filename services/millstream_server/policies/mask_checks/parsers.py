@@ -144,7 +144,7 @@ class ParserChecks:
         fields = set()
         for topic, records in by_topic.items():
             parsers = rules_for(self._image, topic, self._log_topics)
-            rules = topic_rules(topic, [self._record], parsers)
+            rules = topic_rules(topic, [self._record], parsers, self._log_topics)
             fields |= await self._broken_fields(parser, rules, records)
         if by_topic:
             self._compared.add(parser.parser.name)
@@ -164,7 +164,7 @@ class ParserChecks:
         rule = decode_rule(parser.rule)
         fields = set()
         for tried in {rule, replace(rule, alternatives=((),))}:
-            rules = topic_rules("", [self._record], [tried])
+            rules = topic_rules("", [self._record], [tried], self._log_topics)
             fields |= await self._broken_fields(parser, rules, records)
         return fields
 

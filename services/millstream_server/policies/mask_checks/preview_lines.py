@@ -10,7 +10,7 @@ from millstream.v1 import search_service_pb2 as search_pb
 from millstream_server.catalog.names import invalid
 from millstream_server.policies.mask_checks.messages import Comparison
 from millstream_server.policies.records import PlainRecord, rewritten_records
-from millstream_server.policies.rewriting.messages import RewriteWorkers, TopicRules
+from millstream_server.policies.rewriting.messages import RewriteWorkers, RuleCount, TopicRules
 from millstream_server.runtime.rpc.account import SEARCH_TIME
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import Clock
@@ -52,9 +52,18 @@ class PreviewLines:
     async def rewritten(
         self, rules: TopicRules, records: Sequence[PlainRecord], caller: Caller
     ) -> list[PlainRecord | None]:
-        """Return each record as it would be stored, or None if it would be removed."""
+        """Return each record as it would be stored, or None if it would be removed or rejected."""
         async with self._worker_time(caller):
             return await rewritten_records(self._rewriters, rules, records)
+
+    async def binary_count(
+        self, rules: TopicRules, records: Sequence[PlainRecord], caller: Caller
+    ) -> int:
+        """Return the number of records that a mask would reject or pass."""
+        counts: list[RuleCount] = []
+        async with self._worker_time(caller):
+            await rewritten_records(self._rewriters, rules, records, counts.extend)
+        return sum(count.rejected_count + count.passed_count for count in counts)
 
     async def compared(self, comparison: Comparison, caller: Caller) -> set[str]:
         """Return the fields of a parser that a mask has broken."""

@@ -8,6 +8,7 @@ removed record leaves a gap, as after compaction.
 
 from collections.abc import Iterator, Sequence
 from functools import reduce
+from itertools import compress, count
 from operator import or_
 from typing import NamedTuple
 
@@ -64,32 +65,38 @@ def _rewritten(
     batches = [batch for own in sent for batch in own]
     records = _records_of(rules, batches, may_grow=may_grow)
     decided = decide_rows(rules, records)
-    if not decided.affected:
+    if not (decided.affected or decided.rejected or decided.passed):
         return [RewriteResult()] * len(sent)
-    is_affected = reduce(or_, decided.affected.values()).tolist()
-    changed = [batch.decoded.header for batch in batches if any(is_affected[batch.rows])]
+    is_changed = _in_any([*decided.affected.values(), *decided.rejected.values()], len(records))
+    is_rejected = _in_any(list(decided.rejected.values()), len(records))
+    changed = [batch.decoded.header for batch in batches if any(is_changed[batch.rows])]
     rebuilt = dict(zip(changed, records.rebuilt(changed, decided.is_kept), strict=True))
     value_sizes = records.value_sizes()
     is_error = removed_errors(records, decided.is_kept)
     results = []
     for own in sent:
         own_rows = slice(own[0].rows.start, own[-1].rows.stop)
-        if not any(is_affected[own_rows]):
-            results.append(RewriteResult())
+        counts = tuple(_counts(decided, own_rows, value_sizes, is_error))
+        if not any(is_changed[own_rows]):
+            results.append(RewriteResult(None, counts))
             continue
         stored = [data for batch in own for data in rebuilt.get(batch.decoded.header, [batch.data])]
-        counts = _counts(decided, own_rows, value_sizes, is_error)
-        results.append(RewriteResult(stored, tuple(counts)))
+        rejected = tuple(compress(count(), is_rejected[own_rows])) if decided.rejected else ()
+        results.append(RewriteResult(stored, counts, rejected=rejected))
     return results
+
+
+def _in_any(row_sets: Sequence[Booleans], row_count: int) -> list[bool]:
+    return reduce(or_, row_sets).tolist() if row_sets else [False] * row_count
 
 
 def _records_of(rules: TopicRules, batches: list[_SentBatch], *, may_grow: bool) -> TaskRecords:
     parsers = ParserSet.decode(rules.parsers)
     decoded = [batch.decoded for batch in batches]
     size_bytes = sum(batch.size_bytes for batch in decoded)
-    if batches[-1].rows.stop > _LISTED_RECORDS_MAX or size_bytes > _LISTED_BYTES_MAX:
-        return ColumnarRecords(rules.topic, parsers, decoded, may_grow=may_grow)
-    return ListedRecords(rules.topic, parsers, decoded, may_grow=may_grow)
+    is_large = batches[-1].rows.stop > _LISTED_RECORDS_MAX or size_bytes > _LISTED_BYTES_MAX
+    form = ColumnarRecords if is_large else ListedRecords
+    return form(rules.topic, parsers, decoded, may_grow=may_grow, is_log_topic=rules.is_log_topic)
 
 
 def _decoded(appends: Sequence[Sequence[bytes]]) -> Iterator[list[_SentBatch]]:
@@ -118,3 +125,9 @@ def _counts(
         if sizes:
             error_count = is_error[rows][is_affected[rows]].tolist().count(True)
             yield RuleCount(name, len(sizes), sum(sizes), error_count)
+    for name, is_rejected in decided.rejected.items():
+        if rejected_count := is_rejected[rows].tolist().count(True):
+            yield RuleCount(name, 0, 0, rejected_count=rejected_count)
+    for name, is_passed in decided.passed.items():
+        if passed_count := is_passed[rows].tolist().count(True):
+            yield RuleCount(name, 0, 0, passed_count=passed_count)

@@ -32,6 +32,10 @@ class DecidedRows(NamedTuple):
     is_kept: Booleans
     #: The rows that a policy has changed or removed, by the name of each policy that has any.
     affected: dict[str, Booleans]
+    #: Likewise, the rows with a binary part that a mask matches. Rejected rows are not kept, and do
+    #: not count as affected or passed.
+    rejected: dict[str, Booleans]
+    passed: dict[str, Booleans]
 
 
 def decide_rows(rules: TopicRules, records: TaskRecords) -> DecidedRows:
@@ -39,6 +43,8 @@ def decide_rows(rules: TopicRules, records: TaskRecords) -> DecidedRows:
     is_kept = np.ones(len(records), bool)
     stage = rules.split_stage
     affected = {}
+    rejected: dict[str, Booleans] = {}
+    passed: dict[str, Booleans] = {}
     for rule in rules.rules:
         if rule.mask is None and _has_any(is_removed := _removed_by(rule, records, is_kept, stage)):
             affected[rule.name] = is_removed
@@ -46,10 +52,16 @@ def decide_rows(rules: TopicRules, records: TaskRecords) -> DecidedRows:
     # A value that another mask has replaced could no longer be followed by its hash.
     for rule in sorted(rules.rules, key=lambda each: not (each.mask and each.mask.hash_key)):
         if rule.mask is not None:
-            is_changed = records.mask(rule.mask, _masked_by(rule, records, is_kept, stage))
-            if _has_any(is_changed):
-                affected[rule.name] = is_changed
-    return DecidedRows(is_kept, affected)
+            found = records.mask(rule.mask, _masked_by(rule, records, is_kept, stage))
+            if _has_any(found.is_changed):
+                affected[rule.name] = found.is_changed
+            if _has_any(found.is_binary):
+                (passed if rule.passes_binary else rejected)[rule.name] = found.is_binary
+    for is_rejected in rejected.values():
+        is_kept = is_kept & ~is_rejected
+        affected = {name: rows & ~is_rejected for name, rows in affected.items()}
+        passed = {name: rows & ~is_rejected for name, rows in passed.items()}
+    return DecidedRows(is_kept, affected, rejected, passed)
 
 
 def removed_errors(records: TaskRecords, is_kept: Booleans) -> Booleans:

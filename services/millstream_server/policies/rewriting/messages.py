@@ -24,6 +24,8 @@ class PolicyRule(Struct, frozen=True):
     mask: MaskRule | None = None
     #: As in ``PolicyRecord``.
     uses_own_values: bool = True
+    #: As in ``MaskAction``.
+    passes_binary: bool = False
 
     @property
     def mentions(self) -> Mentions:
@@ -51,6 +53,8 @@ class TopicRules(Struct, frozen=True):
     #: ``ParserSet.encoded``.
     parsers: bytes = b""
     split_stage: SplitStage = SplitStage.SENT
+    #: If True, control bytes do not make a value binary.
+    is_log_topic: bool = True
 
 
 class RewriteRequest(Struct, frozen=True):
@@ -61,7 +65,7 @@ class RewriteRequest(Struct, frozen=True):
 
 
 class RuleCount(Struct, frozen=True):
-    """The records that one policy has changed or removed."""
+    """Some records that one policy has affected. A result may have several counts of a policy."""
 
     name: str
     line_count: int
@@ -69,6 +73,9 @@ class RuleCount(Struct, frozen=True):
     size_bytes: int
     #: The number of removed records that match ``ERRORS_QUERY``.
     error_count: int = 0
+    #: The records that a mask has rejected or passed, because it matches a binary part of them.
+    rejected_count: int = 0
+    passed_count: int = 0
 
 
 class RewriteResult(Struct, frozen=True):
@@ -81,6 +88,8 @@ class RewriteResult(Struct, frozen=True):
     problem: str = ""
     #: True if the problem lies in the batches, so that a retry would fail too.
     is_invalid: bool = False
+    #: The indexes of the append's records that a mask rejects. ``batches`` lacks them.
+    rejected: tuple[int, ...] = ()
 
 
 class RewriteWorkers(Protocol):

@@ -111,13 +111,13 @@ class ParserEffects:
         ]
         policy = record.policy
         if removes_lines(policy):
-            rules = topic_rules(topic, [record], own_parsers)
+            rules = topic_rules(topic, [record], own_parsers, self._log_topics)
             stored = await self._previews.lines.rewritten(rules, lines, self._caller)
             return [int(line is None) for line in stored]
         tried = deepcopy(record)
         if not policy.mask.fields:  # Only the condition depends on parsers.
             tried.policy.mask.regexes.append(re.escape(_FORMER_VALUE + policy.name))
-        rules = topic_rules(topic, [tried], own_parsers)
+        rules = topic_rules(topic, [tried], own_parsers, self._log_topics)
         restored = [_with_former_values(line, policy.name) for line in lines]
         stored = await self._previews.lines.rewritten(rules, restored, self._caller)
         return [(line.value or b"").count(REPLACEMENT_PREFIX) if line else 0 for line in stored]

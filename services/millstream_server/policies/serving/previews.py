@@ -22,6 +22,7 @@ from millstream_server.catalog.topic_permissions import TopicItemPermissions
 from millstream_server.cluster.topic_parsers import rules_for
 from millstream_server.cluster.topic_policies import is_compacted, removes_lines
 from millstream_server.cluster.unconfirmed_policies import is_unconfirmed
+from millstream_server.policies.binary_records import preview_warning
 from millstream_server.policies.definitions import mentions_for, query_of, topic_rules
 from millstream_server.policies.mask_checks.preview_lines import PreviewLines
 from millstream_server.policies.records import PlainRecord
@@ -38,6 +39,10 @@ GIVEN_LINES_MAX = 1000
 _EXAMPLES_MAX = 5
 # A sample keeps some of the lines that it selects, so more are fetched than shown.
 _FETCHED_LINES_MAX = 50
+# The affected lines that each search examines for binary parts, and the topics that get a search of
+# their own.
+_EXAMINED_LINES_MAX = 500
+_EXAMINED_TOPICS_MAX = 20
 _TEXT_LENGTH_MAX = 2000
 # A shortened example begins this far before its first masked value.
 _CONTEXT_LENGTH = 200
@@ -76,6 +81,7 @@ class PolicyPreviews:
                 if any(counts.selected_lines for counts in response.topics):
                     await self._add_examples(response, record, request, caller)
                 if not removes_lines(policy):
+                    await self._add_binary_records(response, record, request, caller)
                     await self._add_parser_warnings(response, record, request, caller)
             if policy.mask.fields and response.tested_lines:
                 await self._add_field_warnings(response, policy, request, caller)
@@ -99,15 +105,22 @@ class PolicyPreviews:
         warnings = self._definition_warnings(record.policy, caller)
         with self._searches.admitted():
             topic = min(names, default="")
-            stored = await self.lines.rewritten(self._rules(record, topic), records, caller)
-            dropped = [line for line, after in zip(records, stored, strict=True) if after is None]
-            error_count = await self._error_count(dropped, topic, caller) if dropped else 0
-            if not removes_lines(record.policy):
+            rules = self._rules(record, topic)
+            stored = await self.lines.rewritten(rules, records, caller)
+            error_count = binary_count = 0
+            if removes_lines(record.policy):
+                dropped = [line for line, new in zip(records, stored, strict=True) if new is None]
+                error_count = await self._error_count(dropped, topic, caller) if dropped else 0
+            else:
+                if binary_count := await self.lines.binary_count(rules, records, caller):
+                    counts = {"": binary_count}
+                    warnings.append(preview_warning(record.policy, counts, is_exact=True))
                 warnings += await self._parser_checks(record, caller).on_given_lines(records)
-        examples = _examples("", records, stored)
+        examples = _examples(record.policy, "", records, stored)
         return pb.TestPolicyResponse(
             tested_lines=len(records),
-            affected_lines=len(examples),
+            affected_lines=len(examples) + binary_count,
+            binary_records=binary_count,
             examples=examples[:_EXAMPLES_MAX],
             query=query_of(record.policy),
             warnings=warnings,
@@ -171,7 +184,7 @@ class PolicyPreviews:
 
     def _rules(self, record: PolicyRecord, topic_name: str) -> TopicRules:
         parsers = rules_for(self._plane.image, topic_name, self._log_topics) if topic_name else ()
-        return topic_rules(topic_name, [record], parsers)
+        return topic_rules(topic_name, [record], parsers, self._log_topics)
 
     def _searched_entries(self, policy: pb.Policy, caller: Caller) -> list[str]:
         """A search rejects an entry without a topic, but a policy may precede its topics. An entry
@@ -242,15 +255,52 @@ class PolicyPreviews:
         for topic, lines in groupby(newest, itemgetter(0)):
             records = [line for _, line in lines]
             stored = await self.lines.rewritten(self._rules(record, topic), records, caller)
-            response.examples.extend(_examples(topic, records, stored))
+            response.examples.extend(_examples(record.policy, topic, records, stored))
         del response.examples[_EXAMPLES_MAX:]
+
+    async def _add_binary_records(
+        self,
+        response: pb.TestPolicyResponse,
+        record: PolicyRecord,
+        request: search_pb.SearchRequest,
+        caller: Caller,
+    ) -> None:
+        """Examine the newest affected lines. Other topics than those of logs are searched one by
+        one, so that a busy topic does not hide their records."""
+        affected = [counts.topic for counts in response.topics if counts.selected_lines]
+        alone = [name for name in affected if not self._log_topics.includes(name)]
+        alone = alone[:_EXAMINED_TOPICS_MAX]
+        others = [name for name in affected if name not in alone][:ENTRIES_MAX]
+        found: Counter[str] = Counter()
+        examined_count = 0
+        for names in filter(None, [*([name] for name in alone), others]):
+            search = deepcopy(request)
+            search.topics[:] = names
+            newest = await self.lines.newest(search, _EXAMINED_LINES_MAX, caller)
+            examined_count += len(newest)
+            for topic, lines in groupby(sorted(newest, key=itemgetter(0)), itemgetter(0)):
+                records = [line for _, line in lines]
+                rules = self._rules(record, topic)
+                found[topic] += await self.lines.binary_count(rules, records, caller)
+        if found.total():
+            response.binary_records = found.total()
+            is_exact = examined_count >= response.affected_lines
+            response.warnings.append(preview_warning(record.policy, +found, is_exact=is_exact))
 
 
 def _examples(
-    topic: str, records: Sequence[PlainRecord], stored: Sequence[PlainRecord | None]
+    policy: pb.Policy,
+    topic: str,
+    records: Sequence[PlainRecord],
+    stored: Sequence[PlainRecord | None],
 ) -> list[pb.PolicyExample]:
-    pairs = zip(records, stored, strict=True)
-    return [_example(topic, before, after) for before, after in pairs if before != after]
+    """A record that a mask rejects is no example, because clients would show it as dropped, with
+    its secret."""
+    return [
+        _example(topic, before, after)
+        for before, after in zip(records, stored, strict=True)
+        if before != after and (after is not None or removes_lines(policy))
+    ]
 
 
 def _example(topic: str, before: PlainRecord, after: PlainRecord | None) -> pb.PolicyExample:

@@ -215,6 +215,8 @@ class PolicyServicer:
                 totals[own.policy].lines += own.counts.lines
                 totals[own.policy].size_bytes += own.counts.size_bytes
                 totals[own.policy].recent_error_lines += own.counts.recent_error_lines
+                totals[own.policy].recent_rejected_records += own.counts.recent_rejected_records
+                totals[own.policy].recent_passed_records += own.counts.recent_passed_records
         for node_id, failure in sorted(failures.items()):
             response.warnings.append(f"The counts lack broker {node_id}, which {failure}.")
 

@@ -2,6 +2,10 @@
 
 The coordinator keeps a record until a response reports its copy, so a failure can duplicate a dead
 letter, but cannot lose it.
+
+A mask on the dead-letter topic may reject a binary record. Keeping the record would block the
+queue, and copying it would leak its secret. Its dead letter is therefore *withheld*: it lacks the
+binary parts, and a retry reads the original.
 """
 
 from collections.abc import Sequence
@@ -13,11 +17,13 @@ from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream_metadata.image import TopicState
 from millstream_metadata.topics.topic_config import RECORD_BYTES_MAX, settings
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.rejected_records import rejected_indexes
 from millstream_protocol.v1 import queue_log_service_pb2 as pb
 from millstream_server.broker.forwarding.routing import Routing
 from millstream_server.broker.produce.publish_handler import PublishHandler
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.queues.broker.reads import QueueReads
+from millstream_server.queues.broker.withheld_letters import withheld
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.transport.client_tasks import results_of
 from millstream_server.storage.model.erased_offsets import ErasedOffsets, erased_in
@@ -150,14 +156,40 @@ class DeadLetterWriter:
         """Append copies to a partition of the dead-letter topic. Return the error if this fails."""
         erasure_count = len(self._context.cluster.image.backups.erasures)
         topic = request.dead_letter_topic
-        copies = [copy for _, copy in letters]
         try:
-            await self._publisher.publish_copies(topic, partition, copies, caller)
+            await self._publish_or_withhold(request, partition, letters, caller)
             if len(self._context.cluster.image.backups.erasures) > erasure_count:
                 await self._warn_of_erased(request, letters, erasure_count)
         except ServiceError as error:
             return ServiceError(error.reason, f"{topic}-{partition}: {error.message}")
         return None
+
+    async def _publish_or_withhold(
+        self,
+        request: pb.WriteDeadLettersRequest,
+        partition: int,
+        letters: Sequence[_Letter],
+        caller: Caller,
+    ) -> None:
+        topic = request.dead_letter_topic
+        copies = [copy for _, copy in letters]
+        try:
+            await self._publisher.publish_copies(topic, partition, copies, caller)
+            return
+        except ServiceError as error:
+            if not (rejected := rejected_indexes(error)):
+                raise
+        for index in rejected:
+            record, copy = letters[index]
+            copies[index] = withheld(copy, record.timestamp_ms)
+        await self._publisher.publish_copies(topic, partition, copies, caller)
+        _log.warning(
+            "a mask has rejected binary dead letters, so they are stored without their content",
+            topic=topic,
+            group=request.group_id,
+            record_count=len(rejected),
+            action="retry them before retention deletes their originals",
+        )
 
     async def _warn_of_erased(
         self, request: pb.WriteDeadLettersRequest, letters: Sequence[_Letter], after: int

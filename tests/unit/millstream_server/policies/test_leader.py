@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from millstream.record import build_batch, encode_records
 from millstream.v1 import broker_service_pb2 as pb
+from millstream.v1.errors_pb2 import RETRY_ADVICE_NEVER
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
 from millstream_server.broker.state.partition import Role
@@ -200,3 +201,41 @@ async def test_only_a_forwarding_broker_can_mark_pieces_as_checked(
     call = node.stub.Produce([produce_request(topic_id, batch)], metadata=tuple(metadata.items()))
     [[result]] = [response.results async for response in call]
     assert (result.error, result.dropped_records) == (0, dropped)
+
+
+AVRO = b"\0\0\0\0\1\x16bo@shop.org\x88\x0e"
+
+
+async def test_a_batch_with_binary_secrets_is_rejected_with_their_indexes(node):
+    topic_id = await node.lead("logs")
+    result = await produce(node, topic_id, b"ann@example.org", AVRO, b"text", AVRO, producer_id=7)
+    assert (result.error, list(result.rejected_records)) == (reason("INVALID_REQUEST"), [1, 3])
+    assert (result.retry, result.indeterminate) == (RETRY_ADVICE_NEVER, False)
+    assert "the policy pii matches a binary" in result.message
+    assert "shop" not in result.message
+    assert node.scrape("millstream_policy_rejected_records_total", policy="pii") == 2
+    assert counted(node, "pii") == 0
+    assert (await produce(node, topic_id, b"next", producer_id=7)).base_offset == 0
+
+
+async def test_only_the_next_batch_of_a_producer_is_rejected_and_never_a_duplicate(node):
+    topic_id = await node.lead("logs")
+    passing = SECRETS | {"mask": {"detectors": ["email"], "pass_binary": True}}
+    change_catalog(node, policies=[{"policy": passing}])
+    assert not (await produce(node, topic_id, AVRO, producer_id=7)).error
+    assert node.scrape("millstream_policy_passed_records_total", policy="pii") == 1
+    change_catalog(node, policies=[{"policy": SECRETS}])
+    assert not (await produce(node, topic_id, AVRO, producer_id=7)).error
+    later = await produce(node, topic_id, AVRO, producer_id=7, base_sequence=2)
+    assert (later.error, later.rejected_records) == (reason("OUT_OF_ORDER_SEQUENCE"), [])
+    assert not node.scrape("millstream_policy_rejected_records_total", policy="pii")
+    assert await stored(node, topic_id) == [(0, AVRO)]
+
+
+async def test_without_acknowledgements_the_other_records_of_the_batch_are_stored(node):
+    topic_id = await node.lead("logs")
+    request = produce_request(topic_id, batch_of(b"first", AVRO, b"last"))
+    request.acks = pb.ACKS_NONE
+    assert [response async for response in node.stub.Produce([request])] == []
+    assert await stored(node, topic_id) == [(0, b"first"), (2, b"last")]
+    assert node.scrape("millstream_policy_rejected_records_total", policy="pii") == 1

@@ -27,13 +27,16 @@ PROPER = {
     "millstream-topic": b"jobs.v2",
     "millstream-partition": b"11",
     "millstream-offset": b"12345678901",
+    "millstream-withheld": b"1798761600000",
+    "__key_schema_id": b"\0\0\0\0" + b"7",
+    "__value_schema_id": b"\1" + b"0123456789\n\xffcdef" + b"\0",
 }
 TASK_ID = "0b9f3c1e-8a41-4c6d-9e2f-123456789012"
 
 
 def masked(name, value):
     """Return the stored value. Lists, columns and a search for secrets must agree."""
-    rules = TopicRules("jobs", (PolicyRule("p", "", 1.0, MASK),))
+    rules = TopicRules("jobs", (PolicyRule("p", "", 1.0, MASK),), is_log_topic=False)
     found = set()
     for count in (1, 60):
         batch = stored_batch([(row, NOW_MS, None, b"job", [(name, value)]) for row in range(count)])
@@ -65,6 +68,10 @@ def test_a_value_of_the_proper_form_is_never_masked(name):
 @pytest.mark.parametrize("name", RESERVED_HEADERS)
 def test_any_other_value_under_a_reserved_name_is_masked(name):
     assert masked(name, b"ann@example.org") == b"MASKED-p"
+
+
+def test_the_error_of_a_dead_letter_is_masked_even_if_it_has_control_bytes():
+    assert masked("millstream-error", b"\0\1 ann@example.org") == b"\0\1 MASKED-p"
 
 
 def test_a_celery_task_keeps_its_ids_its_route_and_its_times():

@@ -25,6 +25,7 @@ def policy_message(policy: Policy) -> pb.Policy:
             fields=policy.mask_fields,
             regexes=policy.mask_regexes,
             hash=policy.hash,
+            pass_binary=policy.pass_binary,
         )
     if policy.drop:
         actions["drop"] = pb.DropAction()
@@ -36,6 +37,10 @@ def policy_message(policy: Policy) -> pb.Policy:
         )
     if policy.hash and not policy.masks:
         raise InvalidRequestError(f"the policy {policy.name} masks nothing, so it cannot hash")
+    if policy.pass_binary and not policy.masks:
+        raise InvalidRequestError(
+            f"the policy {policy.name} masks nothing, so it cannot pass binary records"
+        )
     return build(pb.Policy, name=policy.name, topics=policy.topics, where=policy.where, **actions)
 
 
@@ -50,6 +55,7 @@ def info_of(stored: pb.StoredPolicy, warnings: Iterable[str]) -> PolicyInfo:
         mask_fields=message.mask.fields,
         mask_regexes=message.mask.regexes,
         hash=message.mask.hash,
+        pass_binary=message.mask.pass_binary,
         drop=message.HasField("drop"),
         sample=message.sample.kept_share if message.HasField("sample") else None,
     )
@@ -67,6 +73,8 @@ def info_of(stored: pb.StoredPolicy, warnings: Iterable[str]) -> PolicyInfo:
         revision=stored.revision,
         recent_error_lines=stored.counts.recent_error_lines,
         risks=tuple(stored.risks),
+        recent_rejected_records=stored.counts.recent_rejected_records,
+        recent_passed_records=stored.counts.recent_passed_records,
     )
 
 
@@ -85,6 +93,7 @@ def trial_of(response: pb.TestPolicyResponse) -> PolicyTrial:
         warnings=(*response.warnings, *failures),
         topics={counts.topic: _topic_counts_of(counts) for counts in response.topics},
         risks=tuple(response.risks),
+        binary_records=response.binary_records,
     )
 
 

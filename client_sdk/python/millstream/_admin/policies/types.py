@@ -29,6 +29,9 @@ class Policy:
     mask_regexes: Sequence[str] = ()
     # Append a keyed hash of each masked value to its replacement.
     hash: bool = False
+    # A mask cannot change a binary key, value or header, such as Avro. If it matches one, store the
+    # record with that part unmasked, instead of rejecting it.
+    pass_binary: bool = False
     drop: bool = False
     # The share of the lines to keep, above 0 and below 1.
     sample: float | None = None
@@ -81,6 +84,9 @@ class PolicyInfo:
     recent_error_lines: int = 0
     # The ways in which it may do more or less than intended, worded like `PolicyTrial.risks`.
     risks: tuple[str, ...] = ()
+    # The binary records that its current definition has rejected or passed in the last 15 minutes.
+    recent_rejected_records: int = 0
+    recent_passed_records: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,3 +133,6 @@ class PolicyTrial:
     # The reasons to ask a user before storing a drop or a sample. Each continues the words "The
     # policy", such as "would drop most lines of logs.shop: 3 of 4".
     risks: tuple[str, ...]
+    # The affected lines that a mask would reject or pass, because it matches a binary part. Of
+    # stored lines, only the newest are examined.
+    binary_records: int = 0

@@ -23,6 +23,7 @@ export interface Draft {
   /** One on each line. */
   regexes: string;
   hash: boolean;
+  passBinary: boolean;
   keptPercent: string;
 }
 
@@ -35,6 +36,7 @@ export const NEW_DRAFT: Draft = {
   fields: "",
   regexes: "",
   hash: false,
+  passBinary: false,
   keptPercent: "10",
 };
 
@@ -60,9 +62,10 @@ export function draftOf({ name, topics, where, action }: Policy): Draft {
     return { ...draft, action: "sample", keptPercent: percentText(action.value.keptShare) };
   }
   if (action.case !== "mask") return { ...draft, action: "drop" };
-  const { detectors, fields, regexes, hash } = action.value;
+  const { detectors, fields, regexes, hash, passBinary } = action.value;
   const lines = regexes.map(oneLineRegex);
-  return { ...draft, detectors, fields: joinNames(fields), regexes: lines.join("\n"), hash };
+  const texts = { fields: joinNames(fields), regexes: lines.join("\n") };
+  return { ...draft, ...texts, detectors, hash, passBinary };
 }
 
 /** Returns a policy that drops some lines. Its name consists of the first words of `title`. */
@@ -99,6 +102,7 @@ function actionOf(draft: Draft): MessageInitShape<typeof PolicySchema>["action"]
     fields: fields.filter(Boolean),
     regexes: draft.regexes.split("\n").filter((line) => line.trim()),
     hash: draft.hash,
+    passBinary: draft.passBinary,
   };
   return { case: "mask", value };
 }

@@ -138,6 +138,7 @@ class DeclaredPolicy(YamlMapping, frozen=True):
     fields: str | tuple[str, ...] = ()
     regexes: str | tuple[str, ...] = ()
     hash: bool = False
+    pass_binary: bool = False
     drop: bool = False
     # A number is accepted only to explain that it needs a percent sign.
     sample: str | float | None = None
@@ -155,6 +156,7 @@ class DeclaredPolicy(YamlMapping, frozen=True):
             mask_fields=split(self.fields),
             mask_regexes=self.regexes,
             hash=self.hash,
+            pass_binary=self.pass_binary,
             drop=self.drop,
             sample=kept_share,
         )

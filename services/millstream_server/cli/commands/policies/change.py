@@ -29,6 +29,7 @@ def create(
     fields: options.Fields = None,
     regexes: options.Regexes = None,
     hashes: options.Hash = None,
+    pass_binary: options.PassBinary = None,
     drop: options.Drop = False,
     sample: options.Sample = None,
     replaces: Annotated[
@@ -48,7 +49,7 @@ def create(
     """
     from millstream import Policy, ResourceAlreadyExistsError
 
-    action = options.action_of(mask, fields, regexes, hashes, drop, sample)
+    action = options.action_of(mask, fields, regexes, hashes, pass_binary, drop, sample)
     policy = Policy(name, **options.selection_of(topics, where), **action)
     options.check_has_action(policy)
     with invocation.admin() as admin:
@@ -76,6 +77,7 @@ def alter(
     fields: options.Fields = None,
     regexes: options.Regexes = None,
     hashes: options.Hash = None,
+    pass_binary: options.PassBinary = None,
     drop: options.Drop = False,
     sample: options.Sample = None,
 ) -> None:
@@ -88,7 +90,7 @@ def alter(
         millstream policy alter chatty --sample 1%
     """
     selection = options.selection_of(topics, where)
-    action = options.action_of(mask, fields, regexes, hashes, drop, sample)
+    action = options.action_of(mask, fields, regexes, hashes, pass_binary, drop, sample)
     if not selection and not action:
         raise UsageError("nothing to change: pass an option such as --mask or --where")
     with invocation.admin() as admin:

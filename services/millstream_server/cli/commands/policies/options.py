@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 NO_ACTION = "choose an action: --mask, --field or --regex to mask values, or --drop or --sample"
 _PERCENTAGE = re.compile(r"([0-9]*\.?[0-9]+) ?%")
-_NO_MASK = {"mask": (), "mask_fields": (), "mask_regexes": (), "hash": False}
+_NO_MASK = {"mask": (), "mask_fields": (), "mask_regexes": (), "hash": False, "pass_binary": False}
 
 Name = Annotated[
     str,
@@ -61,6 +61,14 @@ Hash = Annotated[
         "`--no-hash` turns this off.",
     ),
 ]
+PassBinary = Annotated[
+    bool | None,
+    typer.Option(
+        "--pass-binary/--reject-binary",
+        help="If the mask matches a binary key, value or header, such as Avro, store that part "
+        "unmasked. By default, and with `--reject-binary`, the record is rejected.",
+    ),
+]
 Drop = Annotated[bool, typer.Option("--drop", help="Drop the lines.")]
 Sample = Annotated[
     str | None,
@@ -79,7 +87,13 @@ def selection_of(topics: str | None, where: Where) -> dict[str, Any]:
 
 
 def action_of(
-    mask: Mask, fields: Fields, regexes: Regexes, hashes: Hash, drop: Drop, sample: Sample
+    mask: Mask,
+    fields: Fields,
+    regexes: Regexes,
+    hashes: Hash,
+    pass_binary: PassBinary,
+    drop: Drop,
+    sample: Sample,
 ) -> dict[str, Any]:
     """Return the attributes of ``Policy`` that set an action and unset the other actions, or none
     if no option names an action. Raises UsageError."""
@@ -89,6 +103,7 @@ def action_of(
             "mask_fields": split(fields) if fields else None,
             "mask_regexes": list(filter(None, regexes)) if regexes else None,
             "hash": hashes,
+            "pass_binary": pass_binary,
         }
     )
     if bool(masking) + drop + (sample is not None) > 1:

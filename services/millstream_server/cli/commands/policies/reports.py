@@ -116,6 +116,8 @@ def effect_of(policy: "Policy", trial: "PolicyTrial", source: str) -> str:
     if not trial.tested_lines:
         return f"There are no lines {source} to test the policy on."
     verb = "mask" if policy.masks else "drop"
+    if trial.binary_records:
+        verb = "mask or pass" if policy.pass_binary else "mask or reject"
     about = "about " if policy.sample and trial.affected_lines else ""
     tested = counted(trial.tested_lines, "line")
     share = _percentage(trial.affected_lines, trial.tested_lines)
@@ -150,7 +152,8 @@ def _percentage(part: int, whole: int) -> str:
 def _action(policy: "Policy") -> str:
     if policy.masks:
         values = masked_values(policy.mask, policy.mask_fields, policy.mask_regexes)
-        return f"{'hash' if policy.hash else 'mask'} {', '.join(values)}"
+        binary = "; pass binary" if policy.pass_binary else ""
+        return f"{'hash' if policy.hash else 'mask'} {', '.join(values)}{binary}"
     if policy.sample is not None:
         return f"keep {100 * policy.sample:g}%"
     return "drop" if policy.drop else "unknown to this release"

@@ -46,6 +46,7 @@ def try_policy(
     fields: options.Fields = None,
     regexes: options.Regexes = None,
     hashes: options.Hash = None,
+    pass_binary: options.PassBinary = None,
     drop: options.Drop = False,
     sample: options.Sample = None,
     since: Annotated[
@@ -74,7 +75,7 @@ def try_policy(
     from millstream import Policy
 
     selection = options.selection_of(topics, where)
-    action = options.action_of(mask, fields, regexes, hashes, drop, sample)
+    action = options.action_of(mask, fields, regexes, hashes, pass_binary, drop, sample)
     if not name and not action:
         raise UsageError(f"name a policy, or {options.NO_ACTION}")
     if file and (since or until):

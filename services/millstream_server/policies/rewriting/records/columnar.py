@@ -19,7 +19,7 @@ from millstream_server.logs.columns.buffers import (
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.masking.columns import RecordColumns, mask_columns
+from millstream_server.logs.masking.columns import MaskedRows, RecordColumns, mask_columns
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.policies.rewriting.records.interface import GrownTooLargeError
@@ -59,11 +59,18 @@ class ColumnarRecords:
     """Implements ``TaskRecords``. Conditions share the lines that any of them has parsed."""
 
     def __init__(
-        self, topic: str, parsers: ParserSet, batches: list[DecodedBatch], *, may_grow: bool
+        self,
+        topic: str,
+        parsers: ParserSet,
+        batches: list[DecodedBatch],
+        *,
+        may_grow: bool,
+        is_log_topic: bool,
     ) -> None:
         """Unless ``may_grow``, no replacement is longer than its value."""
         self.parsers = parsers
         self._may_grow = may_grow
+        self._is_log_topic = is_log_topic
         rows = rows_from(batches, log_append_time=False)
         self._sent = rows
         self._masked = RecordColumns(rows[schema.KEY], rows[schema.VALUE], rows[schema.HEADERS])
@@ -106,12 +113,17 @@ class ColumnarRecords:
             return sample_positions(selected)
         return former_positions(selected, kept_share)
 
-    def mask(self, rule: MaskRule, is_selected: Booleans) -> Booleans:
-        """Mask some rows, and return those that have changed."""
-        self._masked, is_changed = mask_columns(
-            rule, self._masked, is_selected, self.parsers, may_grow=self._may_grow
+    def mask(self, rule: MaskRule, is_selected: Booleans) -> MaskedRows:
+        """Mask some rows, except for their binary parts."""
+        self._masked, found = mask_columns(
+            rule,
+            self._masked,
+            is_selected,
+            self.parsers,
+            may_grow=self._may_grow,
+            is_log_topic=self._is_log_topic,
         )
-        return is_changed
+        return found
 
     def rebuilt(self, headers: list[BatchHeader], is_kept: Booleans) -> list[list[bytes]]:
         """Return the replacement of each of some batches. Raises GrownTooLargeError."""

@@ -9,6 +9,7 @@ from millstream.record import BatchHeader
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.masking.columns import MaskedRows
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.search.scan.prefilter.literals import Prefilter
@@ -47,8 +48,8 @@ class TaskRecords(Protocol):
     ) -> NDArray[np.float64]:
         """Return the position of each selected row in a sample."""
 
-    def mask(self, rule: MaskRule, is_selected: Booleans) -> Booleans:
-        """Mask some rows, and return those that have changed."""
+    def mask(self, rule: MaskRule, is_selected: Booleans) -> MaskedRows:
+        """Mask some rows, except for their binary parts."""
 
     def rebuilt(self, headers: list[BatchHeader], is_kept: Booleans) -> list[list[bytes]]:
         """Return the replacement of each of some batches. Raises GrownTooLargeError."""

@@ -17,7 +17,8 @@ from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.masking.records import RawRecord, record_mask
+from millstream_server.logs.masking.columns import MaskedRows
+from millstream_server.logs.masking.records import RawRecord, record_mask, with_binary_parts
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.policies.rewriting.records.interface import GrownTooLargeError
@@ -44,12 +45,19 @@ class ListedRecords:
     """Implements ``TaskRecords``. Conditions share the lines that any of them has parsed."""
 
     def __init__(
-        self, topic: str, parsers: ParserSet, batches: list[DecodedBatch], *, may_grow: bool
+        self,
+        topic: str,
+        parsers: ParserSet,
+        batches: list[DecodedBatch],
+        *,
+        may_grow: bool,
+        is_log_topic: bool,
     ) -> None:
         """Unless ``may_grow``, no replacement is longer than its value."""
         self.parsers = parsers
         self._topic = topic
         self._may_grow = may_grow
+        self._is_log_topic = is_log_topic
         self._batches = batches
         self._sent = [record for batch in batches for record in _records_in(batch)]
         self._masked = self._sent.copy()
@@ -91,17 +99,19 @@ class ListedRecords:
         lines = [SampledLine(self._line(row), self._times_ms[row], row) for row in _rows(among)]
         return positions_for(lines, kept_share, uses_own_values=uses_own_values)
 
-    def mask(self, rule: MaskRule, is_selected: Booleans) -> Booleans:
-        """Mask some rows, and return those that have changed."""
+    def mask(self, rule: MaskRule, is_selected: Booleans) -> MaskedRows:
+        """Mask some rows, except for their binary parts."""
         mask = record_mask(rule, self.parsers)
-        is_changed = np.zeros(len(is_selected), bool)
+        found = MaskedRows(np.zeros(len(is_selected), bool), np.zeros(len(is_selected), bool))
         rows = _rows(is_selected)
         masked = mask.masked_records([self._masked[row] for row in rows], may_grow=self._may_grow)
         for row, record in zip(rows, masked, strict=True):
-            if record != self._masked[row]:
-                self._masked[row] = record
-                is_changed[row] = True
-        return is_changed
+            if record != (before := self._masked[row]):
+                after = with_binary_parts(before, record, is_log_topic=self._is_log_topic)
+                self._masked[row] = after
+                found.is_changed[row] = after != before
+                found.is_binary[row] = after != record
+        return found
 
     def rebuilt(self, headers: list[BatchHeader], is_kept: Booleans) -> list[list[bytes]]:
         """Return the replacement of each of some batches. Raises GrownTooLargeError."""

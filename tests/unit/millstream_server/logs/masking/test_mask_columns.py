@@ -56,13 +56,18 @@ def test_only_the_selected_rows_of_sliced_columns_change():
     secret = PlainRecord(b"a@example.com", b"b@example.com", ((b"to", b"c@example.com"),))
     columns = RecordColumns(*(column.slice(1, 3) for column in columns_of([secret] * 5)))
 
-    masked, is_changed = mask_columns(
-        EMAILS, columns, np.array([False, True, False]), NO_PARSERS, may_grow=True
+    masked, found = mask_columns(
+        EMAILS,
+        columns,
+        np.array([False, True, False]),
+        NO_PARSERS,
+        may_grow=True,
+        is_log_topic=True,
     )
 
     changed = PlainRecord(b"MASKED-x", b"MASKED-x", ((b"to", b"MASKED-x"),))
     assert records_of(masked) == [secret, changed, secret]
-    assert is_changed.tolist() == [False, True, False]
+    assert found.is_changed.tolist() == [False, True, False]
 
 
 @pytest.mark.parametrize(

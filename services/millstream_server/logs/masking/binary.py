@@ -1,0 +1,45 @@
+"""Decides which parts of a record are binary. No I/O.
+
+A mask may change only a value whose structure it understands. In a binary format, a replacement
+would contradict the lengths around it, so that other fields decode wrongly or not at all.
+"""
+
+import re
+from collections.abc import Container
+
+from millstream.record.reserved_headers import RESERVED_HEADERS
+from millstream.record.schema_ids import KEY_SCHEMA_HEADER, PREFIX_BYTES, VALUE_SCHEMA_HEADER
+
+KEY_SCHEMA_NAME = KEY_SCHEMA_HEADER.encode()
+VALUE_SCHEMA_NAME = VALUE_SCHEMA_HEADER.encode()
+
+# All control bytes but whitespace, and the escape that begins a terminal's colors.
+_CONTROL_BYTES = bytes({*range(0x20), 0x7F} - set(b"\t\n\v\f\r\x1b"))
+# Log lines that only look like a schema's prefix: the zeros that a truncated file leaves (no schema
+# has the id 0), text after one or two stray zeros, and big-endian UTF-16.
+_TEXT_AFTER_ZERO = re.compile(rb"\0(?:\0{4}|[\0 -~][ -~]{3}|[ -~]\0[ -~]\0)")
+_RESERVED_NAMES = frozenset(name.encode() for name in RESERVED_HEADERS)
+
+
+def is_binary(data: bytes, *, is_log_topic: bool) -> bool:
+    """True if the bytes alone show that they are binary. A log line may have any stray bytes, so in
+    a log topic only a schema's prefix counts. Bytes above 127 may be text in any encoding."""
+    if not is_log_topic:
+        return len(data.translate(None, _CONTROL_BYTES)) < len(data)
+    return len(data) >= PREFIX_BYTES and not data[0] and not _TEXT_AFTER_ZERO.match(data)
+
+
+def is_binary_key(key: bytes, header_names: Container[bytes], *, is_log_topic: bool) -> bool:
+    """True if the key of a record with these headers is binary."""
+    return KEY_SCHEMA_NAME in header_names or is_binary(key, is_log_topic=is_log_topic)
+
+
+def is_binary_value(value: bytes, header_names: Container[bytes], *, is_log_topic: bool) -> bool:
+    """True if the value of a record with these headers is binary."""
+    return VALUE_SCHEMA_NAME in header_names or is_binary(value, is_log_topic=is_log_topic)
+
+
+def is_binary_header(name: bytes, value: bytes, *, is_log_topic: bool) -> bool:
+    """True if a header's value is binary. A reserved header either has a form that masks skip, or
+    is free text, such as the error of a dead letter."""
+    return name not in _RESERVED_NAMES and is_binary(value, is_log_topic=is_log_topic)

@@ -1,0 +1,71 @@
+"""Describes the records in which a mask matches a binary part. No text quotes a record. No I/O."""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+
+from millstream.v1.policy_service_pb2 import Policy, PolicyCounts
+from millstream_protocol.rejected_records import RejectedRecordsError
+from millstream_protocol.v1.broker_policy_service_pb2 import TopicPolicyCounts
+from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
+from millstream_server.policies.rewriting.messages import RuleCount
+from millstream_server.policies.risks import passing_risk, rejecting_risk
+from millstream_server.runtime.text.quantities import counted
+
+_NAMED_POLICIES_MAX = 3
+_NAMED_TOPICS_MAX = 3
+
+
+def rejection_of(counts: Iterable[RuleCount], indexes: Sequence[int]) -> RejectedRecordsError:
+    """Return the error for the rejected records of an append."""
+    first, *others = (count.name for count in counts if count.rejected_count)
+    subject = f"the policy {first} or another mask" if others else f"the policy {first}"
+    return RejectedRecordsError(
+        f"{subject} matches a binary key, value or header, which masking would corrupt: remove the "
+        f"secret from the record, or store it unmasked after `millstream policy alter {first} "
+        "--pass-binary`",
+        indexes,
+    )
+
+
+def preview_warning(policy: Policy, counts: Mapping[str, int], *, is_exact: bool) -> str:
+    """Return the warning for a preview that has found binary records in some topics. The lines of a
+    request have an empty topic."""
+    records = ("" if is_exact else "at least ") + counted(sum(counts.values()), "binary record")
+    topics = sorted(filter(None, counts))
+    if len(topics) > _NAMED_TOPICS_MAX:
+        topics[_NAMED_TOPICS_MAX:] = ["other topics"]
+    found = f"The policy matches {records}" + (f" in {', '.join(topics)}" if topics else "")
+    if policy.mask.pass_binary:
+        return f"{found}. It would pass such records, with their binary parts unmasked."
+    return (
+        f"{found}. It would reject such records, because masking would corrupt them. To store them "
+        "unmasked instead, use --pass-binary."
+    )
+
+
+def binary_findings(
+    counts: Sequence[TopicPolicyCounts], may_describe: Callable[[str], bool]
+) -> Iterator[Finding]:
+    """Yield the findings for the counts of all brokers, without the topics that the caller may not
+    describe. Passed records are only a note, because the policy asks for them."""
+    visible = [own for own in counts if may_describe(own.topic)]
+    for text in _texts(visible, lambda own: own.recent_rejected_records, rejecting_risk):
+        yield Finding(FindingCode.POLICY_REJECTS_BINARY, Severity.WARNING, text, advisory=True)
+    for text in _texts(visible, lambda own: own.recent_passed_records, passing_risk):
+        yield Finding(FindingCode.POLICY_PASSES_BINARY, Severity.OK, text, advisory=True)
+
+
+def _texts(
+    counts: Iterable[TopicPolicyCounts],
+    count_of: Callable[[PolicyCounts], int],
+    risk_of: Callable[[int], str],
+) -> list[str]:
+    totals: Counter[str] = Counter()
+    for own in counts:
+        if count := count_of(own.counts):
+            totals[own.policy] += count
+    named = totals.most_common(_NAMED_POLICIES_MAX)
+    texts = [f"the policy {name} {risk_of(count)}" for name, count in named]
+    if len(totals) > len(named):
+        texts.append(f"{len(totals)} policies match binary records; see `millstream policy list`")
+    return texts
