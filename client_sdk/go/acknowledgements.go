@@ -30,7 +30,11 @@ func (p *producer) answered(r *route, response *pb.ProduceResponse) {
 		if err := resultError(result); err != nil && err.Reason != "DUPLICATE_SEQUENCE" {
 			err.Indeterminate, err.retryAfter = result.Indeterminate, duration(result.RetryAfterMs)
 			err.describeDenial("WRITE", b.queue.Topic)
-			p.attemptFailed(b, err)
+			if len(result.RejectedRecords) > 0 {
+				p.reject(b, result.RejectedRecords, err)
+			} else {
+				p.attemptFailed(b, err)
+			}
 			continue
 		}
 		if result.BaseOffset != nil {
@@ -41,7 +45,7 @@ func (p *producer) answered(r *route, response *pb.ProduceResponse) {
 		}
 		p.finish(b)
 		// A stream that was given up may still read the buffers.
-		if !b.maybeStored {
+		if !b.wasOnLostStream {
 			b.records.Recycle()
 		}
 	}
@@ -60,7 +64,7 @@ func (p *producer) disconnect(r *route, err *Error) {
 	r.retry.failed(err)
 	for key := range r.unanswered {
 		b := r.take(key)
-		b.maybeStored = true
+		b.maybeStored, b.wasOnLostStream = !b.needsEpoch, true
 		p.attemptFailed(b, err)
 	}
 }
@@ -90,7 +94,7 @@ func (p *producer) attemptFailed(b *pendingBatch, err *Error) {
 		p.identity.retired = true
 		p.fail(b, err)
 	case err.Reason == "RECORD_TOO_LARGE" && b.records.Count() > 1:
-		q.split(b)
+		q.split(b, func(index int) bool { return index == b.records.Count()/2 })
 	case err.transient():
 		// A single refusal is normal while a topic or a leader is new.
 		if q.retry.last != nil {
@@ -99,6 +103,27 @@ func (p *producer) attemptFailed(b *pendingBatch, err *Error) {
 		q.retry.failed(err)
 	default:
 		p.fail(b, err)
+	}
+}
+
+// reject fails the records that a policy rejects. The others are sent again under a new epoch.
+func (p *producer) reject(b *pendingBatch, indexes []uint32, err *Error) {
+	q := b.queue
+	q.rewinding = true
+	// The leader has expected this sequence number, so its log has none of these batches.
+	// After the gap, it cannot append them in this epoch either.
+	for _, unstored := range q.batches[slices.Index(q.batches, b):] {
+		unstored.maybeStored, unstored.needsEpoch = false, true
+	}
+	isRejected := func(index int) bool {
+		_, found := slices.BinarySearch(indexes, uint32(index))
+		return found
+	}
+	parts := q.split(b, func(index int) bool { return isRejected(index) != isRejected(index-1) })
+	for n, part := range parts {
+		if isRejected(b.outcome.starts[n]) {
+			p.fail(part, err)
+		}
 	}
 }
 

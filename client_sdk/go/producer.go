@@ -157,7 +157,7 @@ func (p *producer) flush(ctx context.Context) error {
 			return err
 		}
 		failure = cmp.Or(failure, outcomes[i].err)
-		outcomes = append(outcomes, outcomes[i].halves...)
+		outcomes = append(outcomes, outcomes[i].parts...)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

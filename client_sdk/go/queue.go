@@ -28,6 +28,8 @@ type pendingBatch struct {
 	timeout time.Duration
 	// An attempt ended without saying whether it was appended.
 	maybeStored bool
+	// It was on a stream that was given up.
+	wasOnLostStream bool
 	// It was not appended, and cannot be under this epoch.
 	needsEpoch bool
 }
@@ -79,29 +81,39 @@ func (q *queue) inDoubt() bool {
 	})
 }
 
-// split replaces a batch by its halves, so that a record that is too large fails alone. All
-// records keep their sequence numbers.
-func (q *queue) split(b *pendingBatch) {
+// split replaces a batch by parts, so that a record that the broker rejects fails alone. A part
+// begins at each index for which isStart holds. All records keep their sequence numbers.
+func (q *queue) split(b *pendingBatch, isStart func(index int) bool) []*pendingBatch {
 	count := b.records.Count()
-	middle := count / 2
-	// The second half gets another base timestamp, which may be too far from some of its records.
-	for from := middle; from < count; from++ {
-		if delta := b.records.Time(from) - b.records.Time(middle); delta != int64(int32(delta)) {
-			middle = from
+	starts := []int{0}
+	for i := 1; i < count; i++ {
+		// A part gets another base timestamp, which may be too far from some of its records.
+		delta := b.records.Time(i) - b.records.Time(starts[len(starts)-1])
+		if isStart(i) || delta != int64(int32(delta)) {
+			starts = append(starts, i)
 		}
 	}
-	first, second := *b, *b
-	first.records, second.records = b.records.Slice(0, middle), b.records.Slice(middle, count)
-	first.outcome, second.outcome = newOutcome(q.Partition), newOutcome(q.Partition)
-	first.bytes = 0
-	for i := range middle {
-		_, size := batch.Size(b.records.Key(i), b.records.Value(i), b.records.Headers(i))
-		first.bytes += size
+	parts := make([]*pendingBatch, len(starts))
+	bytesLeft := b.bytes
+	for n, from := range starts {
+		part, to := *b, count
+		part.bytes = bytesLeft
+		if n+1 < len(starts) {
+			part.bytes, to = 0, starts[n+1]
+			for i := from; i < to; i++ {
+				_, size := batch.Size(b.records.Key(i), b.records.Value(i), b.records.Headers(i))
+				part.bytes += size
+			}
+		}
+		bytesLeft -= part.bytes
+		part.records, part.outcome = b.records.Slice(from, to), newOutcome(q.Partition)
+		part.number.Sequence = sequenceAfter(b.number.Sequence, from)
+		parts[n] = &part
+		b.outcome.parts = append(b.outcome.parts, part.outcome)
 	}
-	second.bytes -= first.bytes
-	second.number.Sequence = sequenceAfter(b.number.Sequence, middle)
 	at := slices.Index(q.batches, b)
-	q.batches = slices.Replace(q.batches, at, at+1, &first, &second)
-	b.outcome.halves, b.outcome.middle = []*outcome{first.outcome, second.outcome}, middle
+	q.batches = slices.Replace(q.batches, at, at+1, parts...)
+	b.outcome.starts = starts
 	close(b.outcome.done)
+	return parts
 }

@@ -1,6 +1,9 @@
 package millstream
 
-import "context"
+import (
+	"context"
+	"sort"
+)
 
 // Receipt reports the result of sending a record. It may be copied, kept or discarded.
 type Receipt struct {
@@ -27,10 +30,9 @@ func (r Receipt) Wait(ctx context.Context) (Delivery, error) {
 		return Delivery{}, err
 	}
 	switch {
-	case o.halves != nil && r.index < o.middle:
-		return Receipt{o.halves[0], r.index}.Wait(ctx)
-	case o.halves != nil:
-		return Receipt{o.halves[1], r.index - o.middle}.Wait(ctx)
+	case o.parts != nil:
+		n := sort.SearchInts(o.starts, r.index+1) - 1
+		return Receipt{o.parts[n], r.index - o.starts[n]}.Wait(ctx)
 	case o.err != nil:
 		return Delivery{}, o.err
 	case o.baseOffset < 0:
@@ -45,9 +47,9 @@ type outcome struct {
 	partition  int
 	baseOffset int64
 	err        *Error
-	// Set if the batch was split before the record with the index middle.
-	halves []*outcome
-	middle int
+	// Set if the batch was split, with the index of each part's first record.
+	parts  []*outcome
+	starts []int
 }
 
 func newOutcome(partition int) *outcome {

@@ -60,7 +60,7 @@ def ship_logs(
     report = ShipReport(invocation.output)
     spare = raise_descriptor_limit() - _RESERVED_DESCRIPTORS
     with ExitStack() as stack:
-        sender = stack.enter_context(closing(EntrySender(invocation, options.topic)))
+        sender = stack.enter_context(closing(EntrySender(invocation, options.topic, report)))
         connection = BackgroundConnector(
             sender, invocation.bootstrap_servers, report, is_patient=follow
         )

@@ -13,7 +13,8 @@ a abortable (abort the transaction, and then continue)::
     |    UnknownSessionError, VersionConflictError[r], UnknownNodeError, NodeInUseError,
     |    ElectionNotNeededError, EligibleLeadersNotAvailableError[r],
     |    NoReassignmentInProgressError, InvalidReplicaAssignmentError, QuerySyntaxError,
-    |    UnknownCredentialError, UnknownResourceError, ResourceAlreadyExistsError
+    |    UnknownCredentialError, UnknownResourceError, ResourceAlreadyExistsError,
+    |    RejectedRecordError
     +- PlacementError
     |    UnknownTopicError[mr], UnknownPartitionError[mr], NotLeaderError[mr],
     |    LeaderNotAvailableError[mr], FencedLeaderEpochError[mr], UnknownLeaderEpochError[mr],
@@ -88,6 +89,7 @@ from millstream._errors.request import (
     PermissionDeniedError,
     QuerySyntaxError,
     RecordTooLargeError,
+    RejectedRecordError,
     RequestError,
     RequestTooLargeError,
     ResourceAlreadyExistsError,
@@ -131,6 +133,7 @@ __all__ = [
     "OffsetNotAvailableError", "OffsetOutOfRangeError", "OutOfOrderSequenceError",
     "PermissionDeniedError", "PlacementError", "ProducerFencedError", "ProducerStateError",
     "PurgedError", "QuerySyntaxError", "QuorumUnavailableError", "RecordTooLargeError",
+    "RejectedRecordError",
     "RequestError", "RequestTooLargeError", "ResourceAlreadyExistsError", "ServerError",
     "StaleMemberEpochError", "StaleNodeEpochError", "StorageError", "ThrottledError",
     "TimedOutError", "TopicAlreadyExistsError", "TransactionAbortedError", "TransactionError",

@@ -21,6 +21,10 @@ class InvalidRequestError(RequestError):
     code = "INVALID_REQUEST"
 
 
+class RejectedRecordError(InvalidRequestError):
+    """A policy of the topic rejects this record, because a mask matches a binary part of it."""
+
+
 class QuerySyntaxError(InvalidRequestError):
     """The query of a search is invalid."""
 

@@ -327,48 +327,48 @@ class Batch:
         deltas = map(operator.sub, timestamps, itertools.repeat(self.timestamps[0][1]))
         return array("i", b"".join(map(operator.mul, map(_DELTA.pack, deltas), lengths)))
 
-    def split(self) -> "tuple[Batch, Batch]":
-        """Split a sent batch of at least two records, which the broker rejected as too large.
+    def split(self, starts: Sequence[int]) -> "list[Batch]":
+        """Split a batch that the broker has rejected into parts that begin at these indexes.
 
         The records keep their sequence numbers, so the retry stays idempotent. This batch is done
-        when both halves are.
+        when all parts are.
         """
         columns = decode_records(decompress(self.attributes, self.payload), self.count)
-        middle = self.count // 2
         values = columns.values or [None] * self.count
-        halves = []
-        for begin, end in ((0, middle), (middle, self.count)):
-            half = Batch(self.topic, self.partition, self.created_ms)
-            half.timestamps = [
-                (max(0, start - begin), timestamp)
-                for start, until, timestamp in run_ranges(self.timestamps, self.count)
-                if min(until, end) > max(start, begin)
-            ]
+        parts = []
+        for begin, end in itertools.pairwise([*starts, self.count]):
+            part = Batch(self.topic, self.partition, self.created_ms)
+            first = bisect_left(self.timestamps, (begin + 1,)) - 1
+            runs = self.timestamps[first : bisect_left(self.timestamps, (end,))]
+            part.timestamps = [(max(0, start - begin), timestamp) for start, timestamp in runs]
             keys = columns.keys[begin:end] if columns.keys else None
             headers = columns.headers[begin:end] if columns.headers else None
-            deltas = half._timestamp_deltas(end - begin) if len(half.timestamps) > 1 else None
+            deltas = part._timestamp_deltas(end - begin) if len(part.timestamps) > 1 else None
             payload = encode_records(values[begin:end], keys, deltas, headers)
-            half.payload = compress(self.attributes, payload)
-            half.attributes = self.attributes
-            half.count = end - begin
-            half.encoded = True
-            half.base_sequence = (self.base_sequence + begin) % SEQUENCE_MODULUS
-            half.bytes = self.bytes * (end - begin) // self.count
-            half.attempts = self.attempts
-            half.indeterminate = self.indeterminate
-            half.before_restore = self.before_restore
-            halves.append(half)
-        left, right = halves
-        right.bytes = self.bytes - left.bytes
+            part.payload = compress(self.attributes, payload)
+            part.attributes = self.attributes
+            part.count = end - begin
+            part.encoded = True
+            part.base_sequence = (self.base_sequence + begin) % SEQUENCE_MODULUS
+            part.bytes = self.bytes * end // self.count - self.bytes * begin // self.count
+            part.attempts = self.attempts
+            part.indeterminate = self.indeterminate
+            part.before_restore = self.before_restore
+            parts.append(part)
         self.bytes = 0
         self.drop()
-        self.parts = [(0, left), (middle, right)]
-        for half in halves:
-            half.add_waiter(lambda _: self._complete_when_parts_are())
-        return left, right
+        self.parts = list(zip(starts, parts, strict=True))
+        for part in parts:
+            part.add_waiter(lambda _: self._complete_when_parts_are())
+        return parts
+
+    def part_at(self, index: int) -> "tuple[Batch, int]":
+        """Return the part of a split batch that has a record, and the record's index in it."""
+        start, part = self.parts[bisect_left(self.parts, (index + 1,)) - 1]
+        return part, index - start
 
     def _complete_when_parts_are(self) -> None:
-        if all(part.done for _, part in self.parts):
+        if all(part.done for _, part in reversed(self.parts)):
             failed = [part.error for _, part in self.parts if part.error is not None]
             self.complete(failed[0] if failed else None)
 
@@ -417,9 +417,8 @@ class Batch:
 
     def metadata(self, index: int) -> RecordMetadata:
         """Return a record's metadata. The offset is None unless the delivery succeeded."""
-        for start, part in reversed(self.parts):
-            if index >= start:
-                return part.metadata(index - start)
+        if self.parts:
+            return Batch.metadata(*self.part_at(index))
         offset = None if self.base_offset is None else self.base_offset + index
         fields = self.topic, self.partition, offset, self.timestamp_ms(index), self.durability
         return tuple.__new__(RecordMetadata, fields)
@@ -427,10 +426,7 @@ class Batch:
     def error_of(self, index: int) -> MillstreamError | None:
         """Return a record's delivery error, or None if it has not failed."""
         self.seen = True
-        for start, part in reversed(self.parts):
-            if index >= start:
-                return part.error_of(index - start)
-        return self.error
+        return Batch.error_of(*self.part_at(index)) if self.parts else self.error
 
     def result_of(self, index: int) -> RecordMetadata:
         """Return the metadata of a record in a finished batch, or raise its delivery error."""

@@ -12,6 +12,7 @@ to ``on_broken``. These rules apply to each partition:
   batch is sent until then.
 - A batch that may have been appended is never sent under another epoch, because that could write it
   twice. It fails with an indeterminate error.
+- If a policy rejects some records of a batch, only these fail. The others are sent again.
 
 After a restore of the cluster, batches go to the topic with the same name, and the next epoch
 begins with a new producer id. A sequence error then proves that the restored log does not contain
@@ -24,7 +25,7 @@ This module does no I/O, and receives the time in milliseconds as an argument. I
 thread-safe.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from itertools import chain
 
 from millstream._client.cluster import ClusterCache, ClusterChange
@@ -35,6 +36,7 @@ from millstream._errors import (
     PermissionDeniedError,
     ProducerFencedError,
     PurgedError,
+    RejectedRecordError,
     ThrottledError,
     TimedOutError,
     UnknownPartitionError,
@@ -256,6 +258,9 @@ class BatchSender:
             self._answered(queue, batch)
             if result.error in (_OK, _DUPLICATE):
                 self._succeed(queue, batch, result)
+            elif result.rejected_records and not batch.abandoned:
+                error: MillstreamError = RejectedRecordError(result.message)
+                self._reject(queue, batch, result.rejected_records, error, now_ms)
             else:
                 error = from_reason(
                     result.error,
@@ -343,7 +348,7 @@ class BatchSender:
     def _attempt_failed(
         self, queue: PartitionQueue, batch: Batch, error: MillstreamError, now_ms: int
     ) -> None:
-        batch.indeterminate = batch.indeterminate or error.indeterminate
+        batch.indeterminate |= error.indeterminate and not batch.needs_new_epoch
         if batch.before_restore and isinstance(error, SEQUENCE_ERRORS):
             batch.indeterminate = False
         batch.last_failure = queue.last_failure = error
@@ -365,15 +370,52 @@ class BatchSender:
             batch.needs_new_epoch = True
             self.new_epoch_due = True
         elif outcome is AttemptOutcome.SPLIT:
-            place = len(earlier)
-            batch.add_waiter(self.on_done)  # the original batch keeps the callbacks
-            queue.in_flight[place : place + 1] = batch.split()
-            queue.retrying = True
-            queue.retry_at_ms = now_ms
+            self._split(queue, batch, [0, batch.count // 2], now_ms)
         elif outcome is AttemptOutcome.FATAL:
             self.fail_all(error)
         else:
             self._fail(queue, batch, error)
+
+    def _split(
+        self, queue: PartitionQueue, batch: Batch, starts: Sequence[int], now_ms: int
+    ) -> list[Batch]:
+        place = queue.in_flight.index(batch)
+        batch.add_waiter(self.on_done)  # the original batch keeps the callbacks
+        queue.in_flight[place : place + 1] = parts = batch.split(starts)
+        queue.retrying = True
+        queue.retry_at_ms = now_ms
+        return parts
+
+    def _reject(
+        self,
+        queue: PartitionQueue,
+        batch: Batch,
+        indexes: Sequence[int],
+        error: MillstreamError,
+        now_ms: int,
+    ) -> None:
+        """Fail the records that a policy rejects, and send the others under a new epoch."""
+        if self._config.idempotent:
+            # The leader has expected this sequence number, so its log has none of these batches.
+            # After the gap, it cannot append them in this epoch either.
+            for unstored in queue.in_flight[queue.in_flight.index(batch) :]:
+                unstored.indeterminate = False
+                unstored.needs_new_epoch = self._owns_epochs
+        if len(indexes) == batch.count:
+            self._fail(queue, batch, error)
+            return
+        rejected = set(indexes)
+        starts = [
+            index
+            for index in range(batch.count)
+            if not index or (index in rejected) != (index - 1 in rejected)
+        ]
+        self.new_epoch_due = self.new_epoch_due or self._owns_epochs
+        for start, part in zip(starts, self._split(queue, batch, starts, now_ms), strict=True):
+            if start in rejected:
+                self._fail(queue, part, error)
+            else:
+                part.needs_new_epoch = self._owns_epochs
 
     def _retry(
         self, queue: PartitionQueue, batch: Batch, error: MillstreamError, now_ms: int

@@ -105,10 +105,7 @@ def _end_after_many(span: Span, runs: list[_Run]) -> None:
 
 def _error_of(batch: Batch, index: int) -> MillstreamError | None:
     """Like ``Batch.error_of``, but the failure is still logged unless the application checks it."""
-    for start, part in reversed(batch.parts):
-        if index >= start:
-            return _error_of(part, index - start)
-    return batch.error
+    return _error_of(*batch.part_at(index)) if batch.parts else batch.error
 
 
 def _end(span: Span, error: MillstreamError | None) -> None:

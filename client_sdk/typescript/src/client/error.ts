@@ -63,6 +63,24 @@ export class MillstreamError extends Error {
   }
 }
 
+/** A policy rejects the records of a batch with these indexes. The others may be sent again. */
+export class RejectedRecords extends MillstreamError {
+  readonly #indexes = new Set<number>();
+
+  /** `listed` is a text such as `0,4-7`. */
+  constructor(reason: Reason, message: string, listed: string) {
+    super(reason, message);
+    for (const run of listed.split(",")) {
+      const [first = 0, last = first] = run.split("-").map(Number);
+      for (let index = first; index <= last; index++) this.#indexes.add(index);
+    }
+  }
+
+  has(index: number): boolean {
+    return this.#indexes.has(index);
+  }
+}
+
 /** Converts any caught value to a `MillstreamError`. */
 export function asError(cause: unknown): MillstreamError {
   return cause instanceof MillstreamError

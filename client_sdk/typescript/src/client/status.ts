@@ -3,7 +3,7 @@
 import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
 import { Code, type ConnectError } from "@connectrpc/connect";
 import { ErrorReason, RetryAdvice } from "../gen/millstream/v1/errors_pb.js";
-import { MillstreamError, type Reason } from "./error.js";
+import { MillstreamError, type Reason, RejectedRecords } from "./error.js";
 
 const REFUSALS = new Map<Code, Reason>([
   [Code.Unimplemented, "UNSUPPORTED"],
@@ -36,6 +36,8 @@ export function callError(status: ConnectError, address: string): MillstreamErro
     const info = detail.value;
     if (text(info, 2) !== "millstream.dev") continue;
     const metadata = new Map(fields(info, 3).map((entry) => [text(entry, 1), text(entry, 2)]));
+    const rejected = metadata.get("rejected_records");
+    if (rejected) return new RejectedRecords(text(info, 1), status.rawMessage, rejected);
     return new MillstreamError(text(info, 1), status.rawMessage, {
       retriable: advisesRetry(metadata.get("retry")),
       indeterminate: metadata.get("indeterminate") === "true",

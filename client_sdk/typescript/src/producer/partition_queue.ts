@@ -1,7 +1,7 @@
 /** Gathers the records of one partition into batches, and sends those in order. */
 
 import { setImmediate } from "node:timers/promises";
-import { asError } from "../client/error.js";
+import { asError, RejectedRecords } from "../client/error.js";
 import { Condition, within } from "../client/waiting.js";
 import type { Delivery } from "./delivery.js";
 import type { ProducerSettings } from "./options.js";
@@ -94,7 +94,13 @@ export class PartitionQueue {
     } catch (caught) {
       const error = asError(caught);
       const tooLarge = error.reason === "RECORD_TOO_LARGE" || error.reason === "REQUEST_TOO_LARGE";
-      if (tooLarge && !error.indeterminate && wanted.length > 1) {
+      if (error instanceof RejectedRecords && wanted.some((_, index) => error.has(index))) {
+        for (const [index, one] of wanted.entries()) if (error.has(index)) one.fail(error);
+        await this.#deliver(
+          wanted.filter((_, index) => !error.has(index)),
+          deadlineMs,
+        );
+      } else if (tooLarge && !error.indeterminate && wanted.length > 1) {
         // One large record must not take its neighbours with it.
         const half = wanted.length >> 1;
         await this.#deliver(wanted.slice(0, half), deadlineMs);

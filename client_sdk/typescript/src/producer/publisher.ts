@@ -1,7 +1,7 @@
 /** Stores the batches of one partition exactly once: sequences, retries and new epochs. */
 
 import type { Cluster } from "../client/cluster.js";
-import { asError, MillstreamError, withFate } from "../client/error.js";
+import { asError, MillstreamError, RejectedRecords, withFate } from "../client/error.js";
 import { RESTORED } from "../client/history.js";
 import { retry } from "../client/retry.js";
 import { Acks, type PublishedRecord } from "../gen/millstream/v1/broker_service_pb.js";
@@ -39,6 +39,8 @@ export class Publisher {
     } catch (caught) {
       // Under the same numbers the next batch could be taken for a repeat of this one.
       this.#endEpoch();
+      // The leader has expected this sequence number, so no earlier attempt has stored the batch.
+      if (caught instanceof RejectedRecords) throw caught;
       const error = withFate(caught, this.#unsure);
       if (restores === this.cluster.history.restores) throw error;
       throw new MillstreamError(error.reason, `${RESTORED}: ${error.message}`, error);

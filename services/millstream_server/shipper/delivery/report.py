@@ -53,6 +53,11 @@ class ShipReport:
         self.has_failed = True
         self.warn(text)
 
+    def reject(self, text: str) -> None:
+        """Report a record that was counted as sent, but that the topic has rejected."""
+        self.records -= 1
+        self.fail(text)
+
     def gap(self, text: str, *, is_certain: bool) -> None:
         """Report lost lines, even if the same happened before."""
         self.has_failed |= is_certain

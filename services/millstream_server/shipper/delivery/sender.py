@@ -13,6 +13,7 @@ from millstream import (
     Producer,
     ProducerConfig,
     Receipt,
+    RejectedRecordError,
     TimedOutError,
     UnknownTopicError,
     UnsupportedError,
@@ -22,6 +23,7 @@ from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.logs.entries.containers import Headers, headers_bytes
 from millstream_server.logs.entries.reader import TextEntry
+from millstream_server.shipper.delivery.report import ShipReport
 
 _FOREVER = 2**53
 _RECORD_BYTES_DEFAULT = 1024 * 1024
@@ -61,8 +63,8 @@ def entry_space(sink: EntrySink, key: bytes, headers: Headers) -> int:
 
 
 class _Portion(NamedTuple):
-    # At least one for each batch, in order.
-    receipts: list[Receipt]
+    # The first receipt and the number of the portion's records in each batch, in order.
+    runs: list[tuple[Receipt, int]]
     size: int
     done: Callable[[], None]
 
@@ -70,11 +72,12 @@ class _Portion(NamedTuple):
 class EntrySender:
     """A sink with a producer. Its methods raise MillstreamError."""
 
-    def __init__(self, invocation: Invocation, topic: str) -> None:
+    def __init__(self, invocation: Invocation, topic: str, report: ShipReport) -> None:
         #: Identifies the cluster and the topic, even across new addresses and recreation.
         self.destination = ""
         self.record_bytes_max = _RECORD_BYTES_DEFAULT
         self._topic = topic
+        self._report = report
         self._dry_run = invocation.dry_run
         self._pending: deque[_Portion] = deque()
         self._pending_bytes = 0
@@ -106,7 +109,7 @@ class EntrySender:
     ) -> None:
         """Buffer entries. ``settle`` calls ``done`` after their acknowledgement."""
         assert self._producer is not None
-        receipts = []
+        runs = []
         size = len(entries) * (len(key) + headers_bytes(headers))
         if entries and not self._dry_run:
             values, timestamps_ms, own_headers = zip(*entries, strict=True)
@@ -119,27 +122,28 @@ class EntrySender:
                 headers=list(map(combined.__getitem__, own_headers)),
                 timestamps_ms=timestamps_ms,
             )
-            receipts = [Receipt((batch, index)) for batch, index, _ in sent.runs]
+            runs = [(Receipt((batch, index)), len(places)) for batch, index, places in sent.runs]
             size += sum(map(len, values))
         if not self._pending:
             self._progressed_s = monotonic()
-        self._pending.append(_Portion(receipts, size, done))
+        self._pending.append(_Portion(runs, size, done))
         self._pending_bytes += size
 
     def settle(self, timeout_s: float) -> TimedOutError | None:
         """Process the acknowledgements in order, waiting for the first. Returns the reason why
         records are still pending."""
         while self._pending:
-            receipts, size, done = self._pending[0]
-            while receipts:
+            runs, size, done = self._pending[0]
+            while runs:
+                receipt, count = runs[0]
                 try:
                     # Only the oldest batch is sure to have been sent, and to know why it waits.
-                    error = receipts[0].exception(timeout_s) or receipts[0].batch.error
+                    error = receipt.exception(timeout_s) or receipt.batch.error
                 except TimedOutError as reason:
                     return reason
                 if error is not None:
-                    raise error
-                receipts.pop(0)
+                    self._skip_rejected(receipt, count)
+                runs.pop(0)
             self._pending.popleft()
             self._pending_bytes -= size
             self._progressed_s = monotonic()
@@ -147,12 +151,21 @@ class EntrySender:
             done()
         return None
 
+    def _skip_rejected(self, first: Receipt, count: int) -> None:
+        """Report the entries that a policy rejects, which no later run could send either. Raises
+        the error of any other failed entry."""
+        for error in map(first.batch.error_of, range(first.place, first.place + count)):
+            if isinstance(error, RejectedRecordError):
+                self._report.reject(f"skipped lines that {self._topic} rejects: {error.message}")
+            elif error is not None:
+                raise error
+
     def close(self) -> None:
         """Disconnect. The next run sends the unacknowledged entries."""
         if self._producer is not None:
             self._producer.close(0)
         for portion in self._pending:
-            for receipt in portion.receipts:
+            for receipt, _ in portion.runs:
                 receipt.batch.error_of(0)  # Otherwise the producer logs them as lost.
 
     def connect(self) -> None:

@@ -9,6 +9,7 @@ import pytest
 from millstream import MillstreamError, ProducerConfig, TimedOutError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Output
+from millstream_server.shipper.delivery.report import ShipReport
 from millstream_server.shipper.delivery.sender import EntrySender
 
 
@@ -42,7 +43,9 @@ def sender(batches):
             return SimpleNamespace(
                 _config=ProducerConfig.resolve(self.settings),
                 partitions_for=lambda _: [0],
-                send_many=lambda *_, **__: SimpleNamespace(runs=[(each, 0, 1) for each in batches]),
+                send_many=lambda *_, **__: SimpleNamespace(
+                    runs=[(each, 0, [0]) for each in batches]
+                ),
             )
 
         def admin(self):
@@ -52,7 +55,7 @@ def sender(batches):
             )
             return nullcontext(admin)
 
-    sender = EntrySender(Connected(Output()), "logs")
+    sender = EntrySender(Connected(Output()), "logs", ShipReport(Output()))
     sender.connect()
     return sender
 

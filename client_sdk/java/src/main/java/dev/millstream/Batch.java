@@ -64,6 +64,17 @@ final class Batch {
     }
   }
 
+  /** Removes the records that an error rejects, and returns the task that fails their futures. */
+  Runnable removeRejected(MillstreamException error) {
+    List<CompletableFuture<Receipt>> rejected = new ArrayList<>();
+    for (int index : error.rejectedRecords().stream().toArray()) {
+      int place = index - rejected.size();
+      records.remove(place);
+      rejected.add(futures.remove(place));
+    }
+    return () -> rejected.forEach(future -> future.completeExceptionally(error));
+  }
+
   void fail(MillstreamException error) {
     MillstreamException outcome = error.withIndeterminate(inDoubt);
     futures.forEach(future -> future.completeExceptionally(outcome));

@@ -70,6 +70,10 @@ final class Errors {
     ErrorInfo info = details(status, trailers);
     if (info != null) {
       String reason = info.getReason();
+      String rejected = info.getMetadataOrDefault("rejected_records", "");
+      if (!rejected.isEmpty()) {
+        return MillstreamException.ofRejectedRecords(reason, message, rejected);
+      }
       String advice = info.getMetadataOrDefault("retry", "");
       String pause = info.getMetadataOrDefault("retry_after_ms", "");
       boolean indeterminate =

@@ -1,5 +1,6 @@
 package dev.millstream;
 
+import java.util.BitSet;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -15,6 +16,8 @@ public final class MillstreamException extends RuntimeException {
   private final long retryAfterMs;
   // The metadata of a denial, and null for other errors. Unlike Map, HashMap is serializable.
   private final HashMap<String, String> denial;
+  // The indexes of the records of a batch that a policy rejects.
+  private final BitSet rejectedRecords = new BitSet();
 
   MillstreamException(
       String reason, String message, boolean retriable, boolean indeterminate, long retryAfterMs) {
@@ -93,6 +96,21 @@ public final class MillstreamException extends RuntimeException {
 
   long retryAfterMs() {
     return retryAfterMs;
+  }
+
+  /** Creates the error for the records with some indexes, such as {@code 0,4-7}. */
+  static MillstreamException ofRejectedRecords(String reason, String message, String listed) {
+    MillstreamException error = new MillstreamException(reason, message);
+    for (String run : listed.split(",")) {
+      String[] ends = run.split("-");
+      int last = Integer.parseInt(ends[ends.length - 1]);
+      error.rejectedRecords.set(Integer.parseInt(ends[0]), last + 1);
+    }
+    return error;
+  }
+
+  BitSet rejectedRecords() {
+    return rejectedRecords;
   }
 
   boolean is(String... reasons) {

@@ -157,6 +157,8 @@ final class PartitionWriter {
     }
     if (error.is("DUPLICATE_SEQUENCE")) {
       stored(List.of());
+    } else if (!error.rejectedRecords().isEmpty()) {
+      reject(batch, error);
     } else if (forgotten && !batch.inDoubt) {
       // A batch in doubt fails instead: under another epoch it could be stored twice.
       nextEpoch();
@@ -167,6 +169,19 @@ final class PartitionWriter {
     } else {
       backoff.failed(error);
     }
+  }
+
+  /** Fails the records that a policy rejects. The others are sent again under a new epoch. */
+  private void reject(Batch batch, MillstreamException error) {
+    // The leader has expected this sequence number, so no earlier attempt has stored the batch.
+    batch.inDoubt = false;
+    if (error.rejectedRecords().cardinality() == batch.records.size()) {
+      giveUp(error);
+      return;
+    }
+    nextEpoch();
+    brokers.warnings.rarely("deliver records to " + name, error);
+    buffer.completeEarly(batch.removeRejected(error));
   }
 
   private void giveUp(MillstreamException cause) {

@@ -64,6 +64,11 @@ final class SendBuffer {
         });
   }
 
+  /** Completes some futures of a batch that is not finished yet. */
+  void completeEarly(Runnable completeFutures) {
+    callbacks.execute(completeFutures);
+  }
+
   void flush() {
     sealAll();
     Queue<Batch> earlier = new ArrayDeque<>(batches);

@@ -1,0 +1,58 @@
+"""Every SDK fails only the records that a mask rejects."""
+
+import itertools
+
+import grpc
+import pytest
+
+from millstream import Policy
+from tests.sdks.driver import record, values
+from tests.sdks.relay import Abort
+
+pytestmark = pytest.mark.slow
+AVRO = b"\0\0\0\0\1\x16bo@shop.org\x88\x0e"
+
+
+@pytest.fixture
+def topic(stage):
+    name = stage.topic()
+    stage.admin.create_policy(Policy(name, name, mask="email"))
+    yield name
+    stage.admin.delete_policy(name)
+
+
+def check_only_rejected_records_fail(stage, topic, sent, **config):
+    driver = stage.driver().producer(**config)
+    driver.send(record(topic, value) for value in sent)
+    results = driver.flush()
+    assert ["error" in one for one in results] == [value == AVRO for value in sent]
+    for error in (one["error"] for one in results if "error" in one):
+        assert (error["reason"], error["retriable"]) == ("INVALID_REQUEST", False)
+        assert f"the policy {topic} matches a binary" in error["message"]
+    results += driver.deliver([record(topic, b"last")])
+    expected = [value for value in [*sent, b"last"] if value != AVRO]
+    assert [one["offset"] for one in results if "error" not in one] == list(range(len(expected)))
+    assert values(driver.consumer(topic).read(len(expected))) == expected
+
+
+def test_fails_only_the_binary_records_that_a_mask_rejects(stage, topic):
+    """One error of `Publish` cannot name so many records."""
+    sent = [AVRO, AVRO, *(AVRO if n % 3 == 2 else b"%d" % n for n in range(300))]
+    check_only_rejected_records_fail(stage, topic, sent, linger_ms=200)
+
+
+def test_continues_after_a_mask_rejects_a_whole_batch(stage, topic):
+    check_only_rejected_records_fail(stage, topic, [AVRO] * 3, linger_ms=200)
+
+
+def test_stores_the_other_records_once_when_rejections_are_lost(stage, relay, topic):
+    attempts = itertools.count()
+
+    def break_some(_):
+        if next(attempts) in (0, 4, 9, 15):
+            raise Abort(grpc.StatusCode.UNAVAILABLE, "the connection broke")
+
+    # The relay cannot lose the error of a call, but a lost request leaves the same doubt.
+    relay.on_response["Produce"] = relay.on_request["Publish"] = break_some
+    sent = [AVRO if n % 20 == 1 else b"%d" % n for n in range(100)]
+    check_only_rejected_records_fail(stage, topic, sent, batch_size=100)
