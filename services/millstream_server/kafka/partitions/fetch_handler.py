@@ -17,6 +17,7 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.isolation import READ_COMMITTED, Isolation, kafka_isolation
 from millstream_server.kafka.partitions.alarm import Alarm
 from millstream_server.kafka.partitions.early_answers import EarlyAnswers
+from millstream_server.kafka.partitions.fetch_order import FetchOrder
 from millstream_server.kafka.partitions.fetch_reader import FetchReader, WantedPartition
 from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.port.exchange import Exchange
@@ -35,7 +36,9 @@ class FetchHandler:
         self._leaders = leaders
         context = leaders.context
         alarm = Alarm(context.loop_time, context.call_later)
-        self._new_fetch = partial(_Fetch, leaders, context, leaders.reader, EarlyAnswers(), alarm)
+        self._new_fetch = partial(
+            _Fetch, leaders, context, leaders.reader, FetchOrder(), EarlyAnswers(), alarm
+        )
 
     def begin(self, request: fetch.FetchRequest, exchange: Exchange) -> None:
         """Begin to serve a Fetch request. This is the handler of a ``DirectRoute``."""
@@ -65,6 +68,7 @@ class _Fetch(Struct, eq=False):
     _leaders: Leaders
     _context: BrokerContext
     _reader: Reader
+    _order: FetchOrder[Replica]
     _early: EarlyAnswers
     _alarm: Alarm
     _request: fetch.FetchRequest
@@ -209,7 +213,8 @@ class _Fetch(Struct, eq=False):
         most = 1 if self._exchange.connection.short_of_memory else _RESPONSE_BYTES_MAX
         most = min(most, self._exchange.call.caller.account.response_bytes_max)
         most = min(most, self._request.max_bytes)
-        reading = FetchReader(self._reader, self._isolation, self._wanted.values(), most)
+        wanted = self._order.arranged(self._wanted)
+        reading = FetchReader(self._reader, self._isolation, wanted, most)
         if reading.at_once():
             self._respond(reading)
         else:
@@ -220,6 +225,7 @@ class _Fetch(Struct, eq=False):
         self._respond(reading)
 
     def _respond(self, reading: FetchReader) -> None:
+        self._order.note_response(reading.served, reading.left_out())
         for partition, error in reading.failed:
             self._fail(partition.replica, error)
         for replica, partition in self._wanted.items():

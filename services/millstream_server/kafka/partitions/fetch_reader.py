@@ -39,7 +39,7 @@ class WantedPartition(Struct):
 
 
 class FetchReader:
-    """Reads the partitions in the order of the request."""
+    """Reads the partitions in the given order, until the response is full."""
 
     def __init__(
         self,
@@ -59,6 +59,8 @@ class FetchReader:
         )
         self._bytes_max = max(1, bytes_max)
         self._bytes = 0
+        self.served: list[Replica] = []
+        self._discarded: list[WantedPartition] = []
         self.failed: list[tuple[WantedPartition, ServiceError]] = []
         if reader.archived is not None:
             unread = self._left
@@ -109,12 +111,17 @@ class FetchReader:
             except ServiceError as error:
                 self.failed.append((partition, error))
 
+    def left_out(self) -> list[Replica]:
+        """Return the partitions whose records did not fit into the response."""
+        return [partition.replica for partition in (*self._discarded, *self._left)]
+
     def _add(self, partition: WantedPartition, batches: KafkaBatches) -> None:
         """Add batches to the response if they fit. The first batches of a response may exceed its
         limit, so that a client can read every batch (KIP-74)."""
         pieces, next_offset, aborted = batches
         size = sum(map(len, pieces))
         if not self._bytes or self._bytes + size <= self._bytes_max:
+            self.served.append(partition.replica)
             partition.result.records = pieces
             if aborted:
                 partition.result.aborted_transactions = [
@@ -123,6 +130,8 @@ class FetchReader:
                 ]
             partition.replica.counters.bytes_out += size
             partition.replica.counters.records_out += next_offset - partition.offset
+        else:
+            self._discarded.append(partition)
         self._bytes += size
 
 

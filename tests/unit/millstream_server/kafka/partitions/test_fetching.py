@@ -8,7 +8,7 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from millstream import Producer, TopicPartition
-from millstream_server.kafka.partitions import early_answers
+from millstream_server.kafka.partitions import early_answers, fetch_handler
 from millstream_server.kafka.partitions.leaders import Leaders
 from millstream_server.kafka.port.connection import Connection
 from tests.fakes.kafka_batches import NOW_MS, Sent, kafka_batch, read_by_kafka
@@ -54,6 +54,23 @@ def test_only_the_first_batch_may_exceed_the_limit_of_a_response(client, new_top
     assert offsets(client.call(topic.fetch(0, 0, each_max=len(ONE)))) == [[0], [0]]
     monkeypatch.setattr(Connection, "short_of_memory", True)
     assert offsets(client.call(topic.fetch(0, 0))) == [[0], []]
+
+
+@pytest.mark.parametrize("session_epoch", [-1, 0])
+@pytest.mark.parametrize("size", [10, 200_000])
+@pytest.mark.parametrize(
+    ("batches", "served"), [(0.5, "01234"), (2, "0123401234"), (2.5, "0123401234")]
+)
+def test_full_responses_serve_every_partition_in_turn(
+    client, new_topic, monkeypatch, batches, served, size, session_epoch
+):
+    topic, batch = new_topic(5), kafka_batch([Sent(bytes(size))])
+    client.call(topic.produce(*[batch] * 5))
+    monkeypatch.setattr(fetch_handler, "_RESPONSE_BYTES_MAX", int(batches * len(batch)))
+    request, per_response = topic.fetch(*[0] * 5, session_epoch=session_epoch), len(served) // 5
+    for start in range(0, len(served), per_response):
+        found = [str(number) for number, some in enumerate(offsets(client.call(request))) if some]
+        assert found == sorted(served[start : start + per_response])
 
 
 def test_a_fetch_waits_for_as_many_bytes_as_it_asks_for(client, other, topic):

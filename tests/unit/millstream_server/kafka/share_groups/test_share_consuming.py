@@ -1,12 +1,14 @@
 """ShareFetch and ShareAcknowledge: records, outcomes and share sessions."""
 
 import uuid
+from collections import Counter
 from datetime import timedelta
 
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.fakes.kafka_batches import NOW_MS, Sent, kafka_batches_in, read_by_kafka
+from tests.fakes.kafka_batches import NOW_MS, Sent, kafka_batch, kafka_batches_in, read_by_kafka
+from tests.fakes.kafka_partitions import Requests, results
 from tests.fakes.kafka_share import (
     ACCEPT,
     CLOSING,
@@ -183,3 +185,19 @@ def test_a_session_that_is_opened_again_keeps_its_locks(member, new_member, send
     reconnected.fetch()
     member.close()
     assert not reconnected.acknowledge((0, 0, RENEW), is_renew_ack=True)
+
+
+@pytest.mark.parametrize("limit", [{"max_bytes": 1}, {"max_records": 1}])
+def test_full_responses_serve_every_partition(admin, name, member, limit):
+    admin.ask("create_partitions", topics=[{"name": name, "count": 3, "assignments": None}])
+    requests = Requests(name, member.topic_id.bytes)
+    for _ in range(20):
+        written = results(admin.call(requests.produce(*[kafka_batch([Sent()])] * 3)))
+        assert not any(partition.error_code for partition in written)
+    partitions = [{"partition_index": number} for number in range(3)]
+    topics = [{"topic_id": member.topic_id, "partitions": partitions}]
+    served = Counter()
+    while len(served) < 3:
+        response = member.fetch(wait_ms=20_000, topics=topics, **limit)
+        served.update(one.partition_index for one in results(response) if one.acquired_records)
+    assert max(served.values()) < 20
