@@ -44,6 +44,7 @@ def test_nothing_breaks_under_random_faults_and_the_run_is_repeatable():
         ("compaction-before-truncation", "kafka_offset_for_leader_epoch"),
         ("classic-rebalances", "kafka_error_illegal_generation"),
         ("polling-rebalances", "kafka_error_stale_member_epoch"),
+        ("polling-rebalances", "kafka_commits_of_older_epochs"),
     ],
 )
 def test_nothing_breaks_in_a_scene(scene, exercised):

@@ -15,6 +15,9 @@ _FENCED = (ErrorCode.fenced_member_epoch, ErrorCode.unknown_member_id, ErrorCode
 class PollingMember(KafkaMember):
     """Sends a heartbeat before each poll, and reports in it which partitions it uses."""
 
+    # The last membership of this epoch with a processed partition that the member then released.
+    _before_release: Membership | None = None
+
     async def run(self, process: Process) -> None:
         """See ``MemberProgram``."""
         while not all(place in self.client.leaders for place in self.places):
@@ -48,11 +51,27 @@ class PollingMember(KafkaMember):
             previous.session_end_ms = session_end_ms
             return True
         self.take_assignment(Membership(self.program, epoch, session_end_ms, places))
-        # An asynchronous commit that is retried too late must be rejected (invariant 27).
-        if previous is not None and previous.generation < epoch and await self.commit(previous):
-            text = f"a commit of epoch {previous.generation} was accepted in epoch {epoch}"
-            self.history.note("stale-generation", f"{self.program}: {text}")
+        if previous is None:
+            self._before_release = None
+            return True
+        if not previous.processed.keys() <= set(places):
+            self._before_release = previous
+        if previous.generation < epoch:
+            await self._commit_late(previous, epoch)
         return True
+
+    async def _commit_late(self, previous: Membership, epoch: int) -> None:
+        """Retry an asynchronous commit of an older epoch. It must be rejected if it names a
+        partition that the member has released since (invariant 27, commit fencing)."""
+        released, self._before_release = self._before_release, None
+        if released is None:
+            self.world.count("kafka_commits_of_older_epochs", await self.commit(previous))
+        elif await self.commit(released):
+            text = (
+                f"a commit of epoch {released.generation} for a released partition was accepted "
+                f"in epoch {epoch}"
+            )
+            self.history.note("stale-generation", f"{self.program}: {text}")
 
     async def _send(self, epoch: int) -> Any:
         host = await self.find_coordinator()

@@ -5,6 +5,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
+from millstream_server.coordinator.groups.handlers.classic_membership import ClaimedMember
 from tests.fakes.group_rules import check_group
 from tests.fakes.group_shard import JOBS, LOGS, REBALANCE_MS, StoredShard, refused
 from tests.fakes.polling_member import Member, settle
@@ -84,15 +85,48 @@ def test_a_static_member_is_replaced_after_it_left_without_a_rebalance(shard):
         old.poll()
 
 
-def test_an_epoch_is_good_for_commits_until_its_member_is_answered_another(shard):
+def commit(shard, member_id, epoch, partitions):
+    offsets = {("logs", number): (7, None, "") for _, number in partitions}
+    sender = ClaimedMember("g", member_id, epoch)
+    errors = shard.store(shard.core.kafka.commit_offsets(sender, offsets, shard.now))
+    assert errors == dict.fromkeys(offsets)
+
+
+@pytest.mark.parametrize("fails_over", [False, True])
+def test_an_older_epoch_commits_only_the_partitions_that_were_owned_since(shard, fails_over):
     stays, goes = settle(shard, Member(shard, "a"), Member(shard, "b"))
-    epoch = stays.epoch
+    epoch, kept = stays.epoch, stays.using
     goes.leave()
-    shard.wait(50)
-    shard.core.polling.check_commit("g", "a", "", epoch)
-    stays.poll()
+    settle(shard, stays)
+    if fails_over:
+        shard.take_over()
+    assert stays.epoch > epoch
+    commit(shard, "a", epoch, kept)
+    for wrong_epoch, partitions in ((epoch, stays.using), (stays.epoch + 1, kept), (-1, kept)):
+        with refused("STALE_MEMBER_EPOCH"):
+            commit(shard, "a", wrong_epoch, partitions)
+    assert shard.group.committed_offsets.keys() == kept
+
+
+def test_an_older_epoch_cannot_commit_a_partition_that_another_member_had_meanwhile(shard):
+    (first,) = settle(shard, Member(shard, "a"))
+    epoch = first.epoch
+    _, visitor = settle(shard, first, Member(shard, "b"))
     with refused("STALE_MEMBER_EPOCH"):
-        shard.core.polling.check_commit("g", "a", "", epoch)
+        commit(shard, "a", epoch, visitor.using)
+    visitor.leave()
+    settle(shard, first)
+    with refused("STALE_MEMBER_EPOCH"):
+        commit(shard, "a", epoch, visitor.using)
+    commit(shard, "a", epoch, first.using - visitor.using)
+
+
+def test_the_current_epoch_commits_any_partition_until_the_member_leaves(shard):
+    member, other = settle(shard, Member(shard, "a", "x"), Member(shard, "b"))
+    commit(shard, "a", member.epoch, other.using)
+    member.leave(temporary=True)
+    with refused("STALE_MEMBER_EPOCH"):
+        commit(shard, "a", member.epoch, member.using)
 
 
 @pytest.mark.parametrize("seed", range(60))

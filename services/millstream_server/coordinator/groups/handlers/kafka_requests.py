@@ -84,7 +84,8 @@ class KafkaRequests:
         by_member = epoch >= 0 or bool(member_id and group and group.member_count)
         if by_member:
             if group is not None and group.members:
-                self._polling.check_commit(group_id, member_id, sender.instance_id, epoch)
+                named = frozenset(self.existing(offsets).values())
+                self._polling.check_commit(group_id, member_id, sender.instance_id, epoch, named)
             else:
                 self._classic.check_commit(sender, now)
         commits = self._commits(offsets)

@@ -19,6 +19,7 @@ from millstream_server.coordinator.groups.handlers.membership import (
     MembershipHandlers,
 )
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
+from millstream_server.coordinator.groups.handlers.reconciliation import check_owned_since
 from millstream_server.coordinator.groups.state.changes import GroupResult, GroupResultBuilder
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import ConsumerGroup, GroupState
@@ -183,15 +184,17 @@ class PollingMembership:
                 now=now,
             )
 
-    def check_commit(self, group_id: str, member_id: str, instance_id: str, epoch: int) -> None:
-        """Raise ServiceError STALE_MEMBER_EPOCH unless the member has this epoch (invariant 27,
-        commit fencing)."""
+    def check_commit(
+        self, group_id: str, member_id: str, instance_id: str, epoch: int, partitions: Partitions
+    ) -> None:
+        """Raise ServiceError STALE_MEMBER_EPOCH unless the member has this epoch, or has owned the
+        partitions since then. With its current epoch, Kafka lets a member commit any partition."""
         with self._connected(group_id, member_id, instance_id) as (group, _):
             current = group.current(member_id)
-        if current.away or epoch != current.member_epoch:
-            raise ServiceError(
-                Reason.STALE_MEMBER_EPOCH, f"member epoch {epoch} is not the current one"
-            )
+        if current.away:
+            raise ServiceError(Reason.STALE_MEMBER_EPOCH, f"member {member_id} has left")
+        if epoch != current.member_epoch:
+            check_owned_since(current, epoch, partitions, Reason.STALE_MEMBER_EPOCH)
 
     @contextmanager
     def _connected(

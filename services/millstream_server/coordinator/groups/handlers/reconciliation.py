@@ -94,3 +94,24 @@ def check_member_epoch(
             Reason.FENCED_MEMBER_EPOCH,
             f"the member uses {len(owned - current.held)} partitions that are not assigned to it",
         )
+
+
+def check_owned_since(
+    current: CurrentAssignment, epoch: int, partitions: Partitions, reason: Reason
+) -> None:
+    """Check that a member has owned the partitions ever since the epoch of its commit (invariant
+    27, commit fencing). Raises ServiceError with ``reason``.
+
+    The epoch may increase while a commit is in flight or a transaction is open. Requiring the
+    current epoch would fail them whenever another member joins or leaves (KIP-1251).
+    """
+    if not 0 <= epoch <= current.member_epoch:
+        raise ServiceError(
+            reason, f"the member never had epoch {epoch}; its epoch is {current.member_epoch}"
+        )
+    if lost := partitions - current.owned_since(epoch):
+        raise ServiceError(
+            reason,
+            f"the member has not owned {len(lost)} of the partitions since epoch {epoch}, so "
+            "another member may have processed the same records",
+        )

@@ -22,6 +22,7 @@ from millstream_server.coordinator.groups.handlers.offset_requests import (
     OffsetRequests,
     Outcomes,
 )
+from millstream_server.coordinator.groups.handlers.reconciliation import check_owned_since
 from millstream_server.coordinator.groups.state.changes import GroupResult, GroupResultBuilder
 from millstream_server.coordinator.groups.state.committed_offsets import (
     OffsetCommit,
@@ -273,23 +274,8 @@ def _partitions(commits: Sequence[OffsetCommit]) -> Partitions:
 
 
 def _check_owner(group: ConsumerGroup, sender: ClaimedMember, partitions: Partitions) -> None:
-    """Check that a member has owned the partitions ever since the epoch that the sender claims.
-
-    The producer learns the epoch from the consumer, and the epoch may increase at any time
-    afterwards. Requiring the current epoch would abort transactions at every rebalance (KIP-1251).
-    """
     current = group.current(sender.member_id)
-    if not 0 <= sender.generation <= current.member_epoch:
-        raise ServiceError(
-            Reason.FENCED_MEMBER_EPOCH,
-            f"the member never had epoch {sender.generation}; its epoch is {current.member_epoch}",
-        )
-    if lost := partitions - current.owned_since(sender.generation):
-        raise ServiceError(
-            Reason.FENCED_MEMBER_EPOCH,
-            f"the member has not owned {len(lost)} of the partitions since epoch "
-            f"{sender.generation}, so another member may have processed the same records",
-        )
+    check_owned_since(current, sender.generation, partitions, Reason.FENCED_MEMBER_EPOCH)
 
 
 def _commit_pending(
