@@ -5,7 +5,7 @@ result before it sends replies and pushes. Requests and the replay change the st
 ``apply`` method.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 
 from millstream_server.coordinator.groups.handlers.added_partitions import (
     assigned_counts,
@@ -133,21 +133,26 @@ class GroupShard:
                 self._rebalancer.start_grace(group, now)
             self._classic_rebalancer.loaded(group, changes, now)
         self._expect_expiry(now)
-        self._rebalance_where_topics_changed(frozenset(), former, changes, now)
+        for group in self.state.groups.values():
+            if group.group_epoch <= group.target_epoch:
+                self._rebalance_if_topics_changed(group, former, changes, now)
         return changes.result(None)
 
     def topics_changed(self, topics: TopicIndex, now: Moment) -> GroupResult[None]:
         """Handle topics that were created or deleted, or that got more partitions."""
-        created = frozenset(topics.by_id.keys() - self.topics.by_id.keys())
         former, self._rebalancer.topics = self.topics, topics
+        changed = topics.changed_since(former)
         changes = GroupResultBuilder(self.state)
         for group in self.state.groups.values():
-            if group.group_epoch > group.target_epoch:
+            members = group.members.values()
+            own = changed & (topics.subscribed_by_any(members) | former.subscribed_by_any(members))
+            if own and group.group_epoch > group.target_epoch:
                 # The pending target assignment will take these changes into account.
-                names = self._changed_topics(group, former, _partition_counts(group, former))
-                if names:
-                    self._rebalancer.note(group, AssignmentReason.TOPICS_CHANGED, now, topics=names)
-        self._rebalance_where_topics_changed(created, former, changes, now)
+                names = _names(own, former, topics)
+                self._rebalancer.note(group, AssignmentReason.TOPICS_CHANGED, now, topics=names)
+                note_created(group, own.difference(former.by_id), changes)
+            elif own:
+                self._rebalance_if_topics_changed(group, former, changes, now)
         return changes.result(None)
 
     def fire(self, now: Moment) -> Iterator[GroupResult[None]]:
@@ -180,55 +185,36 @@ class GroupShard:
     def _expect_expiry(self, now: Moment) -> None:
         self.sessions.timers.set(_EXPIRY_KEY, now.monotonic_ms + self.config.expiry_interval_ms)
 
-    def _rebalance_where_topics_changed(
-        self,
-        created: frozenset[bytes],
-        former: TopicIndex,
-        changes: GroupResultBuilder,
-        now: Moment,
+    def _rebalance_if_topics_changed(
+        self, group: ConsumerGroup, former: TopicIndex, changes: GroupResultBuilder, now: Moment
     ) -> None:
-        """Rebalance the groups whose topics changed. ``created``: ids of new topics."""
-        for group in self.state.groups.values():
-            if not group.members or group.metadata is None:
-                continue
-            if group.group_epoch > group.target_epoch:
-                if created:
-                    note_created(group, created & self._subscribed(group), changes)
-                continue
-            fingerprint = self.topics.fingerprint(group.members.values())
-            if fingerprint != group.metadata.topics_fingerprint:
-                # The last target assignment included all partitions that existed then.
-                note_created(group, self._subscribed(group), changes)
-                self._rebalancer.request(
-                    group,
-                    AssignmentReason.TOPICS_CHANGED,
-                    changes,
-                    now,
-                    # Compare with the last assignment, which a former owner of the shard may have
-                    # computed.
-                    topics=self._changed_topics(group, former, assigned_counts(group)),
-                )
+        """Rebalance a group whose topics have changed since its target assignment."""
+        if not group.members or group.metadata is None:
+            return
+        fingerprint = self.topics.fingerprint(group.members.values())
+        if fingerprint != group.metadata.topics_fingerprint:
+            # Compare with the last assignment, which a former owner of the shard may have computed.
+            before, after = assigned_counts(group), _partition_counts(group, self.topics)
+            changed = [
+                topic_id
+                for topic_id in after.keys() | _partition_counts(group, former)
+                if before.get(topic_id) != after.get(topic_id)
+            ]
+            # The last target assignment included all partitions that existed then.
+            note_created(group, after, changes)
+            names = _names(changed, former, self.topics)
+            self._rebalancer.request(
+                group, AssignmentReason.TOPICS_CHANGED, changes, now, topics=names
+            )
 
-    def _changed_topics(
-        self, group: ConsumerGroup, former: TopicIndex, before: Mapping[bytes, int]
-    ) -> tuple[str, ...]:
-        """Return the names of the topics that were created, deleted or extended. ``before`` maps
-        topic ids to their former partition counts."""
-        after = _partition_counts(group, self.topics)
-        known = {**former.by_id, **self.topics.by_id}
-        candidates = after.keys() | _partition_counts(group, former)
-        changed = [
-            known[group_id].name
-            for group_id in candidates
-            if before.get(group_id) != after.get(group_id)
-        ]
-        return tuple(sorted(changed))
 
-    def _subscribed(self, group: ConsumerGroup) -> frozenset[bytes]:
-        return frozenset(_partition_counts(group, self.topics))
+def _names(topic_ids: Iterable[bytes], former: TopicIndex, topics: TopicIndex) -> tuple[str, ...]:
+    """Return the sorted names of topics that exist or have just been deleted."""
+    found = (topics.by_id.get(topic_id) or former.by_id[topic_id] for topic_id in topic_ids)
+    return tuple(sorted(topic.name for topic in found))
 
 
 def _partition_counts(group: ConsumerGroup, topics: TopicIndex) -> dict[bytes, int]:
     """Return the partition count of each topic that a group subscribes to, by topic id."""
-    ids = frozenset().union(*map(topics.subscribed, group.members.values()))
+    ids = topics.subscribed_by_any(group.members.values())
     return {topic_id: topics.by_id[topic_id].partition_count for topic_id in ids}

@@ -18,7 +18,7 @@ from millstream_server.coordinator.groups.state.changes import AssignmentPush, G
 from millstream_server.coordinator.groups.state.group import GroupState
 from millstream_server.coordinator.groups.state.record_codec import GROUP_CODEC
 from millstream_server.coordinator.groups.state.records import Partition, PendingOffsetRecord
-from millstream_server.coordinator.groups.state.topics import TopicIndex, index_of
+from millstream_server.coordinator.groups.state.topics import TopicIndex, TopicIndexer
 from millstream_server.coordinator.shards.config import ShardConfig, ShardEvents, ShardKind
 from millstream_server.coordinator.shards.log_interfaces import ShardLogs
 from millstream_server.coordinator.shards.owned_shards import Shards
@@ -142,7 +142,8 @@ class GroupShards(Shards[GroupRuntime]):
             )
 
         super().__init__(GROUPS, config, identity, start)
-        self.topics = TopicIndex()
+        self._indexer = TopicIndexer()
+        self.topics: TopicIndex = self._indexer.index
         self._cluster = cluster
         self._images = FreshImages(cluster)
 
@@ -211,7 +212,7 @@ class GroupShards(Shards[GroupRuntime]):
     def follow(self, delta: Delta) -> None:
         """Apply a change of the image, first to the topics and then to the leases."""
         if _topics_changed(delta):
-            topics = self.topics = index_of(delta.image)
+            topics = self.topics = self._indexer.update(delta.image)
             deleted = frozenset(topic.topic_id for topic in delta.removed_topics)
             for runtime in self.serving():
                 runtime.change(lambda core, now: core.topics_changed(topics, now))
