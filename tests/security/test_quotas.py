@@ -282,6 +282,22 @@ def test_kafka_rejects_partitions_above_the_quota_with_error_89(secured, limit):
         assert codes(create("above")) == codes(client.call(grow)) == {ErrorCode.NONE}
 
 
+def test_the_partition_quota_applies_to_each_topic_of_a_kafka_request(secured, limit):
+    secured.create_topic("several-0")
+    topics = [
+        {"name": f"several-{number}", "num_partitions": -1, "replication_factor": 1}
+        for number in range(3)
+    ]
+    limit(controller_mutation_rate=0.001)
+    with KafkaClient(secured.cluster.kafka_bootstrap) as client:
+        response = client.call(kafka_request("create_topics", 6, {"topics": topics}))
+    assert [topic.error_code for topic in response.topics] == [
+        ErrorCode.TOPIC_ALREADY_EXISTS,
+        ErrorCode.NONE,
+        ErrorCode.THROTTLING_QUOTA_EXCEEDED,
+    ]
+
+
 @pytest.mark.parametrize("closes", [False, True])
 def test_a_kafka_producer_without_acks_is_slowed_down_and_loses_nothing(secured, limit, closes):
     topic, address = f"unacknowledged-{closes}", secured.cluster.kafka_bootstrap

@@ -21,6 +21,7 @@ from millstream_metadata.decisions import archive, elections, in_sync, reassignm
 from millstream_metadata.decisions.decision import ClusterDefaults, Decision
 from millstream_metadata.decisions.nodes import decide_unregistration
 from millstream_metadata.decisions.replica_logs import NO_LOGS, ReplicaLogs
+from millstream_metadata.decisions.topic_batches import decide_batch
 from millstream_metadata.default_retention import setting_records
 from millstream_metadata.image import Image
 from millstream_metadata.local_names import users_losing_credentials
@@ -198,6 +199,7 @@ _DECIDE: Mapping[str, Callable[[Image, Any, bytes, ClusterDefaults], Decision]] 
     "create_partitions": topics.create_partitions,
     "create_assigned_topic": topics.create_assigned_topic,
     "create_assigned_partitions": topics.create_assigned_partitions,
+    "topic_batch": decide_batch,
     "alter_configs": topics.alter_configs,
     "allocate_producer_id": _allocate_producer_id,
     "ensure_offsets_topic": topics.ensure_offsets_topic,

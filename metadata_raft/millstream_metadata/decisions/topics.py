@@ -33,7 +33,7 @@ from millstream_metadata.metadata_version import (
     check_transactions_allowed,
 )
 from millstream_metadata.partitions.placement import (
-    broker_loads,
+    ClusterLoad,
     check_takes_replicas,
     place_partitions,
 )
@@ -80,7 +80,12 @@ _Chosen = Sequence[command_pb.ReplicaAssignment] | None
 
 
 def create_topic(
-    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults, chosen: _Chosen = None
+    image: Image,
+    body: Any,
+    topic_id: bytes,
+    defaults: ClusterDefaults,
+    chosen: _Chosen = None,
+    load: ClusterLoad | None = None,
 ) -> Decision:
     check_topic_name(body.name)
     _refuse_reserved(image, body.name)
@@ -95,6 +100,7 @@ def create_topic(
         _new_configs(image, body.configs, defaults, is_log_topic=defaults.is_log_topic(body.name)),
         defaults,
         chosen,
+        load,
     )
     reply = pb.ExecuteResponse()
     topic = reply.create_topic.topic
@@ -117,7 +123,12 @@ def delete_topic(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefa
 
 
 def create_partitions(
-    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults, chosen: _Chosen = None
+    image: Image,
+    body: Any,
+    topic_id: bytes,
+    defaults: ClusterDefaults,
+    chosen: _Chosen = None,
+    load: ClusterLoad | None = None,
 ) -> Decision:
     topic = _topic_by_id(image, body.topic_id)
     _refuse_internal(topic, "grown")
@@ -127,13 +138,14 @@ def create_partitions(
             Reason.INVALID_PARTITION_COUNT,
             f"{topic.name} already has {known} partitions, and their number can only grow",
         )
-    _check_partition_count(image, body.partition_count, known, defaults)
+    load = load or ClusterLoad(image)
+    _check_partition_count(load, body.partition_count, known, defaults)
     factor = len(topic.partitions[0].target)
     min_isr, flush_mode = _partition_settings(topic.configs, factor, defaults)
     command = command_pb.AddPartitions(
         topic_id=topic.topic_id,
         expected_partition_count=known,
-        assignments=_placed(image, body.partition_count - known, factor, topic, chosen),
+        assignments=_placed(image, load, body.partition_count - known, factor, topic, chosen),
         min_isr=min_isr,
         flush_mode=flush_mode,
     )
@@ -147,15 +159,23 @@ def create_partitions(
 
 
 def create_assigned_topic(
-    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
+    image: Image,
+    body: Any,
+    topic_id: bytes,
+    defaults: ClusterDefaults,
+    load: ClusterLoad | None = None,
 ) -> Decision:
-    return create_topic(image, body.request, topic_id, defaults, body.assignments)
+    return create_topic(image, body.request, topic_id, defaults, body.assignments, load)
 
 
 def create_assigned_partitions(
-    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
+    image: Image,
+    body: Any,
+    topic_id: bytes,
+    defaults: ClusterDefaults,
+    load: ClusterLoad | None = None,
 ) -> Decision:
-    return create_partitions(image, body.request, topic_id, defaults, body.assignments)
+    return create_partitions(image, body.request, topic_id, defaults, body.assignments, load)
 
 
 def alter_configs(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults) -> Decision:
@@ -434,8 +454,10 @@ def _addition(
     configs: dict[str, str],
     defaults: ClusterDefaults,
     chosen: _Chosen = None,
+    load: ClusterLoad | None = None,
 ) -> command_pb.AddTopic:
-    _check_partition_count(image, partition_count, 0, defaults)
+    load = load or ClusterLoad(image)
+    _check_partition_count(load, partition_count, 0, defaults)
     checked = topic_config.created(configs)
     queue_retention.check_settings(checked, image.metadata_version)
     min_isr, flush_mode = _partition_settings(checked, factor, defaults)
@@ -443,7 +465,7 @@ def _addition(
         name=name,
         topic_id=topic_id,
         configs=checked,
-        assignments=_placed(image, partition_count, factor, None, chosen),
+        assignments=_placed(image, load, partition_count, factor, None, chosen),
         min_isr=min_isr,
         flush_mode=flush_mode,
     )
@@ -486,13 +508,15 @@ def default_factor(image: Image, configured: int) -> int:
     return configured or automatic_factor(_broker_count(image))
 
 
-def _check_partition_count(image: Image, count: int, known: int, defaults: ClusterDefaults) -> None:
+def _check_partition_count(
+    load: ClusterLoad, count: int, known: int, defaults: ClusterDefaults
+) -> None:
     most = defaults.topic_partition_count_max
     if not 1 <= count <= most:
         raise ServiceError(
             Reason.INVALID_PARTITION_COUNT, f"{count} partitions: must be from 1 to {most}"
         )
-    total = image.partition_count + count - known
+    total = load.partition_count + count - known
     if total > defaults.partition_count_max:
         raise ServiceError(
             Reason.INVALID_PARTITION_COUNT,
@@ -502,13 +526,18 @@ def _check_partition_count(image: Image, count: int, known: int, defaults: Clust
 
 
 def _placed(
-    image: Image, count: int, factor: int, topic: TopicState | None, chosen: _Chosen
+    image: Image,
+    load: ClusterLoad,
+    count: int,
+    factor: int,
+    topic: TopicState | None,
+    chosen: _Chosen,
 ) -> list[command_pb.ReplicaAssignment]:
     if chosen is not None:
         _check_chosen(image, chosen, count, factor)
         return list(chosen)
-    loads = broker_loads(image)
-    if not any(load.available for load in loads):
+    loads = load.brokers()
+    if not any(broker.available for broker in loads):
         raise ServiceError(
             Reason.LEADER_NOT_AVAILABLE, "no broker is available for the partitions; try again"
         )

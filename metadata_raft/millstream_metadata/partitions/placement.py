@@ -5,7 +5,9 @@ iterate over a set without sorting it.
 """
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import chain
+from operator import attrgetter
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -13,6 +15,7 @@ from msgspec.structs import replace
 from millstream_metadata.image import Image, NodeState, ShardLease
 from millstream_metadata.partitions.redundancy import crowding, crowding_beside, spreading_moves
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 # Topic and number of a partition.
 Place = tuple[str, int]
@@ -31,20 +34,53 @@ class BrokerLoad(Struct, frozen=True):
     available: bool = True
 
 
+class ClusterLoad:
+    """Counts the partitions of an image, and those of each broker. Creating it walks the whole
+    image, so the decisions of a batch share one."""
+
+    def __init__(self, image: Image) -> None:
+        self._image = image
+        self._leaders: Counter[int] = Counter()
+        self._replicas: Counter[int] = Counter()
+        self.partition_count = 0
+        partitions = chain.from_iterable(map(attrgetter("partitions"), image.topics.values()))
+        for replicas, count in Counter(map(attrgetter("replicas"), partitions)).items():
+            self._count(replicas, count)
+
+    def brokers(self) -> list[BrokerLoad]:
+        """The brokers that may take replicas, by node id."""
+        leaders, replicas = self._leaders, self._replicas
+        return [
+            BrokerLoad(node_id, node.rack, leaders[node_id], replicas[node_id], node.may_lead)
+            for node_id, node in sorted(self._image.nodes.items())
+            if node.takes_replicas
+        ]
+
+    def apply(self, commands: Iterable[pb.MetadataCommand]) -> int:
+        """Count the commands that create partitions or delete a topic of the image. Returns the
+        change in the number of partitions."""
+        before = self.partition_count
+        for command in commands:
+            for assignment in (*command.add_topic.assignments, *command.add_partitions.assignments):
+                self._count(assignment.replica_ids, 1)
+            # A new partition gets its replicas on unavailable brokers by a reassignment.
+            for node_id in command.reassign_partition.target_replica_ids:
+                self._replicas[node_id] += not self._image.nodes[node_id].may_lead
+            if command.HasField("remove_topic"):
+                for partition in self._image.topics[command.remove_topic.topic_id].partitions:
+                    self._count(partition.replicas, -1)
+        return self.partition_count - before
+
+    def _count(self, replicas: Sequence[int], count: int) -> None:
+        self.partition_count += count
+        self._leaders[replicas[0]] += count
+        for node_id in replicas:
+            self._replicas[node_id] += count
+
+
 def broker_loads(image: Image) -> list[BrokerLoad]:
     """The brokers that may take replicas, by node id. Walks the whole image."""
-    leaders: Counter[int] = Counter()
-    replicas: Counter[int] = Counter()
-    for topic in image.topics.values():
-        for partition in topic.partitions:
-            leaders[partition.replicas[0]] += 1
-            for node_id in partition.replicas:
-                replicas[node_id] += 1
-    return [
-        BrokerLoad(node_id, node.rack, leaders[node_id], replicas[node_id], node.may_lead)
-        for node_id, node in sorted(image.nodes.items())
-        if node.takes_replicas
-    ]
+    return ClusterLoad(image).brokers()
 
 
 def check_takes_replicas(image: Image, node_id: int, *, has_one: bool = False) -> None:

@@ -37,6 +37,7 @@ from millstream_server.runtime.system.interfaces import Clock
 _log = structlog.get_logger()
 # These requests take a number from a counter when they are applied, so their order does not matter.
 _CANNOT_CONFLICT = frozenset({"allocate_producer_id", "open_request_session"})
+_ABOUT_ONE_TOPIC = frozenset({Reason.TOPIC_ALREADY_EXISTS, Reason.UNKNOWN_TOPIC})
 _TAKE_OVER_RETRY_S = 0.1
 
 ActivityCallback = Callable[[bool], None]
@@ -220,7 +221,7 @@ class Controller:
                 try:
                     return await self._commit_decision(decision)
                 except ServiceError as error:
-                    if error.reason != Reason.VERSION_CONFLICT:
+                    if not _is_conflict(request, error):
                         raise
                 continue
             if not proven:
@@ -334,6 +335,14 @@ class Controller:
                 callback(active)
             except Exception:  # noqa: BLE001 - the other parts must still start or stop
                 _log.exception("handling a change of the controller failed", is_active=active)
+
+
+def _is_conflict(request: pb.ExecuteRequest, error: ServiceError) -> bool:
+    """Return True if a rejected entry must be decided again. A write whose outcome was unknown can
+    create or delete a topic after the decision, which must not fail the other writes of a batch."""
+    if request.HasField("topic_batch") and error.reason in _ABOUT_ONE_TOPIC:
+        return True
+    return error.reason == Reason.VERSION_CONFLICT
 
 
 def _current_task() -> asyncio.Task[Any] | None:

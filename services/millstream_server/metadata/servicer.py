@@ -156,6 +156,8 @@ def _check_sender(request: pb.ExecuteRequest, caller: Caller) -> None:
 
 def _check_known(request: pb.ExecuteRequest) -> None:
     """Raises ServiceError if a newer node accepted a client's request with a field unknown here."""
+    for write in request.topic_batch.writes:
+        _check_known(write)
     kind = request.WhichOneof("kind")
     asked = getattr(request, kind) if kind else None
     if asked is not None and asked.DESCRIPTOR.file.package == PUBLIC_PACKAGE:

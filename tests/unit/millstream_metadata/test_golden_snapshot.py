@@ -1,11 +1,13 @@
-"""The state of metadata version 16 that the data folder of a single, healthy node lacks."""
+"""The state of metadata versions 16 and 17 that a single, healthy node's data folder lacks."""
 
 from pathlib import Path
 
 from millstream_metadata.clock.state import ClockState
 from millstream_metadata.clock.timeline import ClockJump
+from millstream_metadata.commands.apply import answered
 from millstream_metadata.image import Handover, Trim
 from millstream_metadata.image_codec import decode_image
+from millstream_protocol.v1.controller_service_pb2 import ExecuteResponse
 from tests.fakes.moved_partitions import partition
 
 GOLDEN = Path(__file__).parent / "golden"
@@ -55,3 +57,11 @@ def test_a_stored_snapshot_keeps_the_revisions_of_the_catalogs_items():
     collections = ("rules", "destinations", "searches", "parsers", "policies")
     assert [catalog.revision_of(collection, "a") for collection in collections] == [2, 3, 4, 5, 6]
     assert catalog.revision_of("searches", "old") == 1
+
+
+def test_a_stored_snapshot_keeps_the_results_of_a_batch_of_topics():
+    reply = answered(golden_image("version-17-topic-batch.hex"), session_id=1, sequence=1)
+    batch = ExecuteResponse.FromString(reply).topic_batch
+    created, rejected = batch.results
+    assert (created.response.create_topic.topic.name, batch.created_partition_count) == ("a", 2)
+    assert (rejected.reason, bool(rejected.message)) == ("INVALID_TOPIC_NAME", True)

@@ -480,6 +480,7 @@ class ExecuteRequest(_message.Message):
     ENSURE_SHARE_GROUPS_TOPIC_FIELD_NUMBER: _builtins.int
     REPORT_HANDOVERS_FIELD_NUMBER: _builtins.int
     REPORT_TRIMS_FIELD_NUMBER: _builtins.int
+    TOPIC_BATCH_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def open_request_session(self) -> _metadata_service_pb2.OpenRequestSessionRequest:
         """See `millstream.v1.MetadataService`."""
@@ -616,6 +617,10 @@ class ExecuteRequest(_message.Message):
     def report_trims(self) -> Global___ReportTrims:
         """See `ReportTrims`. The response is `altered_partitions`."""
 
+    @_builtins.property
+    def topic_batch(self) -> Global___TopicBatch:
+        """See `TopicBatch`."""
+
     def __init__(
         self,
         *,
@@ -653,12 +658,13 @@ class ExecuteRequest(_message.Message):
         ensure_share_groups_topic: Global___EnsureShareGroupsTopic | None = ...,
         report_handovers: Global___ReportHandovers | None = ...,
         report_trims: Global___ReportTrims | None = ...,
+        topic_batch: Global___TopicBatch | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "change_backups", b"change_backups", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_restored_topic", b"create_restored_topic", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_erasures_topic", b"ensure_erasures_topic", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_share_groups_topic", b"ensure_share_groups_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "import_backup", b"import_backup", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_handovers", b"report_handovers", "report_recovered_logs", b"report_recovered_logs", "report_trims", b"report_trims", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "change_backups", b"change_backups", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_restored_topic", b"create_restored_topic", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_erasures_topic", b"ensure_erasures_topic", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_share_groups_topic", b"ensure_share_groups_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "import_backup", b"import_backup", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_handovers", b"report_handovers", "report_recovered_logs", b"report_recovered_logs", "report_trims", b"report_trims", "topic_batch", b"topic_batch", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "change_backups", b"change_backups", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_restored_topic", b"create_restored_topic", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_erasures_topic", b"ensure_erasures_topic", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_share_groups_topic", b"ensure_share_groups_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "import_backup", b"import_backup", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_handovers", b"report_handovers", "report_recovered_logs", b"report_recovered_logs", "report_trims", b"report_trims", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "change_backups", b"change_backups", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_restored_topic", b"create_restored_topic", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_erasures_topic", b"ensure_erasures_topic", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_share_groups_topic", b"ensure_share_groups_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "import_backup", b"import_backup", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_handovers", b"report_handovers", "report_recovered_logs", b"report_recovered_logs", "report_trims", b"report_trims", "topic_batch", b"topic_batch", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "ensure_transactions_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "create_assigned_topic", "create_assigned_partitions", "alter_security", "open_owned_session", "confirm_retention", "accept_clock", "alter_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics", "change_backups", "ensure_erasures_topic", "create_restored_topic", "import_backup", "ensure_share_groups_topic", "report_handovers", "report_trims"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "ensure_transactions_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "create_assigned_topic", "create_assigned_partitions", "alter_security", "open_owned_session", "confirm_retention", "accept_clock", "alter_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics", "change_backups", "ensure_erasures_topic", "create_restored_topic", "import_backup", "ensure_share_groups_topic", "report_handovers", "report_trims", "topic_batch"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -684,6 +690,7 @@ class ExecuteResponse(_message.Message):
     DRAIN_BROKER_FIELD_NUMBER: _builtins.int
     UNREGISTER_NODE_FIELD_NUMBER: _builtins.int
     ACCEPT_CLOCK_FIELD_NUMBER: _builtins.int
+    TOPIC_BATCH_FIELD_NUMBER: _builtins.int
     STALE_CATALOG_FIELD_NUMBER: _builtins.int
     ARCHIVE_COMMITS_FIELD_NUMBER: _builtins.int
     IMPORT_STATUS_FIELD_NUMBER: _builtins.int
@@ -746,6 +753,10 @@ class ExecuteResponse(_message.Message):
         """See `millstream.v1.MetadataService`."""
 
     @_builtins.property
+    def topic_batch(self) -> Global___TopicBatchResponse:
+        """See `TopicBatch`."""
+
+    @_builtins.property
     def archive_commits(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArchiveCommitResult]:
         """The results of a `CommitArchivePointers`, in the order of its commits."""
 
@@ -766,15 +777,16 @@ class ExecuteResponse(_message.Message):
         drain_broker: _metadata_service_pb2.DrainBrokerResponse | None = ...,
         unregister_node: _metadata_service_pb2.UnregisterNodeResponse | None = ...,
         accept_clock: _metadata_service_pb2.AcceptClockResponse | None = ...,
+        topic_batch: Global___TopicBatchResponse | None = ...,
         stale_catalog: _builtins.bool = ...,
         archive_commits: _abc.Iterable[Global___ArchiveCommitResult] | None = ...,
         import_status: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "altered_partitions", b"altered_partitions", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "kind", b"kind", "open_request_session", b"open_request_session", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "altered_partitions", b"altered_partitions", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "kind", b"kind", "open_request_session", b"open_request_session", "topic_batch", b"topic_batch", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "altered_partitions", b"altered_partitions", "archive_commits", b"archive_commits", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "import_status", b"import_status", "kind", b"kind", "open_request_session", b"open_request_session", "stale_catalog", b"stale_catalog", "unregister_node", b"unregister_node", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "altered_partitions", b"altered_partitions", "archive_commits", b"archive_commits", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "import_status", b"import_status", "kind", b"kind", "open_request_session", b"open_request_session", "stale_catalog", b"stale_catalog", "topic_batch", b"topic_batch", "unregister_node", b"unregister_node", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "altered_partitions", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "accept_clock"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "altered_partitions", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "accept_clock", "topic_batch"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -960,6 +972,104 @@ class CreateAssignedPartitions(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___CreateAssignedPartitions: _TypeAlias = CreateAssignedPartitions  # noqa: Y015
+
+@_typing.final
+class TopicBatch(_message.Message):
+    """Creates, grows or deletes several topics in one change of the metadata. Needs metadata version 17."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    WRITES_FIELD_NUMBER: _builtins.int
+    PARTITIONS_MAX_FIELD_NUMBER: _builtins.int
+    partitions_max: _builtins.int
+    """The batch ends once it has changed this many partitions, for the client's quota. Zero: no such limit."""
+    @_builtins.property
+    def request_id(self) -> _metadata_service_pb2.RequestId:
+        """Identifies the request across retries."""
+
+    @_builtins.property
+    def writes(self) -> _containers.RepeatedCompositeFieldContainer[Global___ExecuteRequest]:
+        """The writes, without request ids of their own. Each succeeds or fails by itself."""
+
+    def __init__(
+        self,
+        *,
+        request_id: _metadata_service_pb2.RequestId | None = ...,
+        writes: _abc.Iterable[Global___ExecuteRequest] | None = ...,
+        partitions_max: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["request_id", b"request_id"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["partitions_max", b"partitions_max", "request_id", b"request_id", "writes", b"writes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TopicBatch: _TypeAlias = TopicBatch  # noqa: Y015
+
+@_typing.final
+class TopicBatchResponse(_message.Message):
+    """The outcome of a `TopicBatch`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VERSION_FIELD_NUMBER: _builtins.int
+    RESULTS_FIELD_NUMBER: _builtins.int
+    CREATED_PARTITION_COUNT_FIELD_NUMBER: _builtins.int
+    version: _builtins.int
+    """Version of an image that contains the effect."""
+    created_partition_count: _builtins.int
+    """The number of partitions that these writes have created."""
+    @_builtins.property
+    def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicWriteResult]:
+        """The results of the first writes, in order. The controller may end a batch after any write, and the sender sends the rest again."""
+
+    def __init__(
+        self,
+        *,
+        version: _builtins.int = ...,
+        results: _abc.Iterable[Global___TopicWriteResult] | None = ...,
+        created_partition_count: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_partition_count", b"created_partition_count", "results", b"results", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TopicBatchResponse: _TypeAlias = TopicBatchResponse  # noqa: Y015
+
+@_typing.final
+class TopicWriteResult(_message.Message):
+    """The outcome of one write in a `TopicBatch`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REASON_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    RESPONSE_FIELD_NUMBER: _builtins.int
+    reason: _builtins.str
+    """Why the write was rejected. Empty: it succeeded."""
+    message: _builtins.str
+    """Explains the reason."""
+    @_builtins.property
+    def response(self) -> Global___ExecuteResponse:
+        """The response to a write that succeeded, without versions."""
+
+    def __init__(
+        self,
+        *,
+        reason: _builtins.str = ...,
+        message: _builtins.str = ...,
+        response: Global___ExecuteResponse | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["response", b"response"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "reason", b"reason", "response", b"response"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TopicWriteResult: _TypeAlias = TopicWriteResult  # noqa: Y015
 
 @_typing.final
 class AlterPartitions(_message.Message):

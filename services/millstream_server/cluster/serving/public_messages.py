@@ -149,6 +149,8 @@ def topic_page(
 def hydrate_reply(response: pb.ExecuteResponse, image: Image) -> None:
     """Add the full topic to a response for which the quorum stored only its id and name. If the
     topic was deleted meanwhile, the response keeps just these."""
+    for result in response.topic_batch.results:
+        hydrate_reply(result.response, image)
     kind = response.WhichOneof("kind")
     if kind not in ("create_topic", "create_partitions"):
         return

@@ -8,6 +8,8 @@ from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.runtime.rpc.account import PARTITIONS
 from millstream_server.runtime.rpc.callers import Caller
 
+_UINT32_MAX = 2**32 - 1
+
 
 async def within_quota(
     request: pb.ExecuteRequest,
@@ -17,12 +19,18 @@ async def within_quota(
     image_at: Callable[[int], Awaitable[Image]],
 ) -> pb.ExecuteResponse:
     """Execute a write. Raises ServiceError THROTTLED if it would create partitions while the
-    caller's quota is exceeded. ``image_at`` waits for the image of a version."""
+    caller's quota is exceeded. ``image_at`` waits for the image of a version.
+
+    A batch is limited in place, so that it ends with the write that exceeds the quota.
+    """
     count = _requested(request, image)
     if count is None:
         return await execute()
     account = caller.account
     await account.admit((PARTITIONS,), 0, caller.remaining_s())
+    if request.HasField("topic_batch") and (left := account.available(PARTITIONS)) < _UINT32_MAX:
+        request.topic_batch.partitions_max = int(max(0, left)) + 1
+        count = min(count, request.topic_batch.partitions_max)
     # The charge precedes the write, so that concurrent requests cannot all pass.
     account.charge(PARTITIONS, count)
     try:
@@ -36,6 +44,8 @@ async def within_quota(
         topic = (await image_at(response.version)).topic(request.auto_create_topic.name)
         if topic is not None:
             account.charge(PARTITIONS, len(topic.partitions) - count)
+    elif request.HasField("topic_batch"):
+        account.charge(PARTITIONS, response.topic_batch.created_partition_count - count)
     elif created := len(response.create_topic.topic.partitions):
         account.charge(PARTITIONS, created - count)
     return response
@@ -46,6 +56,8 @@ def _requested(request: pb.ExecuteRequest, image: Image) -> int | None:
     kind = request.WhichOneof("kind")
     if kind == "auto_create_topic":
         return 1
+    if kind == "topic_batch":
+        return sum(_requested(write, image) or 0 for write in request.topic_batch.writes) or None
     if kind in ("create_assigned_topic", "create_assigned_partitions"):
         asked = getattr(request, kind).request
     elif kind in ("create_topic", "create_partitions"):

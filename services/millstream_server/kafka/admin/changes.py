@@ -18,6 +18,7 @@ from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.serving.watch_streams import out_of_touch
 from millstream_server.kafka.protocol.route import Call
+from millstream_server.runtime.rpc.audit import AuditLine
 
 T = TypeVar("T")
 
@@ -37,6 +38,15 @@ class Change:
         """The node's image. Raises ServiceError if it may be too stale to validate a request."""
         self._check_in_touch()
         return self._plane.image
+
+    @property
+    def metadata_version(self) -> int:
+        """A metadata version that all nodes support."""
+        return self._plane.image.metadata_version
+
+    def audit_line(self, grpc_request: Message) -> AuditLine:
+        """Begin the audit line of a part's twin."""
+        return self._call.audit_line(grpc_request, self.topic_name)
 
     async def audited(self, grpc_request: Message, work: Callable[[], Awaitable[T]]) -> T:
         """Do the work for one part, and write the audit line of its twin."""
@@ -104,8 +114,13 @@ def errors_into(*results: Result) -> Iterator[None]:
         for result in results:
             result.error_code = error.reason.kafka_code
             result.error_message = error.message
-            if "quota" in error.metadata:
+            if exceeds_quota(error):
                 result.error_code = ErrorCode.THROTTLING_QUOTA_EXCEEDED
+
+
+def exceeds_quota(error: ServiceError) -> bool:
+    """Return True if a quota of the client has caused the error."""
+    return "quota" in error.metadata
 
 
 def counted(parts: Iterable[T], key: Callable[[T], Hashable]) -> list[tuple[T, int]]:

@@ -1,10 +1,12 @@
 """CreateTopics, DeleteTopics and CreatePartitions. Each topic succeeds or fails by itself."""
 
-from collections.abc import Iterable, Sequence
-from functools import partial
+import asyncio
+from collections.abc import AsyncIterator, Iterable, Sequence
 from operator import attrgetter
+from typing import TypeVar
 
 from millstream.v1 import metadata_service_pb2 as public
+from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.v1 import controller_service_pb2 as pb
@@ -21,13 +23,15 @@ from millstream_server.kafka.admin.changes import (
     errors_into,
 )
 from millstream_server.kafka.admin.config_entries import topic_entries
+from millstream_server.kafka.admin.topic_writes import TopicWrite, TopicWrites
 from millstream_server.kafka.protocol.encoding.wire import NO_UUID
 from millstream_server.kafka.protocol.messages import create_partitions as grow
 from millstream_server.kafka.protocol.messages import create_topics as create
 from millstream_server.kafka.protocol.messages import delete_topics as delete
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.rpc.access import TOPIC, Operation
-from millstream_server.runtime.rpc.account import PARTITIONS
+
+T = TypeVar("T")
 
 # This number of partitions or replicas means: use the default, or the explicit assignments.
 _NOT_GIVEN = -1
@@ -49,16 +53,20 @@ class Topics:
     ) -> create.CreateTopicsResponse:
         """Serve CreateTopics."""
         change = await self._changes.begin(call, request.timeout_ms)
-        results = []
-        for asked, count in counted(request.topics, attrgetter("name")):
-            if call.version < _CREATE_TOPICS_WITH_QUOTA_ERROR:
-                await call.caller.account.wait((PARTITIONS,))
+        waits = call.version < _CREATE_TOPICS_WITH_QUOTA_ERROR
+        writes = TopicWrites(change, waits_for_quota=waits)
+        results, added = [], []
+        async for asked, count in _paced(counted(request.topics, attrgetter("name"))):
             result = create.CreatableTopicResult(name=asked.name)
             results.append(result)
             with errors_into(result):
                 check_once(count, "the topic")
-                self._describe(await _create(change, asked, request.validate_only), result)
-                if not call.caller.access.permits(TOPIC, asked.name, Operation.DESCRIBE_CONFIGS):
+                added.append((result, _add_creation(writes, asked, request.validate_only)))
+        await writes.execute()
+        async for result, write in _paced(added):
+            with errors_into(result):
+                self._describe(write.response().create_topic.topic, result)
+                if not call.caller.access.permits(TOPIC, result.name, Operation.DESCRIBE_CONFIGS):
                     result.topic_config_error_code = ErrorCode.TOPIC_AUTHORIZATION_FAILED
                     result.num_partitions = result.replication_factor = _NOT_GIVEN
                     result.configs = []
@@ -94,14 +102,22 @@ class Topics:
         named = request.topics or [
             delete.DeleteTopicState(name=topic_name) for topic_name in request.topic_names
         ]
-        results = []
-        for asked, count in counted(named, attrgetter("name", "topic_id")):
+        writes = TopicWrites(change)
+        results, added = [], []
+        async for asked, count in _paced(counted(named, attrgetter("name", "topic_id"))):
             result = delete.DeletableTopicResult(name=asked.name, topic_id=asked.topic_id)
             results.append(result)
             with errors_into(result):
                 check_once(count, "the topic")
-                result.name, result.topic_id = await _delete(change, asked)
-            if asked.name is None and result.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                topic = _topic_to_delete(change, asked)
+                added.append((result, topic, _add_deletion(writes, topic)))
+        await writes.execute()
+        for result, topic, write in added:
+            with errors_into(result):
+                write.response()
+                result.name, result.topic_id = topic.name, topic.topic_id
+        for result in results:
+            if result.name is None and result.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 result.error_code = ErrorCode.UNKNOWN_TOPIC_ID
         return delete.DeleteTopicsResponse(responses=results)
 
@@ -110,21 +126,33 @@ class Topics:
     ) -> grow.CreatePartitionsResponse:
         """Serve CreatePartitions."""
         change = await self._changes.begin(call, request.timeout_ms)
-        results = []
-        for asked, count in counted(request.topics, attrgetter("name")):
-            if call.version < _CREATE_PARTITIONS_WITH_QUOTA_ERROR:
-                await call.caller.account.wait((PARTITIONS,))
+        waits = call.version < _CREATE_PARTITIONS_WITH_QUOTA_ERROR
+        writes = TopicWrites(change, waits_for_quota=waits)
+        results, added = [], []
+        async for asked, count in _paced(counted(request.topics, attrgetter("name"))):
             result = grow.CreatePartitionsTopicResult(name=asked.name)
             results.append(result)
             with errors_into(result):
                 check_once(count, "the topic")
-                await _grow(change, asked, request.validate_only)
+                topic = topic_by_name(change.image, asked.name)
+                added.append((result, _add_growth(writes, topic, asked, request.validate_only)))
+        await writes.execute()
+        for result, write in added:
+            with errors_into(result):
+                write.response()
         return grow.CreatePartitionsResponse(results=results)
 
 
-async def _create(
-    change: Change, asked: create.CreatableTopic, validate_only: bool
-) -> public.Topic:
+async def _paced(parts: Iterable[T]) -> AsyncIterator[T]:
+    """Yield the parts of a request, of which there may be thousands, and let other requests run."""
+    for part in parts:
+        await asyncio.sleep(0)
+        yield part
+
+
+def _add_creation(
+    writes: TopicWrites, asked: create.CreatableTopic, validate_only: bool
+) -> TopicWrite:
     chosen = sorted(asked.assignments, key=attrgetter("partition_index"))
     grpc_request = public.CreateTopicRequest(
         name=asked.name,
@@ -136,19 +164,18 @@ async def _create(
         validate_only=validate_only,
     )
 
-    async def work() -> public.Topic:
+    def build() -> pb.ExecuteRequest:
         _check_numbers(asked)
         for config in asked.configs:
             if config.value is None:
                 raise ServiceError(Reason.INVALID_CONFIG, f"{config.name} has no value")
-        write = pb.ExecuteRequest(create_topic=grpc_request)
-        if chosen:
-            replicas = _assignments(assignment.broker_ids for assignment in chosen)
-            assigned = pb.CreateAssignedTopic(request=grpc_request, assignments=replicas)
-            write = pb.ExecuteRequest(create_assigned_topic=assigned)
-        return (await change.execute(write)).create_topic.topic
+        if not chosen:
+            return pb.ExecuteRequest(create_topic=grpc_request)
+        replicas = _assignments(assignment.broker_ids for assignment in chosen)
+        assigned = pb.CreateAssignedTopic(request=grpc_request, assignments=replicas)
+        return pb.ExecuteRequest(create_assigned_topic=assigned)
 
-    return await change.audited(grpc_request, work)
+    return writes.add(grpc_request, build)
 
 
 def _check_numbers(asked: create.CreatableTopic) -> None:
@@ -175,23 +202,24 @@ def _check_numbers(asked: create.CreatableTopic) -> None:
         )
 
 
-async def _delete(change: Change, asked: delete.DeleteTopicState) -> tuple[str, bytes]:
-    """Returns the name and the id that the topic had."""
+def _topic_to_delete(change: Change, asked: delete.DeleteTopicState) -> TopicState:
     if (asked.name is None) == (asked.topic_id == NO_UUID):
         raise ServiceError(Reason.INVALID_REQUEST, "specify either the name or the id of a topic")
     if asked.name is None:
-        topic = topic_by_id(change.image, asked.topic_id)
-    else:
-        topic = topic_by_name(change.image, asked.name)
+        return topic_by_id(change.image, asked.topic_id)
+    return topic_by_name(change.image, asked.name)
+
+
+def _add_deletion(writes: TopicWrites, topic: TopicState) -> TopicWrite:
     grpc_request = public.DeleteTopicRequest(topic_id=topic.topic_id)
-    write = pb.ExecuteRequest(delete_topic=grpc_request)
-    await change.audited(grpc_request, partial(change.execute, write))
-    return topic.name, topic.topic_id
+    return writes.add(grpc_request, lambda: pb.ExecuteRequest(delete_topic=grpc_request))
 
 
-async def _grow(change: Change, asked: grow.CreatePartitionsTopic, validate_only: bool) -> None:
+def _add_growth(
+    writes: TopicWrites, topic: TopicState, asked: grow.CreatePartitionsTopic, validate_only: bool
+) -> TopicWrite:
     grpc_request = public.CreatePartitionsRequest(
-        topic_id=topic_by_name(change.image, asked.name).topic_id,
+        topic_id=topic.topic_id,
         partition_count=max(0, asked.count),
         validate_only=validate_only,
     )
@@ -200,7 +228,7 @@ async def _grow(change: Change, asked: grow.CreatePartitionsTopic, validate_only
         replicas = _assignments(assignment.broker_ids for assignment in asked.assignments)
         assigned = pb.CreateAssignedPartitions(request=grpc_request, assignments=replicas)
         write = pb.ExecuteRequest(create_assigned_partitions=assigned)
-    await change.audited(grpc_request, partial(change.execute, write))
+    return writes.add(grpc_request, lambda: write)
 
 
 def _assignments(chosen: Iterable[Sequence[int]]) -> list[command_pb.ReplicaAssignment]:

@@ -8,7 +8,7 @@ from msgspec import Struct
 from millstream_server.kafka.protocol.denials import Amendment, Denials
 from millstream_server.kafka.protocol.encoding.api import Api, Request, Response
 from millstream_server.runtime.rpc.access import Operation, Resources
-from millstream_server.runtime.rpc.audit import Names
+from millstream_server.runtime.rpc.audit import AuditLine, Names
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import MethodRow
 
@@ -52,10 +52,14 @@ class Call(Struct):
     async def audited(self, grpc_request: Any, work: Awaitable[_Result], names: Names) -> _Result:
         """Await the work for one part of the request, and write the same audit line as for the
         equivalent gRPC request ``grpc_request``. The work fails by raising ServiceError."""
-        assert self.audit is not None
-        with self.audit.audit_line(grpc_request, self.caller, names) as line:
+        with self.audit_line(grpc_request, names) as line:
             line.response = result = await work
         return result
+
+    def audit_line(self, grpc_request: Any, names: Names) -> AuditLine:
+        """Begin the audit line for one part of the request."""
+        assert self.audit is not None
+        return self.audit.audit_line(grpc_request, self.caller, names)
 
 
 class Route:

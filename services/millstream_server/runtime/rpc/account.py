@@ -1,5 +1,6 @@
 """The interface through which handlers charge a client's quotas and wait for them."""
 
+import math
 import sys
 from collections.abc import Callable, Sequence
 
@@ -35,6 +36,10 @@ class Account:
     def charge_write(self, size: int) -> bool:
         """Record a request with ``size`` bytes of records. Returns True if the next must wait."""
         return False
+
+    def available(self, quota: str) -> float:
+        """Return how much of a quota the client can use now without going into debt."""
+        return math.inf
 
     def delay_ms(self, quotas: Sequence[str]) -> int:
         """Return how long the client should wait before it uses these quotas again."""

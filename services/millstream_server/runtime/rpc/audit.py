@@ -109,6 +109,10 @@ class AuditLine:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
+        self.end(error)
+
+    def end(self, error: BaseException | None) -> None:
+        """Write the line of a call that has raised this error, or has succeeded."""
         if error is None:
             self._completed(getattr(self.response, "results", ()))
         elif isinstance(error, ServiceError):

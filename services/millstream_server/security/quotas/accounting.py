@@ -29,6 +29,10 @@ class TokenBucket:
         """Return the time until the debt is paid, which is not positive if there is no debt."""
         return self._full_s - now_s - BURST_S
 
+    def tokens(self, now_s: float) -> float:
+        """Return the number of tokens, which is negative if there is a debt."""
+        return min(BURST_S, -self.delay_s(now_s)) * self.rate
+
     def set_rate(self, rate: float, now_s: float) -> None:
         """Change the rate. A debt keeps its amount, but a lower rate never creates one."""
         rate = max(rate, _RATE_MIN)

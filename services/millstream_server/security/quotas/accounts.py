@@ -127,6 +127,11 @@ class ClientAccount(Account):
         too_many = requests is not None and requests.bucket.take(1, now_s) > 0
         return (written is not None and written.bucket.take(size, now_s) > 0) or too_many
 
+    def available(self, quota: str) -> float:
+        """Return how much of a quota the client can use now without going into debt."""
+        allowance = self._allowances.get(quota)
+        return math.inf if allowance is None else allowance.bucket.tokens(self._time())
+
     def delay_ms(self, quotas: Sequence[str]) -> int:
         """Return how long the client should wait before it uses these quotas again."""
         if (allowance := self._exceeded(quotas)) is None:

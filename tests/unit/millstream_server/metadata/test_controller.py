@@ -102,3 +102,20 @@ async def test_scrapes_name_the_quorum_and_the_controller(bench: ControllerBench
         'millstream_raft_leader_changes_total{group="metadata"} 1.0',
     ):
         assert line in text
+
+
+async def test_a_late_entry_fails_only_its_own_topic_in_a_batch(bench, monkeypatch):
+    await bench.live(1)
+    epoch, propose = bench.controller.image.controller_epoch, bench.consensus.propose
+    upgrade = images.raise_version(bench.controller.image)
+    bench.consensus.commit_from_elsewhere(encode_entry([upgrade], controller_epoch=epoch))
+    late = encode_entry([images.add_topic(1, (1,), name="late")], controller_epoch=epoch)
+
+    async def propose_behind_the_late_entry(*arguments, **options):
+        bench.consensus.commit_from_elsewhere(late)
+        return await propose(*arguments, **options)
+
+    monkeypatch.setattr(bench.consensus, "propose", propose_behind_the_late_entry)
+    batch = pb.TopicBatch(writes=[create("late"), create("other")])
+    response = await bench.controller.execute(pb.ExecuteRequest(topic_batch=batch))
+    assert [one.reason for one in response.topic_batch.results] == ["TOPIC_ALREADY_EXISTS", ""]

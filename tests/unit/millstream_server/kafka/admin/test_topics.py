@@ -1,10 +1,15 @@
 """Creating topics, adding partitions and deleting topics through Kafka's protocol."""
 
+import uuid
+
 import pytest
 import structlog
 from kio.schema.errors import ErrorCode
 
 from millstream import Admin
+from millstream.testing import Cluster
+from millstream_server.metadata.controller import Controller
+from tests.fakes.kafka_admin import KafkaAdmin
 
 
 def grow(admin, name, count, on=None, **fields):
@@ -128,3 +133,72 @@ def test_changes_and_refusals_are_audited_as_over_grpc(admin, monkeypatch):
     ]
     assert {one["topic"] for one in lines} == {"audited"}
     assert all(one["who"].startswith("ipv4:127.0.0.1:") for one in lines)
+
+
+def new_topics(names, **fields):
+    return [
+        {"name": name, "num_partitions": -1, "replication_factor": -1, **fields} for name in names
+    ]
+
+
+def test_each_topic_of_a_request_has_its_own_result_and_audit_line(admin, monkeypatch):
+    stem = uuid.uuid4().hex
+    names = [f"{stem}-{number}" for number in range(8)]
+    admin.create(names[1])
+    topics = new_topics(names)
+    topics[3]["num_partitions"] = 0
+    topics[4]["replication_factor"] = 4
+    topics[6]["assignments"] = [{"partition_index": 0, "broker_ids": [4, 2]}]
+    errors = {1: "topic_already_exists", 3: "invalid_partitions", 4: "invalid_replication_factor"}
+    log = structlog.testing.CapturingLogger()
+    monkeypatch.setattr("millstream_server.runtime.rpc.audit._log", log)
+    for validate_only in (True, False):
+        assert admin.topic(names[0]).error_code == ErrorCode.unknown_topic_or_partition
+        log.calls.clear()
+        results = admin.ask("create_topics", topics=topics, validate_only=validate_only).topics
+        assert [(one.name, one.error_code.name) for one in results] == [
+            (name, errors.get(number, "none")) for number, name in enumerate(names)
+        ]
+        assert [one.num_partitions for one in results if not one.error_code] == [2, 2, 2, 1, 2]
+        lines = [call.kwargs for call in log.calls]
+        assert sorted((one["topic"], one["result"], one["dry_run"]) for one in lines) == [
+            (name, "refused" if number in errors else "done", validate_only)
+            for number, name in enumerate(names)
+        ]
+    assert all(admin.topic(one.name).topic_id == one.topic_id for one in results[5:])
+    assert admin.replicas(names[6]) == [(4, 2)]
+
+
+def test_a_topic_that_is_deleted_by_name_and_by_id_is_deleted_once(admin):
+    topic_id = admin.create("twice").topic_id
+    admin.create("once")
+    topics = [{"name": "twice"}, {"topic_id": topic_id}, {"name": "once"}]
+    results = admin.ask("delete_topics", topics=topics).responses
+    assert [one.error_code.name for one in results] == ["none", "unknown_topic_id", "none"]
+
+
+@pytest.mark.parametrize(("version", "entries"), [(16, 5), (17, 1)])
+def test_a_request_is_one_change_of_the_metadata_if_all_nodes_support_that(
+    version, entries, monkeypatch
+):
+    committed, commit = [], Controller.commit
+
+    async def counting(self, commands, **options):
+        committed.append(commands[0].WhichOneof("kind"))
+        return await commit(self, commands, **options)
+
+    names = list("abcde")
+    grown = [{"name": name, "count": 3, "assignments": None} for name in names]
+    with (
+        Cluster(config={"metadata.version.max": version}) as cluster,
+        KafkaAdmin(cluster.kafka_bootstrap) as admin,
+    ):
+        monkeypatch.setattr(Controller, "commit", counting)
+        results = [
+            *admin.ask("create_topics", topics=new_topics(names)).topics,
+            *admin.ask("create_partitions", topics=grown).results,
+            *admin.ask("delete_topics", topics=[{"name": name} for name in names]).responses,
+        ]
+    assert [(one.name, one.error_code) for one in results] == [(name, 0) for name in names * 3]
+    for kind in ("add_topic", "add_partitions", "remove_topic"):
+        assert committed.count(kind) == entries
