@@ -23,6 +23,24 @@ def test_only_large_groups_gather_their_joins(shard):
     assert {one.poll().member_epoch for one in members[32:]} == {33}
 
 
+def test_a_large_group_gathers_new_topics_but_does_not_delay_a_member_that_leaves(shard):
+    large = replace(LOGS, partition_count=600)
+    shard.change_topics(large)
+    stays, goes = Member(shard, "a"), Member(shard, "b")
+    stays.topics = ("logs", "jobs")
+    settle(shard, stays, goes)
+    epoch = shard.group.target_epoch
+    for count in range(1, 7):
+        assert shard.group.target_epoch == epoch
+        shard.change_topics(large, replace(JOBS, partition_count=count))
+        shard.wait(100)
+    assert shard.group.target_epoch == epoch + 1
+    shard.change_topics(large)
+    goes.leave()
+    shard.wait(50)
+    assert shard.group.target_epoch == epoch + 2
+
+
 def test_a_stable_member_is_told_nothing_and_stays_after_a_take_over(shard):
     (member,) = settle(shard, Member(shard, "a"))
     stored = len(shard.log)

@@ -56,6 +56,10 @@ _log = structlog.get_logger()
 # The number of changes in a group's history, and the number of topic names in each change.
 _CHANGES_KEPT = 50
 _TOPICS_PER_CHANGE = 20
+# Programs create or delete topics one after another, and the cost of an assignment grows with its
+# partitions. After a change of its topics, a large group therefore waits longer for further ones.
+_GATHERING_MS_PER_PARTITION = 1
+_GATHERING_MS_MAX = 1_000
 
 
 class IllegalState(AssertionError):
@@ -186,7 +190,7 @@ class Rebalancer:
             )
 
     def expect_target(self, group: ConsumerGroup, reason: AssignmentReason, now: Moment) -> None:
-        """Start the timer for the target assignment, unless it is running."""
+        """Start the timer for the target assignment, unless it is due earlier."""
         cause = self._causes.get(group.group_id)
         if cause is None:
             self._causes[group.group_id] = _RebalanceCause(reason, now.monotonic_ms)
@@ -194,8 +198,13 @@ class Rebalancer:
         else:
             cause.reason = reason
         key = (REBALANCE, group.group_id, "")
-        if self._sessions.timers.due_ms(key) is None:
-            self._sessions.timers.set(key, now.monotonic_ms + self._config.rebalance_delay_ms)
+        delay_ms = self._config.rebalance_delay_ms
+        if reason is AssignmentReason.TOPICS_CHANGED:
+            gathering_ms = len(group.owners) * _GATHERING_MS_PER_PARTITION
+            delay_ms = max(delay_ms, min(gathering_ms, _GATHERING_MS_MAX))
+        due_ms = self._sessions.timers.due_ms(key)
+        if due_ms is None or now.monotonic_ms + delay_ms < due_ms:
+            self._sessions.timers.set(key, now.monotonic_ms + delay_ms)
 
     def make_target(self, group: ConsumerGroup, changes: GroupResultBuilder, now: Moment) -> None:
         """Compute the target assignment for the current group epoch, and start to move the members
