@@ -386,7 +386,8 @@ def test_a_seek_is_committed_although_its_target_is_still_being_looked_up(orders
 def test_a_reset_between_a_seek_and_its_commit_is_kept(orders, in_transaction):
     def commit():
         if not in_transaction:
-            return consumer.commit()
+            consumer.commit()
+            return
         producer = Producer(bootstrap_servers=orders.servers, transactional_id=orders.name)
         with producer, producer.transaction(consumer):
             pass
