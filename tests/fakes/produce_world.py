@@ -53,6 +53,7 @@ class ProduceWorld:
         self.accumulator = Accumulator(self.config, self.clock, self.chance)
         self.sender = BatchSender(self.config, self.accumulator, self.cluster, self.chance)
         self.partitions = partitions
+        self.topic_id = TOPIC_ID
         self.epoch = 1
         self.version = 0
         self.logs = [FakeLog() for _ in range(partitions)]
@@ -72,7 +73,7 @@ class ProduceWorld:
         """Update the metadata with a new leader (or none) for all partitions, or delete
         the topic."""
         self.version += 1
-        topic = metadata.Topic(name="t", topic_id=TOPIC_ID)
+        topic = metadata.Topic(name="t", topic_id=self.topic_id)
         for number in range(self.partitions):
             topic.partitions.add(partition=number, leader_id=node_id, leader_epoch=self.epoch)
         self.epoch += 1
@@ -84,9 +85,15 @@ class ProduceWorld:
                 for n in (1, 2)
             ],
             topics=[] if deleted else [topic],
-            removed_topic_ids=[TOPIC_ID] if deleted else [],
+            removed_topic_ids=[self.topic_id] if deleted else [],
         )
         self.sender.on_cluster_change(self.cluster.apply(message))
+
+    def recreate_topic(self, partitions: int) -> None:
+        """Replace the topic with an empty one. ``tell_leader`` then updates the metadata."""
+        self.topic_id = bytes([self.topic_id[0] + 1]) * 16
+        self.partitions = partitions
+        self.logs = [FakeLog() for _ in range(partitions)]
 
     def send(self, value: bytes, partition: int = 0) -> tuple[Batch, int]:
         """Append a record, and return its batch and its index there."""
@@ -111,6 +118,8 @@ class ProduceWorld:
             offset: int | None = None
             reason = ""
             try:
+                if part.topic_id != self.topic_id:
+                    raise Refused("UNKNOWN_TOPIC")
                 (data,) = part.batches
                 offset = self.logs[part.partition].append(data)
             except Refused as refusal:
@@ -140,7 +149,7 @@ class ProduceWorld:
             number = errors_pb2.ErrorReason.Value(f"ERROR_REASON_{reason or 'UNSPECIFIED'}")
             result = response.results.add(
                 correlation_id=sent.call.correlation_id,
-                topic_id=TOPIC_ID,
+                topic_id=sent.request.partitions[0].topic_id,
                 partition=partition,
                 error=number,
                 indeterminate=indeterminate,
@@ -148,6 +157,12 @@ class ProduceWorld:
             if offset is not None:
                 result.base_offset = offset
         self.sender.on_response(response, self.clock.now_ms)
+
+    def settle(self) -> None:
+        """Send and answer requests until the sender has no more."""
+        self.wait()
+        while self.network or self.collect():
+            self.answer(self.network[0])
 
     def break_stream(self, node_id: int = 1) -> None:
         """Break the stream to a node, which loses the requests in flight."""

@@ -88,7 +88,8 @@ class ClusterChange:
     """The changes that one watch message caused.
 
     A recreated topic is in both lists: its old id in ``removed_topics``, and its new id in
-    ``topics``.
+    ``topics``. A removed topic may still exist, if the client has lost the permission to describe
+    it.
     """
 
     version: int
@@ -101,9 +102,6 @@ class ClusterChange:
     # True if the cluster was restored from a backup or emptied. All earlier metadata is then
     # invalid, and topics that no longer exist are not listed in ``removed_topics``.
     restored: bool = False
-    # The names of the removed topics that the watch only reports as missing. They may still exist,
-    # if the client has lost the permission to describe them.
-    hidden_topics: frozenset[str] = frozenset()
 
 
 Listener = Callable[[ClusterChange], None]
@@ -212,9 +210,8 @@ class ClusterCache:
         missing = frozenset(
             name for name in message.missing_topics if self._topic_versions.get(name, 0) <= version
         )
-        hidden = missing.intersection(self.topics)
         for name in missing:
-            if name in hidden:
+            if name in self.topics:
                 removed.append(self._drop(self.topics[name], version))
             self.missing[name] = version
         self.version = max(self.version, version)
@@ -232,7 +229,6 @@ class ClusterCache:
                 if not node.fenced and not self.is_alive(node.node_id)
             ),
             restored=restored,
-            hidden_topics=hidden,
         )
         for listener in tuple(self._listeners):
             listener(change)

@@ -193,6 +193,28 @@ class Accumulator:
             self.update(queues, info)
         return queues
 
+    def hand_over(self, queue: PartitionQueue, successor: TopicQueues) -> None:
+        """Move a deleted topic's batches in front of those of the recreated topic.
+
+        This leaves the batches that may have been appended, and those that belong to another
+        partition now.
+        """
+        if queue.number >= len(successor.partitions):
+            return
+        self.close_drafts(queue)
+        target = successor.partitions[queue.number]
+        keys_stay = queue.topic.key_layout == successor.key_layout
+        for batch in reversed(queue.batches()):
+            if (
+                batch.draft is None
+                and not batch.indeterminate
+                and (keys_stay or not batch.has_keys)
+            ):
+                batch.forget_sequence()
+                target.sealed.appendleft(batch)
+                self.active[target] = None
+                (queue.in_flight if batch in queue.in_flight else queue.sealed).remove(batch)
+
     def update(self, queues: TopicQueues, info: TopicInfo) -> None:
         """Apply newer metadata."""
         if queues.update(info):

@@ -197,12 +197,13 @@ class AsyncProducer(UnsupportedProducerNames):
         if not self._loop_runs():
             self._check()
         place = self._core.append(topic, value, key, headers, partition, timestamp_ms, on_delivery)
-        if place is None:
-            self._check()
-            if topic not in self._accumulator.topics:
-                self._accumulator.add_topic(self._client.cluster.topic(topic))
+        if place is not None:
+            return AsyncReceipt(place)
+        self._check()
+        if topic in self._accumulator.topics:
             raise self._core.buffer_full()
-        return AsyncReceipt(place)
+        self._accumulator.add_topic(self._client.cluster.topic(topic))
+        return self.send_nowait(topic, value, key, headers, partition, timestamp_ms, on_delivery)
 
     async def send_and_wait(
         self,

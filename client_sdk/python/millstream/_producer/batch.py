@@ -195,6 +195,7 @@ class Batch:
         "durability",
         "encoded",
         "error",
+        "has_keys",
         "headers",
         "indeterminate",
         "keys",
@@ -223,6 +224,7 @@ class Batch:
         self.count = 0
         self.values: Sequence[bytes | None] = ()
         self.keys: Sequence[bytes | None] = ()
+        self.has_keys = False
         # Headers by record index, for the records that have any.
         self.headers: dict[int, RecordHeaders] | None = None
         # Runs of timestamps and callbacks, as in the draft. None means no callback.
@@ -290,6 +292,7 @@ class Batch:
         self.bytes = granted - free_bytes
         # Copy them, because an interrupted append may continue to write to the draft.
         self.values, self.keys = draft.values[:count], draft.keys[:count]
+        self.has_keys = any(self.keys) or self.keys.count(None) != count
         self.headers = draft.headers
         self.timestamps = draft.timestamps[: bisect_left(draft.timestamps, (count,))]
         if draft.callbacks:
@@ -303,7 +306,7 @@ class Batch:
         if self.encoded:
             return
         count = self.count
-        keys = None if not any(self.keys) and self.keys.count(None) == count else self.keys
+        keys = self.keys if self.has_keys else None
         headers = None
         if self.headers:
             headers = list(map(self.headers.get, range(count), itertools.repeat(_NO_HEADERS)))
@@ -348,6 +351,7 @@ class Batch:
             part.payload = compress(self.attributes, payload)
             part.attributes = self.attributes
             part.count = end - begin
+            part.has_keys = self.has_keys
             part.encoded = True
             part.base_sequence = (self.base_sequence + begin) % SEQUENCE_MODULUS
             part.bytes = self.bytes * end // self.count - self.bytes * begin // self.count
@@ -373,6 +377,11 @@ class Batch:
             self.complete(failed[0] if failed else None)
 
     # ---- delivery
+
+    def forget_sequence(self) -> None:
+        """Let a batch that was definitely not appended be sent like a new one."""
+        self.base_sequence = -1
+        self.needs_new_epoch = self.before_restore = False
 
     def complete(
         self,

@@ -330,7 +330,7 @@ class ProducerDispatcher:
         self.schedule()
 
     def _confirm_topics(self) -> None:
-        """Look up the topics with pending records that a restore or an ACL may have removed."""
+        """Look up the topics with pending records that are deleted, forbidden or not restored."""
         for queue in tuple(self._accumulator.active):
             queues = queue.topic
             if (queues.unconfirmed or queues.missing) and queues.name not in self._confirming:
@@ -338,7 +338,10 @@ class ProducerDispatcher:
                 self._confirming[queues.name] = asyncio.create_task(look_up(queues))
 
     async def _explain_missing(self, queues: TopicQueues) -> None:
-        """Fail the records of a topic that the watch lacks, as deleted or as forbidden."""
+        """Fail the records of a topic that the watch lacks, as deleted or as forbidden.
+
+        If the topic was recreated, the sender learns that from the watch.
+        """
         try:
             await self._client.topic(queues.name)
         except MillstreamError as error:

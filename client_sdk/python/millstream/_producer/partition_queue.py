@@ -103,8 +103,14 @@ class TopicQueues:
         self.deleted: MillstreamError | None = None
         # True from a restore until the restored cluster describes a topic of this name.
         self.unconfirmed = False
-        # True while it is unknown whether a topic that the watch lacks is deleted or forbidden.
+        # True while it is unknown whether a topic that the watch lacks is deleted, recreated or
+        # forbidden.
         self.missing = False
+
+    @property
+    def key_layout(self) -> tuple[int, int]:
+        """The properties of the topic that determine the partition of a key."""
+        return len(self.partitions), self.info.key_partitioner
 
     def update(self, info: TopicInfo) -> bool:
         """Apply newer metadata, and return True if the number of partitions has changed.

@@ -18,6 +18,10 @@ After a restore of the cluster, batches go to the topic with the same name, and 
 begins with a new producer id. A sequence error then proves that the restored log does not contain
 the batch.
 
+The pending batches of a deleted topic go to a new topic with the same name, if there already is
+one: a producer cannot know whether it has accepted them before or after the deletion. A batch that
+the old topic may have stored fails instead, because a consumer could receive it twice.
+
 A transactional producer never starts an epoch itself. A batch that fails dooms its transaction, and
 the abort brings the next epoch.
 
@@ -28,7 +32,7 @@ thread-safe.
 from collections.abc import Callable, Sequence
 from itertools import chain
 
-from millstream._client.cluster import ClusterCache, ClusterChange
+from millstream._client.cluster import ClusterCache, ClusterChange, TopicInfo
 from millstream._client.config import ProducerConfig
 from millstream._client.retry import Backoff, Random
 from millstream._errors import (
@@ -91,6 +95,9 @@ class BatchSender:
         self._calls: dict[int, ProduceCall] = {}
         # Nodes whose stream goes to a former address. They get no requests until it is closed.
         self.moved: set[int] = set()
+        # For each recreated topic, the queues of its predecessors, oldest first. The topic gets no
+        # requests until they have handed over their batches.
+        self._predecessors: dict[str, list[TopicQueues]] = {}
         self.identity = ProducerIdentity()
         # The current transaction, or None for a producer without a transactional id.
         self.transaction = TransactionState() if config.transactional_id else None
@@ -125,6 +132,8 @@ class BatchSender:
     def collect(self, now_ms: int) -> list[ProduceCall]:
         """The requests to send now, in order per node. Their batches are now in flight."""
         self.wake_at_ms = None
+        if self._predecessors:
+            self._hand_over_batches()
         if self.new_epoch_due:
             self._begin_epoch()
         if self.fatal is not None or (self.identity.producer_id == 0 and self._config.idempotent):
@@ -150,7 +159,7 @@ class BatchSender:
         if queue.topic.deleted is not None:
             self.fail_queue(queue, queue.topic.deleted)  # appended during the deletion
             return
-        if queue.topic.unconfirmed or queue.topic.missing:
+        if queue.topic.unconfirmed or queue.topic.missing or queue.topic.name in self._predecessors:
             return
         if queue.number >= len(queue.topic.info.partitions):
             self.fail_queue(queue, _lost_partition(queue))  # appended during the change
@@ -606,8 +615,7 @@ class BatchSender:
                     return
         for queue in active:
             for batch in reversed(queue.in_flight):
-                batch.base_sequence = -1
-                batch.needs_new_epoch = batch.before_restore = False
+                batch.forget_sequence()
                 queue.sealed.appendleft(batch)
             queue.in_flight.clear()
             queue.retrying = False
@@ -628,17 +636,16 @@ class BatchSender:
             queues = self._accumulator.topics.get(info.name)
             if queues is None or queues.info.topic_id != info.topic_id:
                 continue
-            has_records = not all(queue.idle for queue in queues.partitions)
-            if has_records and info.name in change.hidden_topics:
-                queues.missing = True
-            else:
+            if all(queue.idle for queue in queues.partitions):
                 self.drop_topic(queues, deleted_topic(info.name))
+            else:
+                queues.missing = True
         for info in change.topics:
             queues = self._accumulator.topics.get(info.name)
             if queues is None:
                 continue
             if queues.missing and queues.info.topic_id != info.topic_id:
-                self.drop_topic(queues, deleted_topic(info.name))
+                self._on_recreated(queues, info)
             elif queues.unconfirmed or queues.info.topic_id == info.topic_id:
                 queues.unconfirmed = queues.missing = False
                 lost = queues.partitions[len(info.partitions) :]
@@ -647,6 +654,25 @@ class BatchSender:
                 for queue in lost:
                     self.fail_queue(queue, _lost_partition(queue))
                 self._retry_under_new_leaders(queues)
+
+    def _on_recreated(self, former: TopicQueues, info: TopicInfo) -> None:
+        former.missing = False
+        self._predecessors.setdefault(info.name, []).append(former)
+        self._accumulator.add_topic(info)
+
+    def _hand_over_batches(self) -> None:
+        """Move batches to each recreated topic, once all requests for its predecessors have a
+        result. Only the result shows that a batch was not appended."""
+        for name, predecessors in list(self._predecessors.items()):
+            if any(queue.outstanding for former in predecessors for queue in former.partitions):
+                continue
+            del self._predecessors[name]
+            for former in reversed(predecessors):
+                former.deleted = deleted_topic(name)
+                for queue in former.partitions:
+                    if (successor := self._accumulator.topics.get(name)) is not None:
+                        self._accumulator.hand_over(queue, successor)
+                    self.fail_queue(queue, former.deleted)
 
     def _on_restore(self) -> None:
         if self.transaction is not None and self.identity.producer_id:

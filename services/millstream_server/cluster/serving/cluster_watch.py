@@ -89,6 +89,11 @@ class ClusterWatch:
             or self._removed_topics
         )
 
+    @property
+    def has_removed_topics(self) -> bool:
+        """True if the next message reports a deleted topic."""
+        return bool(self._removed_topics)
+
     def take(self, image: Image) -> public.WatchClusterResponse:
         """The current state of everything that changed since the last message."""
         response = public.WatchClusterResponse(

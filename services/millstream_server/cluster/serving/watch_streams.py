@@ -81,7 +81,9 @@ class WatchStreams:
                 await changed.wait()
                 if ended.done():
                     raise ended.result()
-                await asyncio.sleep(self._config.watch_gather_ms / 1000)
+                # A topic can be recreated within this delay, and its producers would not know.
+                if not watch.has_removed_topics:
+                    await asyncio.sleep(self._config.watch_gather_ms / 1000)
                 changed.clear()
                 for part in in_parts(watch.take(self._plane.image)):
                     yield part

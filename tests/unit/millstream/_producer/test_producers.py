@@ -27,6 +27,7 @@ from millstream import (
 from millstream.testing import Cluster
 from tests.fakes.broker import FakeCluster, Fault
 from tests.fakes.first_attempt import await_first_attempt
+from tests.waiting import until
 
 
 @pytest.fixture
@@ -232,19 +233,34 @@ async def test_async_unknown_topics_and_auto_creation(cluster: FakeCluster) -> N
         assert (await producer.send_and_wait("yes", b"x")).offset == 0
 
 
-async def test_async_a_deleted_topic_fails_and_a_new_one_of_the_name_works(
-    cluster: FakeCluster,
-) -> None:
+async def test_async_the_first_send_to_a_recreated_topic_succeeds(cluster: FakeCluster) -> None:
     async with AsyncProducer(**_options(cluster)) as producer:
         await producer.send_and_wait("t", b"old")
         cluster.delete_topic("t")
         cluster.create_topic("t", 1)
-        receipt = await producer.send("t", b"new", partition=0)
-        try:
-            await receipt
-        except UnknownTopicError:
-            await producer.send_and_wait("t", b"new", partition=0)
+        await producer.send_and_wait("t", b"new", partition=0)
     assert cluster.values("t", 0) == [b"new"]
+
+
+async def test_async_send_nowait_finds_a_recreated_topic(cluster: FakeCluster) -> None:
+    async with AsyncProducer(**_options(cluster)) as producer:
+        await producer.send_and_wait("t", b"old")
+        cluster.delete_topic("t")
+        topic_id = cluster.create_topic("t", 1).topic_id
+        await until(lambda: topic_id in producer._client.cluster.topics_by_id)
+        await producer.send_nowait("t", b"new")
+    assert cluster.values("t", 0) == [b"new"]
+
+
+async def test_async_pending_records_do_not_create_a_deleted_topic(cluster: FakeCluster) -> None:
+    cluster.auto_create = True
+    cluster.move_leader("t", 0, None)
+    async with AsyncProducer(**_options(cluster)) as producer:
+        receipt = await producer.send("t", b"pending", partition=0)
+        cluster.delete_topic("t")
+        with pytest.raises(UnknownTopicError, match="was deleted"):
+            await receipt
+    assert not cluster.topics
 
 
 async def test_async_life(cluster: FakeCluster) -> None:

@@ -274,11 +274,69 @@ def test_a_deleted_topic_fails_its_records_and_late_answers_are_dropped() -> Non
     batch, index = world.send(b"a")
     (sent,) = world.collect()
     world.tell_leader(1, deleted=True)
+    assert not batch.done, "the topic may have been recreated"
+    world.sender.drop_topic(world.accumulator.topics["t"], UnknownTopicError("deleted"))
     with pytest.raises(UnknownTopicError):
         batch.result_of(index)
     world.answer(sent)
     assert world.accumulator.buffered == 0
     assert world.accumulator.intake.append("t", b"b") is None
+
+
+@pytest.mark.parametrize("recreations", [1, 2])
+def test_pending_records_go_to_a_recreated_topic_in_order(recreations: int) -> None:
+    world = ProduceWorld()
+    world.send(b"old")
+    world.settle()
+    expected = []
+    for _ in range(recreations):
+        world.recreate_topic(1)
+        _one_each(world, b"in flight")
+        world.send(b"buffered")
+        world.tell_leader(1)
+        world.send(b"later")
+        assert world.collect() == []
+        expected += [b"in flight", b"buffered", b"later"]
+    world.settle()
+    assert world.values() == expected
+    assert (world.sender.failed, world.accumulator.buffered) == (0, 0)
+
+
+@pytest.mark.parametrize("is_answered", [False, True])
+def test_a_record_that_a_deleted_topic_has_stored_is_not_sent_again(is_answered: bool) -> None:
+    world = ProduceWorld()
+    batch, _ = world.send(b"stored")
+    (sent,) = world.collect()
+    results = world.append(sent)
+    world.recreate_topic(1)
+    world.tell_leader(1)
+    world.send(b"later")
+    world.collect()
+    if is_answered:
+        world.reply(sent, results)
+    else:
+        world.break_stream()
+    world.settle()
+    assert world.values() == [b"later"]
+    assert batch.done
+    error = batch.error_of(0)
+    assert error is None if is_answered else error is not None and error.indeterminate
+
+
+@pytest.mark.parametrize(("partitions", "failed"), [(2, []), (3, [0]), (1, [0, 1])])
+def test_no_record_goes_to_the_wrong_partition_of_a_recreated_topic(
+    partitions: int, failed: list[int]
+) -> None:
+    world = ProduceWorld(partitions=2)
+    world.recreate_topic(partitions)
+    keyed = world.accumulator.intake.append("t", b"keyed", b"key", partition=0)
+    assert keyed is not None
+    batches = [keyed[0], world.send(b"plain", partition=1)[0]]
+    world.tell_leader(1)
+    world.settle()
+    assert all(batch.done for batch in batches)
+    assert [batch.partition for batch in batches if batch.error_of(0)] == failed
+    assert sum(len(log.records) for log in world.logs) == 2 - len(failed)
 
 
 def test_a_batch_that_the_broker_finds_too_large_is_cut() -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 
 import grpc
 import pytest
@@ -13,6 +14,7 @@ from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_metadata.image import Image
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.session.view import ClusterView
 from millstream_server.runtime.rpc.errors import error_of
 from tests.fakes.metadata_cluster import METADATA_NODE_ID, FakeNode, running_cluster
@@ -315,6 +317,25 @@ async def test_errors_of_writes_reach_the_client_with_their_reason() -> None:
         assert "made" in (await node.view.wait_for_version(made.version)).topic_ids
         quorum = await stub.DescribeQuorum(public.DescribeQuorumRequest())
         assert quorum.leader_id == METADATA_NODE_ID
+        await channel.close()
+
+
+async def test_a_watch_reports_a_deleted_topic_without_waiting_for_more_changes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    config = partial(ClusterConfig, watch_gather_ms=3_600_000)
+    monkeypatch.setattr("tests.fakes.metadata_cluster.ClusterConfig", config)
+    async with running_cluster() as cluster:
+        node = await cluster.node(1)
+        await node.view.wait_registered()
+        channel, stub = stub_of(node)
+        created = await stub.CreateTopic(public.CreateTopicRequest(name="logs"))
+        watch = stub.WatchCluster(public.WatchClusterRequest(topics=["logs"]))
+        await watch.read()
+        await stub.DeleteTopic(public.DeleteTopicRequest(topic_id=created.topic.topic_id))
+        changed = await asyncio.wait_for(watch.read(), 20)
+        assert changed.removed_topic_ids == [created.topic.topic_id]
+        watch.cancel()
         await channel.close()
 
 
