@@ -30,7 +30,7 @@ from millstream._producer.intake import HeadersInput, Place
 from millstream._producer.process_loops import OnCommit, run_async
 from millstream._producer.processing import ProcessState, StopSignal
 from millstream._producer.receipt import AsyncReceipt, AsyncReceipts, Flushed
-from millstream._producer.record_input import check_details, check_many
+from millstream._producer.record_input import check_details, check_many, reusable
 from millstream._producer.transactions import Transactions, report_failed_abort, report_outage
 
 
@@ -162,6 +162,8 @@ class AsyncProducer(UnsupportedProducerNames):
         """
         if delay is not None:
             headers = await self._delayed(topic, headers, delay)
+        elif headers is not None:
+            headers = reusable(headers)
         # CPython calls a function in a local variable faster than one in an instance attribute.
         loop_runs, append = self._loop_runs, self._core.append
         if not loop_runs():

@@ -118,10 +118,11 @@ class ProducerCore:
     def serialize_many(self, values: Any, keys: Any) -> tuple[Any, Any]:
         """Serialise the values and keys of a ``send_many``."""
         for_key, for_value = self.config.key_serializer, self.config.value_serializer
+        # With ``map``, a serializer's StopIteration would silently drop the remaining records.
         if for_value is not None:
-            values = list(map(for_value, values))
+            values = [for_value(value) for value in values]
         if for_key is not None and keys is not None:
-            keys = list(map(for_key, keys))
+            keys = [for_key(key) for key in keys]
         return values, keys
 
     def flushed(self) -> Flushed:

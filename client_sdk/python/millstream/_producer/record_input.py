@@ -60,6 +60,11 @@ def as_headers(headers: Mapping[str, Any] | Iterable[tuple[str, Any]]) -> Record
     return out
 
 
+def reusable(headers: Any) -> Any:
+    """Return headers that can be read again, for an append that may be retried."""
+    return list(headers) if hasattr(headers, "__next__") else headers
+
+
 def headers_overhead(pairs: RecordHeaders) -> int:
     """Bytes that a record's headers take in a batch besides their names and values."""
     return 4 + 8 * len(pairs)
@@ -162,7 +167,7 @@ def _timestamp_column(items: list[Any]) -> list[int]:
 
 def _column(items: Any, name: str) -> list[bytes | None]:
     if not isinstance(items, list | tuple):
-        items = _listed(items)
+        items = list(_listed(items))  # An iterator can be read only once.
     kinds = set(map(type, items))
     if kinds <= {bytes, type(None)}:
         return items if isinstance(items, list) else list(items)

@@ -36,7 +36,7 @@ from millstream._producer.intake import HeadersInput, Place
 from millstream._producer.process_loops import OnCommit, run_blocking
 from millstream._producer.processing import ProcessState, StopSignal
 from millstream._producer.receipt import Flushed, Receipt, Receipts
-from millstream._producer.record_input import check_details, check_many
+from millstream._producer.record_input import check_details, check_many, reusable
 from millstream._producer.transactions import Transactions, report_failed_abort, report_outage
 from millstream._threads import SimpleQueue
 
@@ -161,6 +161,8 @@ class Producer(UnsupportedProducerNames):
         """
         if delay is not None:
             headers = self._delayed(topic, headers, delay)
+        elif headers is not None:
+            headers = reusable(headers)
         # CPython calls a function in a local variable faster than one in an instance attribute.
         append = self._core.append
         place = append(topic, value, key, headers, partition, timestamp_ms)
@@ -205,6 +207,8 @@ class Producer(UnsupportedProducerNames):
         blocking. Call ``poll``, and then retry. The other errors are the same as for ``send``.
         """
         on_delivery = on_delivery or callback
+        if headers is not None:
+            headers = reusable(headers)
         append = self._core.append
         if append(topic, value, key, headers, partition, timestamp, on_delivery) is None:
             self._produce_later(topic, value, key, headers, partition, timestamp, on_delivery)

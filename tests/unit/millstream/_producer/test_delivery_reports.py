@@ -1,0 +1,68 @@
+"""No public call of a producer drops a record, or the report of its failure, without notice."""
+
+import asyncio
+import threading
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from millstream import AsyncProducer, Producer
+from tests.fakes.broker import FakeCluster, Fault
+from tests.waiting import LIMIT_S, until
+
+
+@pytest.fixture
+def cluster() -> Iterator[FakeCluster]:
+    with FakeCluster() as running:
+        running.create_topic("t")
+        yield running
+
+
+def hold_responses(cluster: FakeCluster) -> threading.Event:
+    """Let the broker append batches, but respond only when the returned event is set."""
+    cluster.always = Fault(append=True, hold=threading.Event())
+    return cluster.always.hold
+
+
+# ---- arguments
+
+
+def test_send_many_sends_the_values_of_a_generator(cluster):
+    with Producer(bootstrap_servers=cluster.bootstrap) as producer:
+        producer.send_many("t", (b"%d" % number for number in range(2))).result(LIMIT_S)
+    assert cluster.values("t") == [b"0", b"1"]
+
+
+def test_send_many_raises_the_stop_iteration_of_a_serializer(cluster):
+    with (
+        Producer(bootstrap_servers=cluster.bootstrap, value_serializer=next) as producer,
+        pytest.raises(StopIteration),
+    ):
+        producer.send_many("t", [iter([b"a"]), iter([]), iter([b"c"])])
+
+
+@pytest.mark.parametrize("is_blocking", [False, True])
+async def test_a_send_that_waits_for_memory_keeps_headers_from_an_iterator(cluster, is_blocking):
+    respond = hold_responses(cluster)
+    options = {"bootstrap_servers": cluster.bootstrap, "buffer_memory": 16_384, "batch_size": 1_024}
+    producer = Producer(**options) if is_blocking else AsyncProducer(**options)
+
+    async def call(method: Any, *arguments: Any) -> Any:
+        return await (asyncio.to_thread(method, *arguments) if is_blocking else method(*arguments))
+
+    if not is_blocking:
+        await producer.start()
+    await call(producer.send, "t", bytes(16_384))
+    waiting = asyncio.create_task(call(producer.send, "t", b"v", None, iter([("name", b"1")])))
+    await until(lambda: producer._dispatcher.memory_waiters)
+    respond.set()
+    await waiting
+    await call(producer.close)
+    assert cluster.log("t").records[1].headers == (("name", b"1"),)
+
+
+# ---- results
+
+
+# ---- closing
