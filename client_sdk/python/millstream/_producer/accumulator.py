@@ -22,6 +22,8 @@ from millstream._producer.partition_queue import PartitionQueue, TopicQueues
 _FORMER_MAX = 16
 _GRANTED = attrgetter("granted")
 
+Readiness = tuple[int, int]
+
 
 class Accumulator:
     """The batch queues of all partitions, and the accounting of buffer.memory.
@@ -35,6 +37,8 @@ class Accumulator:
         self._random = random
         self._topic_age_ms = config.metadata_max_age_ms
         self.topics: dict[str, TopicQueues] = {}
+        # How often an entry was added to ``topics``.
+        self._topics_added = 0
         # Partitions with unacknowledged records, in the order of their first record.
         self.active: dict[PartitionQueue, None] = {}
         # Called in the appending thread when there is a batch to send.
@@ -71,6 +75,11 @@ class Accumulator:
     def returned(self) -> int:
         """The number of bytes that have been released so far."""
         return self._returned + sum(tuple(self._freed))
+
+    @property
+    def readiness(self) -> Readiness:
+        """A value that changes whenever an append that has returned None may succeed."""
+        return self.returned, self._topics_added
 
     def free_bytes(self) -> int:
         """Return the number of unused bytes of buffer.memory."""
@@ -187,10 +196,21 @@ class Accumulator:
                 known = self.sequences.pop((info.topic_id, queue.number), None)
                 if known is not None:
                     queue.producer, queue.next_sequence = known
-            self.topics[info.name] = queues
-            self.intake.forget(info.name)
+            self._show(queues)
         else:
             self.update(queues, info)
+        return queues
+
+    def _show(self, queues: TopicQueues) -> None:
+        """Let appends use these queues."""
+        self.topics[queues.name] = queues
+        self._topics_added += 1
+        self.intake.forget(queues.name)
+
+    def _hide(self, topic: str) -> TopicQueues:
+        """Keep later appends from using a topic's queues, and return these."""
+        queues = self.topics.pop(topic)
+        self.intake.forget(topic)
         return queues
 
     def hand_over(self, queue: PartitionQueue, successor: TopicQueues) -> None:
@@ -225,24 +245,29 @@ class Accumulator:
 
         Even a topic that seems deleted may return: a client cannot see a forbidden topic.
         """
-        queues = self.topics.pop(topic)
+        self._keep_sequences(self._hide(topic))
+
+    def _keep_sequences(self, queues: TopicQueues) -> None:
         for queue in queues.partitions:
             if queue.next_sequence:
                 place = queues.info.topic_id, queue.number
                 self.sequences[place] = queue.producer, queue.next_sequence
-        self.intake.forget(topic)
 
     def forget_unused(self, now_ms: int) -> list[str]:
         """Drop topics that have been unused for metadata.max.age.ms; returns their names."""
         limit_ms = now_ms - self._topic_age_ms
-        old = [
-            name
-            for name, queues in self.topics.items()
-            if queues.used_ms < limit_ms and all(queue.idle for queue in queues.partitions)
-        ]
+        old = [name for name, one in self.topics.items() if one.used_ms < limit_ms and one.idle]
+        forgotten = []
         for name in old:
-            self.forget(name)
-        return old
+            queues = self._hide(name)
+            # Another thread may be appending to these queues. Its batch would get the same sequence
+            # as the first one of the next queues, which a broker would drop as a duplicate.
+            if any(intake.busy for intake in tuple(self._intakes)) or not queues.idle:
+                self._show(queues)
+            else:
+                self._keep_sequences(queues)
+                forgotten.append(name)
+        return forgotten
 
 
 def _nothing() -> None:

@@ -250,7 +250,7 @@ class AsyncProducer(UnsupportedProducerNames):
         deadline_ms = self._client.now_ms() + self._config.max_block_ms
         while done < len(values):
             self._check()
-            returned = self._accumulator.returned
+            readiness = self._accumulator.readiness
             taken = self._accumulator.intake.append_many(
                 topic,
                 values,
@@ -266,7 +266,7 @@ class AsyncProducer(UnsupportedProducerNames):
                 deadline_ms = self._client.now_ms() + self._config.max_block_ms
                 await asyncio.sleep(0)
             if done < len(values):
-                await self._dispatcher.make_ready(topic, deadline_ms, returned)
+                await self._dispatcher.make_ready(topic, deadline_ms, readiness)
         receipts.count = done
         return receipts
 
@@ -445,11 +445,11 @@ class AsyncProducer(UnsupportedProducerNames):
     async def _append_later(self, topic: str, *record: Any) -> Place:
         deadline_ms = self._client.now_ms() + self._config.max_block_ms
         while True:
-            returned = self._accumulator.returned
+            readiness = self._accumulator.readiness
             place = self._core.append(topic, *record)
             if place is not None:
                 return place
-            await self._on_own_loop(self._dispatcher.make_ready(topic, deadline_ms, returned))
+            await self._on_own_loop(self._dispatcher.make_ready(topic, deadline_ms, readiness))
 
     async def _delayed(self, topic: str, headers: HeadersInput, delay: Duration) -> HeadersInput:
         delay_ms = duration_ms("delay", delay)

@@ -24,6 +24,7 @@ from millstream._errors import (
     UnavailableError,
     UnknownTopicError,
 )
+from millstream._producer.accumulator import Readiness
 from millstream._producer.batch import Batch
 from millstream._producer.call import ProduceCall
 from millstream._producer.core import ProducerCore
@@ -151,11 +152,11 @@ class ProducerDispatcher:
         info = await self._client.topic(topic, timeout_ms=max(0, timeout_ms), create=True)
         self._accumulator.add_topic(info)
 
-    async def make_ready(self, topic: str, deadline_ms: int, returned: int) -> None:
+    async def make_ready(self, topic: str, deadline_ms: int, readiness: Readiness) -> None:
         """Wait until a failed append can be retried: for the topic's metadata, or for buffer
         memory.
 
-        ``returned`` is the count of released bytes before the append. Raises TimedOutError or
+        ``readiness`` is the accumulator's value from before the append. Raises TimedOutError or
         BufferFullError.
         """
         self.check()
@@ -169,7 +170,7 @@ class ProducerDispatcher:
         # Count this call first, because another thread may release bytes at any moment.
         self.memory_waiters += 1
         try:
-            if self._accumulator.returned == returned:
+            if self._accumulator.readiness == readiness:
                 await asyncio.wait_for(self._memory_freed.wait(), max(0, left_ms) / 1000)
         except TimeoutError:
             raise self._core.buffer_full() from None

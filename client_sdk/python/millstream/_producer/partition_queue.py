@@ -108,6 +108,11 @@ class TopicQueues:
         self.missing = False
 
     @property
+    def idle(self) -> bool:
+        """True if no partition has unacknowledged records."""
+        return all(queue.idle for queue in self.partitions)
+
+    @property
     def key_layout(self) -> tuple[int, int]:
         """The properties of the topic that determine the partition of a key."""
         return len(self.partitions), self.info.key_partitioner

@@ -636,7 +636,7 @@ class BatchSender:
             queues = self._accumulator.topics.get(info.name)
             if queues is None or queues.info.topic_id != info.topic_id:
                 continue
-            if all(queue.idle for queue in queues.partitions):
+            if queues.idle:
                 self.drop_topic(queues, deleted_topic(info.name))
             else:
                 queues.missing = True

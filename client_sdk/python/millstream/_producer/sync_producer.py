@@ -254,7 +254,7 @@ class Producer(UnsupportedProducerNames):
         deadline_ms = self._now_ms() + self._config.max_block_ms
         while done < len(values):
             self._dispatcher.check()
-            returned = self._accumulator.returned
+            readiness = self._accumulator.readiness
             taken = self._accumulator.intake.append_many(
                 topic,
                 values,
@@ -269,7 +269,7 @@ class Producer(UnsupportedProducerNames):
                 self._core.note_output()
                 deadline_ms = self._now_ms() + self._config.max_block_ms
             if done < len(values):
-                self._thread.run(self._dispatcher.make_ready(topic, deadline_ms, returned))
+                self._thread.run(self._dispatcher.make_ready(topic, deadline_ms, readiness))
         receipts.count = done
 
     def partitions_for(self, topic: str) -> list[int]:
@@ -477,20 +477,25 @@ class Producer(UnsupportedProducerNames):
     def _append_later(self, topic: str, *record: Any) -> Place:
         deadline_ms = self._now_ms() + self._config.max_block_ms
         while True:
-            returned = self._accumulator.returned
+            readiness = self._accumulator.readiness
             place = self._core.append(topic, *record)
             if place is not None:
                 return place
-            self._thread.run(self._dispatcher.make_ready(topic, deadline_ms, returned))
+            self._thread.run(self._dispatcher.make_ready(topic, deadline_ms, readiness))
 
     def _produce_later(self, topic: str, *record: Any) -> Place:
         """Append a record once its topic is known, but do not wait for buffer.memory."""
-        self._dispatcher.check()
-        if topic in self._accumulator.topics:
-            self._thread.call_soon(self._dispatcher.schedule)
-            raise self._core.buffer_full()
-        self.partitions_for(topic)
-        return self._core.append(topic, *record) or self._produce_later(topic, *record)
+        while True:
+            self._dispatcher.check()
+            readiness = self._accumulator.readiness
+            place = self._core.append(topic, *record)
+            if place is not None:
+                return place
+            if topic not in self._accumulator.topics:
+                self.partitions_for(topic)
+            elif self._accumulator.readiness == readiness:
+                self._thread.call_soon(self._dispatcher.schedule)
+                raise self._core.buffer_full()
 
     def _run_callbacks(self) -> int:
         """Call all pending callbacks in this thread, and return how many were called."""

@@ -62,6 +62,25 @@ async def test_a_send_that_waits_for_memory_keeps_headers_from_an_iterator(clust
     assert cluster.log("t").records[1].headers == (("name", b"1"),)
 
 
+@pytest.mark.parametrize("method", ["send", "produce", "send_many"])
+def test_a_first_send_succeeds_if_another_thread_finds_the_topic_meanwhile(
+    cluster, monkeypatch, method
+):
+    with Producer(bootstrap_servers=cluster.bootstrap, max_block_ms=2_000) as producer:
+        misses = iter(range(2 if method == "send" else 1, 0, -1))
+        queues_of = producer._accumulator.queues_of
+
+        def find_after_the_last_miss(topic: str) -> Any:
+            found = queues_of(topic)
+            if next(misses, 0) == 1:
+                producer.partitions_for(topic)
+            return found
+
+        monkeypatch.setattr(producer._accumulator, "queues_of", find_after_the_last_miss)
+        getattr(producer, method)("t", [b"v"] if method == "send_many" else b"v")
+    assert cluster.values("t") == [b"v"]
+
+
 # ---- results
 
 

@@ -1,5 +1,7 @@
 """The producer's decisions: order, sequences, retries, epochs, give-ups. No network, no clock."""
 
+from collections.abc import Iterator
+
 import pytest
 
 from millstream import (
@@ -337,6 +339,23 @@ def test_no_record_goes_to_the_wrong_partition_of_a_recreated_topic(
     assert all(batch.done for batch in batches)
     assert [batch.partition for batch in batches if batch.error_of(0)] == failed
     assert sum(len(log.records) for log in world.logs) == 2 - len(failed)
+
+
+def test_a_topic_is_not_forgotten_in_the_middle_of_an_append() -> None:
+    world = ProduceWorld()
+    world.send(b"a")
+    world.settle()
+    world.wait(world.config.metadata_max_age_ms)
+
+    def headers() -> Iterator[tuple[str, bytes]]:
+        world.sender.forget_unused(world.clock.now_ms)  # as the sender's thread does at any moment
+        yield "name", b"value"
+
+    world.accumulator.intake.append("t", b"b", headers=headers())
+    world.accumulator.add_topic(world.cluster.topic("t"))
+    world.send(b"c")
+    world.settle()
+    assert world.values() == [b"a", b"b", b"c"]
 
 
 def test_a_batch_that_the_broker_finds_too_large_is_cut() -> None:
