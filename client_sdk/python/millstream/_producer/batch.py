@@ -12,6 +12,7 @@ from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from copy import copy
 from typing import NamedTuple, TypeVar
 
 from millstream._errors import MillstreamError
@@ -403,6 +404,14 @@ class Batch:
                 self.waiters.pop()(self)
             except RuntimeError:  # the event loop that waits is closed
                 continue
+
+    def copy_for_callbacks(self) -> "Batch":
+        """Return a copy with the result, which can be released while a request still needs the
+        records of this batch."""
+        self.seen = True
+        made = copy(self)
+        made.bytes = 0
+        return made
 
     def add_waiter(self, waiter: "Callable[[Batch], object]") -> None:
         """Call ``waiter(batch)`` when the batch is done, or immediately if it is already done.

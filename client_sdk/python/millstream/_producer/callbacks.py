@@ -1,5 +1,6 @@
 """Calls the delivery callbacks of a batch, without running the SDK's Python code per record."""
 
+from asyncio import CancelledError
 from collections import deque
 from collections.abc import Iterable, Iterator
 from itertools import chain, repeat
@@ -51,7 +52,7 @@ class DueCallbacks:
         self.running = 0
         # The callbacks' first arguments, whose count is the number of callbacks that remain.
         self._errors: list[Iterator[MillstreamError | None]] = []
-        calls = []
+        self._calls: list[Iterator[object]] = []
         for begin, end, callback in run_ranges(batch.callbacks, batch.count):
             if callback is None or begin >= end:
                 continue
@@ -66,8 +67,7 @@ class DueCallbacks:
                 alone = end - begin == 1
                 places = map(batch.metadata, indexes) if alone else _metadata(batch, begin, end)
             self._errors.append(errors)
-            calls.append(map(callback, errors, places))
-        self._calls = chain.from_iterable(calls)
+            self._calls.append(map(callback, errors, places))
 
     @property
     def left(self) -> int:
@@ -77,10 +77,13 @@ class DueCallbacks:
     def run(self) -> int:
         """Call the callbacks and return their count. Their exceptions are logged."""
         count = self.left
-        while True:
-            try:
-                deque(self._calls, maxlen=0)
-            except Exception:  # noqa: BLE001 - whatever the application raises
-                _log.exception("a delivery callback raised an exception")
-            else:
-                return count
+        for errors, calls in zip(self._errors, self._calls, strict=True):
+            while length_hint(errors):
+                try:
+                    deque(calls, maxlen=0)
+                except (Exception, CancelledError):  # noqa: BLE001 - raised by the application
+                    _log.exception("a delivery callback raised an exception")
+                else:
+                    if length_hint(errors):
+                        _log.error("a delivery callback raised StopIteration")
+        return count

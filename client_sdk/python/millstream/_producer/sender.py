@@ -339,20 +339,22 @@ class BatchSender:
         if batch in queue.in_flight:
             queue.in_flight.remove(batch)
         self._accumulator.drop_idle(queue)
-        if error is not None:
-            self.failed += batch.count
-            error = self._reported(batch, error)
-        batch.complete(error, base_offset, append_timestamp_ms, durability)
+        if batch.done:  # It was abandoned, and its callbacks have received that error.
+            batch.callbacks = ()
+        elif error is None:
+            batch.complete(None, base_offset, append_timestamp_ms, durability)
+        else:
+            self._report_failure(batch, error)
         self.on_done(batch)
 
-    def _reported(self, batch: Batch, error: MillstreamError) -> MillstreamError:
-        """Return the error for the application, and doom the batch's transaction."""
-        if self.transaction is None:
-            return error
-        reported = self.transaction.fail(error)
-        # The commit reports the failure, so it need not be logged.
-        batch.seen = batch.seen or self.transaction.failure is not None
-        return reported
+    def _report_failure(self, batch: Batch, error: MillstreamError) -> None:
+        """Complete a batch with an error, and doom its transaction."""
+        self.failed += batch.count
+        if self.transaction is not None:
+            error = self.transaction.fail(error)
+            # The commit reports the failure, so it need not be logged.
+            batch.seen = batch.seen or self.transaction.failure is not None
+        batch.complete(error)
 
     def _attempt_failed(
         self, queue: PartitionQueue, batch: Batch, error: MillstreamError, now_ms: int
@@ -511,6 +513,8 @@ class BatchSender:
         A batch in flight stays in its queue, because only the response shows whether its sequence
         number was used.
         """
+        if batch.done:
+            return
         if batch.draft is not None:
             self._accumulator.close_drafts(queue)
         if batch in queue.sealed:
@@ -520,7 +524,9 @@ class BatchSender:
         elif batch.outstanding:
             error.indeterminate = True
             batch.abandoned = True
-            batch.complete(self._reported(batch, error))
+            self._report_failure(batch, error)
+            if batch.callbacks:
+                self.on_done(batch.copy_for_callbacks())
         elif batch in queue.in_flight:
             self._fail(queue, batch, error)
 
@@ -532,7 +538,7 @@ class BatchSender:
             for batch in queue.batches():
                 sent = batch in queue.in_flight
                 if in_flight if sent else queued:
-                    batch.seen = wanted
+                    batch.seen = batch.seen or wanted
                     self.abandon(
                         queue,
                         batch,
@@ -588,8 +594,7 @@ class BatchSender:
         """Report the batches of a transaction that cannot commit as failed."""
         for queue in list(self._accumulator.active):
             for batch in queue.batches():
-                if not batch.done:
-                    self.abandon(queue, batch, transaction.refusal())
+                self.abandon(queue, batch, transaction.refusal())
 
     def drop_transaction(self) -> list[int]:
         """Forget all batches and sequences between two transactions, and return the nodes that have

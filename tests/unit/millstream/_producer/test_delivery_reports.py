@@ -9,7 +9,7 @@ import pytest
 
 from millstream import AsyncProducer, Producer
 from tests.fakes.broker import FakeCluster, Fault
-from tests.waiting import LIMIT_S, until
+from tests.waiting import LIMIT_S, until, wait_until
 
 
 @pytest.fixture
@@ -82,6 +82,72 @@ def test_a_first_send_succeeds_if_another_thread_finds_the_topic_meanwhile(
 
 
 # ---- results
+
+
+@pytest.mark.parametrize("cause", ["purge", pytest.param("timeout", marks=pytest.mark.slow)])
+def test_flush_reports_a_record_that_fails_while_its_request_is_in_flight(cluster, cause):
+    cluster.move_leader("t", 0, None)
+    respond, errors = hold_responses(cluster), []
+    limits = {"request_timeout_ms": 1_900, "delivery_timeout_ms": 2_000}
+    with Producer(bootstrap_servers=cluster.bootstrap, **limits) as producer:
+        producer.produce("t", b"v", on_delivery=lambda error, _: errors.append(error))
+        if cause == "timeout":
+            producer.flush(1)
+        cluster.move_leader("t", 0, 1)
+        if cause == "purge":
+            wait_until(lambda: cluster.values("t") or producer.poll())
+            producer.purge()
+        assert producer.flush().failed == len(errors) == 1
+        respond.set()
+        producer.send_and_wait("t", b"next")
+        assert (producer.flush().failed, len(errors)) == (0, 1)
+
+
+def test_a_callback_that_raises_stop_iteration_does_not_skip_the_others(cluster, caplog):
+    offsets = []
+
+    def on_delivery(_, metadata):
+        offsets.append(metadata.offset)
+        if metadata.offset == 0:
+            raise StopIteration
+
+    with Producer(bootstrap_servers=cluster.bootstrap, linger_ms=60_000) as producer:
+        for _ in range(3):
+            producer.produce("t", b"v", on_delivery=on_delivery)
+    assert offsets == [0, 1, 2]
+    assert "StopIteration" in caplog.text
+
+
+async def test_a_callback_that_raises_a_cancellation_does_not_skip_the_others(cluster):
+    offsets, cancelled = [], asyncio.get_running_loop().create_future()
+    cancelled.cancel()
+
+    def on_delivery(_, metadata):
+        offsets.append(metadata.offset)
+        cancelled.result()
+
+    async with AsyncProducer(bootstrap_servers=cluster.bootstrap) as producer:
+        await producer.partitions_for("t")
+        for _ in range(3):
+            producer.send_nowait("t", b"v", on_delivery=on_delivery)
+    assert offsets == [0, 1, 2]
+
+
+async def test_a_callback_that_purges_is_called_once_for_each_record(cluster):
+    cluster.move_leader("t", 0, None)
+    errors = []
+
+    def on_delivery(error, _):
+        errors.append(error.code)
+        producer.purge()
+
+    async with AsyncProducer(bootstrap_servers=cluster.bootstrap, batch_size=1) as producer:
+        await producer.partitions_for("t")
+        for _ in range(2):
+            producer.send_nowait("t", b"v", on_delivery=on_delivery)
+        cluster.delete_topic("t")
+        assert (await producer.flush()).failed == 2
+    assert errors == ["UNKNOWN_TOPIC", "PURGED"]
 
 
 # ---- closing

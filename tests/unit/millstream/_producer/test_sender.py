@@ -16,7 +16,9 @@ from millstream import (
 )
 from millstream._producer.batch import Batch
 from millstream._producer.callbacks import DueCallbacks
-from tests.fakes.produce_world import ProduceWorld
+from millstream.record.wire import RawProduceRequest
+from millstream.v1.broker_service_pb2 import ACKS_ALL
+from tests.fakes.produce_world import ProduceWorld, Sent
 
 
 def _one_each(world: ProduceWorld, *values: bytes) -> list[object]:
@@ -356,6 +358,15 @@ def test_a_topic_is_not_forgotten_in_the_middle_of_an_append() -> None:
     world.send(b"c")
     world.settle()
     assert world.values() == [b"a", b"b", b"c"]
+
+
+def test_a_purged_batch_keeps_its_records_until_its_request_is_written() -> None:
+    world = ProduceWorld()
+    world.send(b"a")
+    (call,) = world.sender.collect(world.clock.now_ms)
+    world.sender.abandon_all()
+    world.append(Sent(call, RawProduceRequest.FromString(call.encode(ACKS_ALL, 1000, 0))))
+    assert world.values() == [b"a"]
 
 
 def test_a_batch_that_the_broker_finds_too_large_is_cut() -> None:
