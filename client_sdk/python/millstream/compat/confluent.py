@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import fields
+from threading import get_ident
 from typing import Any, Self
 
 import millstream
@@ -244,6 +245,8 @@ class Producer:
     def __init__(self, config: Mapping[str, Any] | None = None, /, **more: Any) -> None:
         self._settings = _settings_of(config, more)
         self._on_delivery: OnDelivery | None = self._settings.pop("on_delivery", None)
+        # By thread: the first exception of a delivery callback that has not been raised yet.
+        self._callback_errors: dict[int, Exception] = {}
         with _as_kafka():
             self._client = millstream.Producer.from_config(self._settings)
 
@@ -258,13 +261,20 @@ class Producer:
         headers: Any = None,
         on_delivery: OnDelivery | None = None,
     ) -> None:
-        """Buffer a record. ``poll`` and ``flush`` call ``on_delivery(error, message)``."""
+        """Buffer a record. ``poll`` and ``flush`` call ``on_delivery(error, message)``.
+
+        They raise the first exception of these callbacks, after they have called all of them.
+        """
         tell = on_delivery or callback or self._on_delivery
 
         def delivered(error: MillstreamError | None, place: Any) -> None:
             assert tell is not None
             failure = None if error is None else KafkaError(error)
-            tell(failure, Message(_Sent(value, key, headers, place), failure))
+            try:
+                tell(failure, Message(_Sent(value, key, headers, place), failure))
+            except Exception as raised:
+                if self._callback_errors.setdefault(get_ident(), raised) is not raised:
+                    raise  # The client logs it.
 
         with _as_kafka():
             self._client.produce(
@@ -279,12 +289,21 @@ class Producer:
 
     def poll(self, timeout: float = 0.0) -> int:
         """Call the pending callbacks and return their count. A negative timeout means no limit."""
-        return self._client.poll(timeout if timeout >= 0 else 1e9)
+        count = self._client.poll(timeout if timeout >= 0 else 1e9)
+        self._raise_callback_error()
+        return count
+
+    def _raise_callback_error(self) -> None:
+        """A program may rely on this exception, so as not to commit the input of a lost record."""
+        if self._callback_errors and (error := self._callback_errors.pop(get_ident(), None)):
+            raise error
 
     def flush(self, timeout: float = -1) -> int:
         """Wait until all records are delivered, and return how many are still pending."""
         with _as_kafka():
-            return int(self._client.flush(_s(timeout)))
+            left = int(self._client.flush(_s(timeout)))
+        self._raise_callback_error()
+        return left
 
     def purge(self, in_queue: bool = True, in_flight: bool = True, blocking: bool = True) -> None:
         """Drop the records that have not been acknowledged."""
@@ -341,6 +360,7 @@ class Producer:
     def close(self, timeout: float = -1) -> None:
         """Deliver all buffered records, and then disconnect."""
         self._client.close(_s(timeout))
+        self._raise_callback_error()
 
     def __len__(self) -> int:
         return len(self._client)

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from millstream import AsyncProducer, Producer
+from millstream.compat import confluent
 from tests.fakes.broker import FakeCluster, Fault
 from tests.waiting import LIMIT_S, until, wait_until
 
@@ -148,6 +149,19 @@ async def test_a_callback_that_purges_is_called_once_for_each_record(cluster):
         cluster.delete_topic("t")
         assert (await producer.flush()).failed == 2
     assert errors == ["UNKNOWN_TOPIC", "PURGED"]
+
+
+@pytest.mark.parametrize("method", ["poll", "flush", "close"])
+def test_confluent_s_producer_raises_the_exception_of_a_callback(cluster, method):
+    cluster.always = Fault(reason="CORRUPT_BATCH")
+
+    def on_delivery(error, _):
+        raise confluent.KafkaException(error)
+
+    with confluent.Producer({"bootstrap.servers": cluster.bootstrap}) as producer:
+        producer.produce("t", b"v", on_delivery=on_delivery)
+        with pytest.raises(confluent.KafkaException, match="CORRUPT_BATCH"):
+            getattr(producer, method)(LIMIT_S)
 
 
 # ---- closing
