@@ -104,7 +104,7 @@ class AsyncProducer(UnsupportedProducerNames):
 
         Records that are still unacknowledged after ``timeout`` seconds fail with PurgedError. The
         default is no time limit. An open transaction is aborted. It is safe to call this more than
-        once.
+        once, and every call waits for the records.
         """
         if self._client.left_behind:
             self._dispatcher.leave()

@@ -93,13 +93,12 @@ class ProducerDispatcher:
     async def close(self, timeout: float | None) -> None:
         """Send all buffered records within ``timeout`` seconds, fail the rest, and disconnect."""
         if self.closed:
+            await self.drain(timeout)
             return
         self.closed = True
         self._accumulator.refuse(lambda: ClientClosedError("the producer is closed"))
         try:
-            await self.flush(timeout)
-        except MillstreamError:
-            pass
+            await self.drain(timeout)
         finally:
             self._accumulator.ended = True
             self._sender.abandon_all()
@@ -115,6 +114,13 @@ class ProducerDispatcher:
                 await stream.close()
             self._sender.fail_unanswered()
             await self._client.close()
+
+    async def drain(self, timeout: float | None) -> None:
+        """Wait for the buffered records, and fail those that take longer than ``timeout``."""
+        try:
+            await self.flush(timeout)
+        except TimedOutError:
+            self._sender.abandon_all()
 
     def leave(self) -> None:
         """Fail all unsent records, because the event loop is closed."""

@@ -99,11 +99,14 @@ class Producer(UnsupportedProducerNames):
 
         Records that are still unacknowledged after ``timeout`` seconds fail with PurgedError. The
         default is no time limit. An open transaction is aborted. It is safe to call this more than
-        once.
+        once, and every call waits for the records.
         """
         if self._transactions.in_progress:
             self._inputs.rewind()
         self._thread.end(self._transactions.close(timeout))
+        if self._core.sender.pending():  # Another call is still closing the producer.
+            with suppress(MillstreamError):  # That call has finished, or this thread must not wait.
+                self._thread.run(self._dispatcher.drain(timeout))
         self._news.put(None)
         self._run_callbacks()
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from millstream import AsyncProducer, Producer
+from millstream import AsyncProducer, Producer, PurgedError
 from millstream.compat import confluent
 from tests.fakes.broker import FakeCluster, Fault
 from tests.waiting import LIMIT_S, until, wait_until
@@ -165,3 +165,41 @@ def test_confluent_s_producer_raises_the_exception_of_a_callback(cluster, method
 
 
 # ---- closing
+
+
+async def test_a_second_task_that_closes_waits_for_the_records(cluster):
+    respond = hold_responses(cluster)
+    async with AsyncProducer(bootstrap_servers=cluster.bootstrap) as producer:
+        receipt = await producer.send("t", b"v")
+        first = asyncio.create_task(producer.close())
+        await until(lambda: cluster.values("t"))
+        asyncio.get_running_loop().call_soon(respond.set)
+    assert receipt.done()
+    await first
+
+
+def test_a_second_thread_that_closes_waits_for_the_records(cluster):
+    respond = hold_responses(cluster)
+    with Producer(bootstrap_servers=cluster.bootstrap) as producer:
+        receipt = producer.send("t", b"v")
+        first = threading.Thread(target=producer.close)
+        first.start()
+        wait_until(lambda: producer._dispatcher.closed)
+        threading.Timer(0.05, respond.set).start()
+    assert receipt.done()
+    first.join()
+
+
+def test_a_second_close_with_a_timeout_fails_the_records(cluster):
+    respond = hold_responses(cluster)
+    producer = Producer(bootstrap_servers=cluster.bootstrap)
+    receipt = producer.send("t", b"v")
+    first = threading.Thread(target=producer.close)
+    first.start()
+    wait_until(lambda: producer._dispatcher.closed)
+    producer.close(0)
+    is_done = receipt.done()
+    respond.set()
+    first.join()
+    assert is_done
+    assert isinstance(receipt.exception(), PurgedError)
