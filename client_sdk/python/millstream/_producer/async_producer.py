@@ -248,8 +248,10 @@ class AsyncProducer(UnsupportedProducerNames):
         receipts = AsyncReceipts()
         done = 0
         deadline_ms = self._client.now_ms() + self._config.max_block_ms
+        transaction = self._core.transaction_number
         while done < len(values):
             self._check()
+            self._core.check_same_transaction(transaction)
             readiness = self._accumulator.readiness
             taken = self._accumulator.intake.append_many(
                 topic,
@@ -336,7 +338,7 @@ class AsyncProducer(UnsupportedProducerNames):
         Raises the errors of ``begin_transaction`` and ``commit_transaction``. The transaction has
         then been aborted. After TransactionAbortedError, continue with the next transaction.
         """
-        self._transactions.check()
+        self._transactions.check_config()
         if consumer is not None:
             self._inputs.attach(consumer)
         try:
@@ -384,7 +386,7 @@ class AsyncProducer(UnsupportedProducerNames):
         Raises the errors of ``init_transactions``, ProducerFencedError, or
         InvalidTransactionStateError if a transaction is open.
         """
-        self._client.check_usable()
+        self._check()
         await self._transactions.begin()
         self._inputs.begun()
 
@@ -444,7 +446,9 @@ class AsyncProducer(UnsupportedProducerNames):
 
     async def _append_later(self, topic: str, *record: Any) -> Place:
         deadline_ms = self._client.now_ms() + self._config.max_block_ms
+        transaction = self._core.transaction_number
         while True:
+            self._core.check_same_transaction(transaction)
             readiness = self._accumulator.readiness
             place = self._core.append(topic, *record)
             if place is not None:
@@ -454,9 +458,11 @@ class AsyncProducer(UnsupportedProducerNames):
     async def _delayed(self, topic: str, headers: HeadersInput, delay: Duration) -> HeadersInput:
         delay_ms = duration_ms("delay", delay)
         if delay_ms and not self._delays.allows(topic, delay_ms):
+            transaction = self._core.transaction_number
             if not self._loop_runs():
                 self._check()
             await self._on_own_loop(self._delays.check(topic, delay_ms))
+            self._core.check_same_transaction(transaction)
         return self._delays.add_header(headers, delay_ms) if delay_ms else headers
 
     async def _on_own_loop(self, coroutine: Coroutine[Any, Any, None]) -> None:

@@ -10,7 +10,12 @@ from millstream._client.cluster import ClusterCache
 from millstream._client.config import ProducerConfig
 from millstream._client.retry import Random
 from millstream._client.transaction_input import Activity
-from millstream._errors import BufferFullError, MillstreamError, UnsupportedCodecError
+from millstream._errors import (
+    BufferFullError,
+    InvalidTransactionStateError,
+    MillstreamError,
+    UnsupportedCodecError,
+)
 from millstream._producer.accumulator import Accumulator
 from millstream._producer.batch import DeliveryCallback
 from millstream._producer.intake import Append, HeadersInput, Place, RecordIntake
@@ -124,6 +129,18 @@ class ProducerCore:
         if for_key is not None and keys is not None:
             keys = [for_key(key) for key in keys]
         return values, keys
+
+    @property
+    def transaction_number(self) -> int:
+        """The number of transactions that have begun."""
+        transaction = self.sender.transaction
+        return 0 if transaction is None else transaction.number
+
+    def check_same_transaction(self, number: int) -> None:
+        """Reject a send that has waited since an earlier transaction. That one's input may be
+        processed again, so its output must not become part of another transaction."""
+        if number != self.transaction_number:
+            raise InvalidTransactionStateError("the transaction ended while the send was waiting")
 
     def flushed(self) -> Flushed:
         """Return the current result of a flush."""

@@ -42,7 +42,7 @@ def run_blocking(
     """Process records in the calling thread."""
     if iscoroutinefunction(consumer._poll_records):
         raise InvalidRequestError("a Producer processes a Consumer, not an AsyncConsumer")
-    with _raw_records(consumer) as deserialize:
+    with _raw_records(consumer) as deserialize, _rewinding_on_error(consumer):
         while not state.must_stop:
             try:
                 producer.init_transactions()
@@ -63,7 +63,11 @@ async def run_async(
     """Process records in the calling task."""
     if not iscoroutinefunction(consumer._poll_records):
         raise InvalidRequestError("an AsyncProducer processes an AsyncConsumer, not a Consumer")
-    with _raw_records(consumer) as deserialize, _collecting_sends(producer) as sends:
+    with (
+        _raw_records(consumer) as deserialize,
+        _rewinding_on_error(consumer),
+        _collecting_sends(producer) as sends,
+    ):
         while not state.must_stop:
             sends.clear()
             try:
@@ -91,6 +95,17 @@ def _raw_records(consumer: TransactionInput) -> Iterator[Deserialize]:
     finally:
         with suppress(MillstreamError):  # The consumer is closed.
             consumer._use_deserializers(True)
+
+
+@contextmanager
+def _rewinding_on_error(consumer: TransactionInput) -> Iterator[None]:
+    """Return polled records whose transaction has not begun, or a later one would skip them."""
+    try:
+        yield
+    except BaseException:
+        with suppress(MillstreamError):  # The consumer is closed.
+            consumer._rewind()
+        raise
 
 
 @contextmanager

@@ -255,8 +255,10 @@ class Producer(UnsupportedProducerNames):
         details = check_details(len(values), headers, timestamps_ms)
         done = 0
         deadline_ms = self._now_ms() + self._config.max_block_ms
+        transaction = self._core.transaction_number
         while done < len(values):
             self._dispatcher.check()
+            self._core.check_same_transaction(transaction)
             readiness = self._accumulator.readiness
             taken = self._accumulator.intake.append_many(
                 topic,
@@ -374,7 +376,7 @@ class Producer(UnsupportedProducerNames):
         Raises the errors of ``begin_transaction`` and ``commit_transaction``. The transaction has
         then been aborted. After TransactionAbortedError, continue with the next transaction.
         """
-        self._transactions.check()
+        self._transactions.check_config()
         if consumer is not None:
             self._inputs.attach(consumer)
         try:
@@ -421,6 +423,7 @@ class Producer(UnsupportedProducerNames):
         Raises the errors of ``init_transactions``, ProducerFencedError, or
         InvalidTransactionStateError if a transaction is open.
         """
+        self._dispatcher.check()
         self._thread.run(self._transactions.begin(), self._transactions.begin_abort)
         self._inputs.begun()
 
@@ -473,13 +476,17 @@ class Producer(UnsupportedProducerNames):
     def _delayed(self, topic: str, headers: HeadersInput, delay: Duration) -> HeadersInput:
         delay_ms = duration_ms("delay", delay)
         if delay_ms and not self._delays.allows(topic, delay_ms):
+            transaction = self._core.transaction_number
             self._dispatcher.check()
             self._thread.run(self._delays.check(topic, delay_ms))
+            self._core.check_same_transaction(transaction)
         return self._delays.add_header(headers, delay_ms) if delay_ms else headers
 
     def _append_later(self, topic: str, *record: Any) -> Place:
         deadline_ms = self._now_ms() + self._config.max_block_ms
+        transaction = self._core.transaction_number
         while True:
+            self._core.check_same_transaction(transaction)
             readiness = self._accumulator.readiness
             place = self._core.append(topic, *record)
             if place is not None:
@@ -488,8 +495,10 @@ class Producer(UnsupportedProducerNames):
 
     def _produce_later(self, topic: str, *record: Any) -> Place:
         """Append a record once its topic is known, but do not wait for buffer.memory."""
+        transaction = self._core.transaction_number
         while True:
             self._dispatcher.check()
+            self._core.check_same_transaction(transaction)
             readiness = self._accumulator.readiness
             place = self._core.append(topic, *record)
             if place is not None:

@@ -55,6 +55,8 @@ class TransactionState:
 
     def __init__(self) -> None:
         self.phase = TransactionPhase.IDLE
+        # Counts the transactions that have begun.
+        self.number = 0
         # Why the transaction cannot commit, or None.
         self.failure: MillstreamError | None = None
         # True once a request may have opened the transaction at its coordinator.

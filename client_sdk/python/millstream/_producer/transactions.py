@@ -80,10 +80,14 @@ class Transactions:
         """The reason why the open transaction cannot commit, or None. This is thread-safe."""
         return self._sender.fatal or self._state.failure
 
-    def check(self) -> None:
-        """Raise an error unless the producer can run transactions. This is thread-safe."""
+    def check_config(self) -> None:
+        """Raise InvalidConfigError unless the producer has a transactional id."""
         if not self._config.transactional_id:
             raise InvalidConfigError("transactions need the producer setting transactional.id")
+
+    def check(self) -> None:
+        """Raise an error unless the producer can run transactions. This is thread-safe."""
+        self.check_config()
         self._dispatcher.check()
 
     async def init(self, timeout: float | None = None) -> None:
@@ -113,6 +117,7 @@ class Transactions:
         # An aborted transaction's offsets may still be waiting for their coordinator.
         self._sending_offsets = asyncio.Lock()
         self._offsets = []
+        state.number += 1
         state.phase = TransactionPhase.OPEN
 
     async def send_offsets(self, offsets: GroupOffsets, timeout: float | None = None) -> None:

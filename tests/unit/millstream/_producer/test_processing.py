@@ -9,6 +9,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import suppress
+from types import SimpleNamespace
 
 import pytest
 
@@ -16,6 +17,7 @@ from millstream import (
     Admin,
     AsyncConsumer,
     AsyncProducer,
+    ClientClosedError,
     InvalidTransactionStateError,
     NewTopic,
     Producer,
@@ -181,6 +183,46 @@ def test_stopping_commits_only_the_handled_records(world):
         producer.process(consumer, handle, stop=stop)
     assert len(world.output()) == 1
     assert sorted(world.output() + uncommitted(world)) == DIGITS
+
+
+@pytest.mark.parametrize("cause", ["close", "interrupt"])
+def test_processing_that_stops_between_a_poll_and_its_transaction_skips_no_record(
+    world, monkeypatch, cause
+):
+    world.feed(b"1", b"2")
+
+    def handle(record):
+        producer.send(world.sink, record.value)
+
+    def poll_and_stop(*arguments):
+        if records := poll(*arguments):
+            monkeypatch.undo()
+            if cause == "interrupt":
+                raise KeyboardInterrupt
+            producer.close()
+        return records
+
+    with world.consumer() as consumer:
+        poll = consumer._poll_records
+        monkeypatch.setattr(consumer, "_poll_records", poll_and_stop)
+        with world.producer() as producer, pytest.raises((ClientClosedError, KeyboardInterrupt)):
+            producer.process(consumer, handle)
+        world.feed(b"3", b"4")
+        done = []
+        stop = SimpleNamespace(is_set=lambda: {b"3", b"4"} <= set(values(done)))
+        with world.producer() as producer:
+            producer.process(consumer, handle, stop=stop, on_commit=done.extend)
+    assert world.output() == [b"1", b"2", b"3", b"4"]
+
+
+def test_a_block_of_a_closed_producer_rewinds_its_consumer(world):
+    world.feed(b"1")
+    with world.consumer() as consumer:
+        with world.producer() as producer:
+            record = consumer.poll(LIMIT_S)
+        with pytest.raises(ClientClosedError), producer.transaction(consumer):
+            producer.send(world.sink, record.value)
+        assert consumer.position(TopicPartition(world.source, 0)) == 0
 
 
 def test_a_fenced_processor_stops_without_a_dead_letter(world):

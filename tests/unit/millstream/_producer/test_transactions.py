@@ -38,7 +38,7 @@ from millstream.compat import confluent
 from millstream.testing import Cluster
 from tests.fakes.broker import FakeCluster
 from tests.fakes.transaction_world import LIMIT_S, World, copy, values
-from tests.waiting import wait_until
+from tests.waiting import until, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -145,6 +145,44 @@ def test_a_purged_record_prevents_the_commit(world: World) -> None:
         with pytest.raises(MillstreamError) as raised:
             producer.commit_transaction()
         assert (raised.value.code, raised.value.abortable) == ("PURGED", True)
+
+
+@pytest.mark.parametrize("kind", [AsyncProducer, Producer])
+@pytest.mark.parametrize("how", ["send", "send_many", "delay", "produce"])
+async def test_a_send_that_outlasts_its_transaction_does_not_join_the_next_one(
+    world: World, monkeypatch: pytest.MonkeyPatch, kind: Any, how: str
+) -> None:
+    async def call(name: str, *arguments: Any, **options: Any) -> Any:
+        if kind is Producer:
+            return await asyncio.to_thread(getattr(producer, name), *arguments, **options)
+        return await getattr(producer, name.replace("produce", "send"))(*arguments, **options)
+
+    async def slow_lookup(*arguments: Any, **options: Any) -> Any:
+        is_waiting.set()
+        await until(may_continue.is_set)
+        return await lookup(*arguments, **options)
+
+    producer = world.producer(kind)
+    is_waiting, may_continue = threading.Event(), threading.Event()
+    lookup = producer._dispatcher._client.topic
+    monkeypatch.setattr(producer._dispatcher._client, "topic", slow_lookup)
+    if kind is AsyncProducer:
+        await producer.start()
+    await call("begin_transaction")
+    sending = asyncio.create_task(
+        call("send", world.sink, b"late", delay=1)
+        if how == "delay"
+        else call(how, world.sink, [b"late"] if how == "send_many" else b"late")
+    )
+    await until(is_waiting.is_set)
+    await call("abort_transaction")
+    await call("begin_transaction")
+    may_continue.set()
+    await asyncio.wait([sending])
+    await call("commit_transaction")
+    await call("close")
+    assert world.output() == []
+    assert isinstance(sending.exception(), InvalidTransactionStateError)
 
 
 def test_a_send_of_another_thread_is_committed_or_fails(world: World) -> None:
