@@ -113,14 +113,19 @@ class BaseQueueConsumer:
         member, now_ms = self._session.member, self._session.now_ms
         deserializers = self._deserializers if any(self._deserializers) else None
         jobs: list[Job] = []
-        while len(jobs) < max_records and (job := member.take(now_ms())) is not None:
-            try:
-                if deserializers is not None:
-                    deserialize(job, deserializers)
-            except Exception as error:  # noqa: BLE001 - whatever the application raises
-                fail(job, error, member.attempts_max)
-            else:
+        try:
+            while len(jobs) < max_records and (job := member.take(now_ms())) is not None:
                 jobs.append(job)
+                try:
+                    if deserializers is not None:
+                        deserialize(job, deserializers)
+                except Exception as error:  # noqa: BLE001 - whatever the application raises
+                    fail(job, error, member.attempts_max)
+                    jobs.pop()
+        except BaseException:  # After Ctrl-C, the locks would be renewed for jobs that never run.
+            for job in jobs:
+                job.give_back()
+            raise
         return jobs
 
     def _time_left_ms(self, deadline_ms: int | None) -> int | None:

@@ -87,6 +87,7 @@ class Job:
     """
 
     __slots__ = (
+        "_content",
         "_is_given_up",
         "_lock",
         "_outbox",
@@ -126,6 +127,8 @@ class Job:
             self.headers = tuple(
                 [(one.name, one.value if one.HasField("value") else None) for one in headers]
             )
+        # The record before any deserializer. A recreated topic has other records at its offsets.
+        self._content = self.timestamp_ms, self.key, self.value, self.headers
         self._lock = lock
         self._outbox = outbox
         self._outcome: Outcome | None = None

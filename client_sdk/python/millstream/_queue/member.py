@@ -170,7 +170,7 @@ class QueueMember:
     def _resume(self, running: Job, again: Job) -> bool:
         """Handle the delivery of a job that is still open here, so that it does not run twice at
         once. Returns False if it is another record, because the topic was recreated."""
-        if running.timestamp_ms != again.timestamp_ms:
+        if running._content != again._content:
             running._lock = LOST
             return False
         if running._is_given_up:

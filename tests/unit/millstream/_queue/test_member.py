@@ -178,6 +178,21 @@ def test_a_running_job_that_is_delivered_again_takes_over_the_new_lock(loss_is_r
     assert (sent.type, sent.lock_id) == (ACCEPT, lock_id)
 
 
+@pytest.mark.parametrize("change", [{"timestamp_ms": 2}, {"value": b"other"}, {"key": b"other"}])
+def test_a_running_job_does_not_accept_another_record_at_its_offset(change):
+    worker = Worker()
+    job = worker.start(0)
+    response = pb.ReceiveResponse(lock_duration_ms=LOCK_MS, delivery_count_limit=5)
+    delivery = response.deliveries.add(topic=TOPIC, delivery_count=1, records=[record(0)])
+    for name, value in change.items():
+        setattr(delivery.records[0], name, value)
+    worker.member.received(2, response, 0, 0)
+    job.accept()
+    assert worker.call() is None
+    assert job.lock_lost
+    assert worker.member.take(0).is_locked
+
+
 def test_the_delay_grows_to_its_limit_with_jitter():
     worker = Worker()
     for attempt in range(1, 6):

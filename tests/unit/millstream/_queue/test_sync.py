@@ -236,6 +236,22 @@ def test_the_programs_own_signal_handler_stays(server):
     assert seen == ["signal"]
 
 
+def test_an_interrupted_receive_gives_back_the_jobs_that_it_has_taken(server):
+    server.add(0)
+    server.add(1, value=b"interrupt")
+
+    def deserialize(value):
+        if value == b"interrupt":
+            raise KeyboardInterrupt
+        return value
+
+    with server.blocking(value_deserializer=deserialize) as queue:
+        with pytest.raises(KeyboardInterrupt):
+            queue.receive(2)
+        queue.flush(LIMIT_S)
+        assert server.offsets(GIVE_BACK) == [0, 1]
+
+
 def test_a_consumer_that_is_garbage_collected_reports_its_outcomes(server):
     server.add(0)
     queue = server.blocking()
