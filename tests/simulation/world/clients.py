@@ -16,6 +16,7 @@ from millstream._client.config import ClientConfig
 from millstream._errors import MillstreamError, UnavailableError
 from millstream._fetch.decode import BatchDamage, decode_batch
 from millstream._producer.async_producer import AsyncProducer
+from millstream._producer.batch import RecordMetadata
 from millstream.record.wire import RawFetchResponse
 from millstream.v1 import broker_service_pb2 as pb
 from tests.checker.history import History, Send
@@ -80,7 +81,6 @@ class Writer:
         # True if records are deleted or compacted. A broker may then forget a duplicate's offset.
         self.records_go = False
         self._sent = 0
-        self._open = 0
 
     def start(self) -> None:
         """Begin to send."""
@@ -93,7 +93,7 @@ class Writer:
         finally:
             self.stopped = True
 
-    def _producer(self) -> AsyncProducer:
+    def _producer(self, **settings: Any) -> AsyncProducer:
         return AsyncProducer(
             bootstrap_servers=",".join(machine.address for machine in self.world.brokers),
             acks=self._acks,
@@ -109,6 +109,7 @@ class Writer:
             clock=self.process,
             chance=self.process.random,
             open_channel=opener(self.world, self.process),
+            **settings,
         )
 
     async def _with_producer(self) -> None:
@@ -121,24 +122,35 @@ class Writer:
             return
         self.fatal = None
         random = self.process.random
-        while not self.stopping and self.fatal is None:
+        while self._keeps_producer():
             for _ in range(random.choice((1, 1, 1, 2, 5))):
                 await self._send(producer, random.randrange(self.partitions))
             await asyncio.sleep(random.expovariate(1 / self._pause_s))
+        await self._close(producer)
+
+    def _keeps_producer(self) -> bool:
+        return not self.stopping and self.fatal is None
+
+    async def _close(self, producer: AsyncProducer) -> None:
         await producer.close()
 
-    async def _send(self, producer: AsyncProducer, partition: int) -> None:
-        if secret := self.world.secrets.draw(self.topic, self.process.random):
-            self.process.spawn(self._send_secret(producer, partition, secret))
+    def _invoke(self, partition: int) -> tuple[Send, str]:
+        """Add a new record to the history, and return it with its padded value."""
         self._sent += 1
         value = f"{self.number}.{self._sent}"
         send = self.history.invoke_send(
             self.number, (self.topic, partition), value, self.world.loop.now, self.idempotent
         )
+        return send, value + "-" * self.process.random.randrange(self._bytes_max)
+
+    async def _send(self, producer: AsyncProducer, partition: int) -> None:
+        if secret := self.world.secrets.draw(self.topic, self.process.random):
+            self.process.spawn(self._send_secret(producer, partition, secret))
+        send, value = self._invoke(partition)
         try:
             receipt = await producer.send(
                 self.topic,
-                value + "-" * self.process.random.randrange(self._bytes_max),
+                value,
                 partition=partition,
                 headers=self.world.tokens.headers(self.process.random),
             )
@@ -146,10 +158,9 @@ class Writer:
             self._failed(send, error)
             await asyncio.sleep(_RETRY_S)
             return
-        self._open += 1
         task = asyncio.get_running_loop().create_task(self._note(send, receipt))
         # The process keeps a reference to the task. The name helps with debugging.
-        task.set_name(f"send {value}")
+        task.set_name(f"send {send.value}")
 
     async def _send_secret(self, producer: AsyncProducer, partition: int, secret: bytes) -> None:
         with suppress(MillstreamError):
@@ -164,16 +175,17 @@ class Writer:
         except MillstreamError as error:
             self._failed(send, error)
         else:
-            self.history.acknowledge(
-                send, metadata.offset, metadata.durability.name, self.world.loop.now
-            )
-            self.world.count("acknowledged")
-            if metadata.offset is None and not self.records_go:
-                text = f"{send.key}: {send.value} is stored, the broker does not know where"
-                self.history.note_anomaly("offset-unknown", text)
-            self._acknowledged(send)
-        finally:
-            self._open -= 1
+            self._succeeded(send, metadata)
+
+    def _succeeded(self, send: Send, metadata: RecordMetadata) -> None:
+        self.history.acknowledge(
+            send, metadata.offset, metadata.durability.name, self.world.loop.now
+        )
+        self.world.count("acknowledged")
+        if metadata.offset is None and not self.records_go:
+            text = f"{send.key}: {send.value} is stored, the broker does not know where"
+            self.history.note_anomaly("offset-unknown", text)
+        self._acknowledged(send)
 
     def _failed(self, send: Send, error: MillstreamError) -> None:
         if error.fatal:

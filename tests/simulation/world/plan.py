@@ -233,6 +233,8 @@ class Plan:
     # True if its writers send values that policies mask and drop.
     has_policies: bool = False
     queue: QueuePlan | None = None
+    # True if the SDK's producers and queue workers use every public call, and cancel some.
+    varies_calls: bool = False
     # False holds the metadata version back, as during an upgrade, so that leaders move abruptly.
     # Logs then diverge, and leaders are deposed without knowing it.
     hands_over: bool = True

@@ -39,6 +39,7 @@ from tests.simulation.world.sealing.copy_faults import CopyFaults
 from tests.simulation.world.transactions.readers import CommittedKafkaReader, CommittedReader
 from tests.simulation.world.transactions.verdict import Excuses
 from tests.simulation.world.transactions.workload import Transactions
+from tests.simulation.world.varied_writer import VariedWriter
 from tests.simulation.world.world import World, simulation
 
 _SETTLE_S = 30.0
@@ -284,7 +285,7 @@ class _Schedule:
                 findings=self._findings,
                 acknowledged=self._acknowledged,
             )
-        writer = Writer(
+        writer = (VariedWriter if self._plan.varies_calls else Writer)(
             self._world,
             self.history,
             number,

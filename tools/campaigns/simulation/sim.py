@@ -6,8 +6,8 @@ Variables, in addition to those of ``simulated.py``:
 - REPLICAS: the topics' replication factor. By default, each seed chooses 1 or 3.
 - FAULTS=0: runs the schedules without faults.
 - SCHEDULES: runs only ``groups``, ``kafka``, ``kafka-groups``, ``transactions``, ``sealing``,
-  ``copies``, ``archive``, ``backups``, ``clones``, ``policies``, ``queues``, ``clocks``, or one
-  scene from a ``scenes.py`` or ``*plans.py`` below ``tests/simulation/world``.
+  ``copies``, ``archive``, ``backups``, ``clones``, ``policies``, ``queues``, ``clocks``, ``calls``,
+  or one scene from a ``scenes.py`` or ``*plans.py`` below ``tests/simulation/world``.
 
 To replay a failing seed, set FIRST_SEED to it and SEEDS to 1.
 """
@@ -36,6 +36,7 @@ from tests.simulation.world.sealing.copy_plans import COPY_SCENES, draw_copy_pla
 from tests.simulation.world.sealing.plans import SEALING_SCENES, with_sealing
 from tests.simulation.world.transactions.plans import draw_transaction_plan
 from tests.simulation.world.transactions.scenes import TRANSACTION_SCENES
+from tests.simulation.world.varied_plan import draw_varied_plan
 from tools.campaigns.simulation import simulated
 from tools.campaigns.simulation.simulated import added, play_on
 from tools.figures import integer, print_result
@@ -55,6 +56,7 @@ _KINDS = (
     "policies",
     "queues",
     "clocks",
+    "calls",
 )
 _ALL_SCENES = (
     SCENES
@@ -84,6 +86,7 @@ _WITH_CLOCKS = 5
 # Of every 200 seeds.
 _WITH_POLICIES = (103, 108, 129, 148, 163, 188)
 _WITH_COPY_SCENES = (43, 44, 58, 81, 84, 123, 149, 164, 172)
+_WITH_VARIED_CALLS = (45, 52, 85, 90, 92, 98)
 _WITH_QUEUES, _WITH_QUEUE_SCENES = (28, 41, 68, 83, 121, 165, 168), (46, 86, 126, 166)
 
 
@@ -140,6 +143,8 @@ def schedules_of(kind: str, *, faults: bool, replicas: int = 0) -> Callable[[int
         return draw_copy_plan if faults else lambda seed: draw_copy_plan(seed).with_faults(())
     if kind == "clones":
         return partial(draw_clone_plan, faults=faults)
+    if kind == "calls":
+        return partial(draw_varied_plan, faults=faults)
     if kind == "queues":
         return partial(draw_queue_plan, faults=faults)
     if kind == "transactions":
@@ -180,6 +185,8 @@ def _draw(seed: int) -> Plan:
     """
     if seed % 200 in _WITH_POLICIES:
         return _draw_with_policies(seed)
+    if seed % 200 in _WITH_VARIED_CALLS:
+        return draw_varied_plan(seed)
     if seed % 200 in _WITH_QUEUES:
         return draw_queue_plan(seed)
     if seed % 200 in _WITH_QUEUE_SCENES:

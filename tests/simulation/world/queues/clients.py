@@ -72,7 +72,6 @@ class JobWriter(Writer):
             self._failed(send, error)
             await asyncio.sleep(_RETRY_S)
             return
-        self._open += 1
         self.process.spawn(self._note(send, receipt))
 
 

@@ -1,9 +1,12 @@
 """A worker that uses the SDK's asyncio consumer."""
 
 import asyncio
+from collections.abc import Callable
 from functools import partial
+from typing import Any
 
 from millstream import AsyncQueueConsumer, Job, MillstreamError
+from millstream.v1 import queue_service_pb2 as pb
 from tests.checker.queues.jobs import FATAL, SLOW, attempt_fails, kind_of
 from tests.simulation.world.process import Process
 from tests.simulation.world.queues.worker import GROUP, Worker
@@ -17,6 +20,8 @@ class SdkWorker(Worker):
 
     async def run(self, process: Process) -> None:
         """See ``RestartedProgram``."""
+        # The partition and offset of each job that this run has completed.
+        self._done: set[tuple[int, int]] = set()
         consumer = AsyncQueueConsumer(
             self.topic,
             group=GROUP,
@@ -33,13 +38,16 @@ class SdkWorker(Worker):
         )
         process.spawn(self._stop_when_leaving(consumer))
         await self._start(consumer)
+        await self._consume(process, consumer)
+        await consumer.close()
+
+    async def _consume(self, process: Process, consumer: AsyncQueueConsumer) -> None:
         await consumer.process(
             partial(self._handle, process),
             concurrency=process.random.choice((4, 16)),
             shutdown_timeout=1,
             handle_signals=False,
         )
-        await consumer.close()
 
     async def _start(self, consumer: AsyncQueueConsumer) -> None:
         """Only the start may fail during an outage. An error of ``process`` is a violation."""
@@ -64,3 +72,12 @@ class SdkWorker(Worker):
         await asyncio.sleep(self.slow_job_s(process) if is_slow else _WORK_S)
         if attempt_fails(name, process.random):
             raise RuntimeError(f"{name} failed")
+        self._done.add((job.partition, job.offset))
+
+    def _note_request(self, request: Any) -> Callable[[Any], None]:
+        for one in getattr(request, "acknowledgements", ()):
+            for offset in one.offsets if one.type == pb.ACKNOWLEDGE_TYPE_ACCEPT else ():
+                if (one.partition, offset) not in self._done:
+                    text = f"{self.program} accepts offset {offset} of partition {one.partition}"
+                    self.findings.append(("unfinished-job-accepted", text))
+        return super()._note_request(request)

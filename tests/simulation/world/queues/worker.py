@@ -6,6 +6,7 @@ from typing import Any
 
 from tests.checker.queues.history import Call, QueueHistory
 from tests.checker.queues.tap import TappedChannel
+from tests.checker.queues.verdict import Finding
 from tests.simulation.world.clients import opener
 from tests.simulation.world.members import RestartedProgram
 from tests.simulation.world.plan import Plan
@@ -27,6 +28,8 @@ class Worker(RestartedProgram):
         # How long a lock lasts at the start of the schedule.
         self.lock_s = plan.queue.lock_duration_ms / 1000
         self.has_faults = bool(plan.faults)
+        # The violations that only the worker's own program can see.
+        self.findings: list[Finding] = []
 
     def open_channel(self, process: Process, address: str, options: Any) -> TappedChannel:
         """Open a channel for the SDK."""

@@ -20,6 +20,7 @@ from tests.simulation.world.plan import Plan
 from tests.simulation.world.queues.clients import DeadLetterReader, JobWriter
 from tests.simulation.world.queues.raw_worker import RawWorker
 from tests.simulation.world.queues.sdk_worker import SdkWorker
+from tests.simulation.world.queues.varied_worker import VariedWorker
 from tests.simulation.world.queues.worker import GROUP, Worker
 from tests.simulation.world.world import World
 
@@ -45,7 +46,8 @@ class Queue:
         self._examined = self._counted = self._expired = 0
         self._operator = client_process(world, "queue-operator")
         self.writers.append(JobWriter(world, plan, queue))
-        kinds = [RawWorker] * queue.raw_workers + [SdkWorker] * queue.sdk_workers
+        sdk_worker = VariedWorker if plan.varies_calls else SdkWorker
+        kinds = [RawWorker] * queue.raw_workers + [sdk_worker] * queue.sdk_workers
         for number, kind in enumerate(kinds, 1):
             self.workers.append(kind(world, self._history, number, plan))
         for machine, drift_ppm in zip(world.coordinators, queue.drift_ppm, strict=False):
@@ -157,7 +159,7 @@ class Queue:
         verdict = self._verdict()
         for name, number in verdict.counts().items():
             self._world.count(f"queue_{name}", number)
-        return list(verdict.anomalies())
+        return [*verdict.anomalies(), *(one for worker in self.workers for one in worker.findings)]
 
     def final_violations(self, lossy: Collection[tuple[str, int]]) -> list[Finding]:
         """Check that no job was lost, after the dead letters have been read."""

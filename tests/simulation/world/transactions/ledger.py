@@ -106,7 +106,7 @@ class Ledger:
 
     def commit_requested(self, transaction: Transaction) -> None:
         """The producer is about to commit."""
-        transaction.commit_requested_s = self.now_s()
+        transaction.commit_requested_s = min(transaction.commit_requested_s, self.now_s())
 
     def answered(self, transaction: Transaction, *, committed: bool) -> None:
         """The producer has received a definite answer to its commit."""

@@ -19,12 +19,14 @@ from tests.simulation.world.transactions.programs import GROUP_ID, Stage
 _RETRY_S = 0.1
 
 
-class _Rollback(Exception):
+class Rollback(Exception):
     """The application decides against its transaction."""
 
 
 class SdkProgram:
     """Implements ``Instance``. It continues after every error that is not fatal."""
+
+    producer_class = AsyncProducer
 
     def __init__(self, stage: Stage, plan: ProgramPlan) -> None:
         self._stage = stage
@@ -73,7 +75,7 @@ class SdkProgram:
         return consumer
 
     async def _main(self) -> None:
-        producer = AsyncProducer(
+        producer = self.producer_class(
             transactional_id=self._plan.transactional_id,
             transaction_timeout_ms=self._plan.timeout_ms,
             linger_ms=5,
@@ -100,15 +102,8 @@ class SdkProgram:
         """Run one transaction. Raises MillstreamError if the producer cannot continue."""
         try:
             await asyncio.sleep(self.process.random.expovariate(1 / self._plan.pause_s))
-            taken = await consumer.getmany(timeout_ms=300) if consumer is not None else {}
-            if taken or consumer is None:
-                transaction = self._ledger.begin(incarnation)
-                for place, records in taken.items():
-                    for record in records:
-                        transaction.inputs.append((tuple(place), record.offset))
-                        self._ledger.read(self.name, tuple(place), record.offset, record.value)
-                await self._run(transaction, producer, consumer)
-        except _Rollback:
+            await self._work(incarnation, producer, consumer)
+        except Rollback:
             self._stage.world.count("transactions_rolled_back")
         except LogTruncatedError as error:
             topic, _, number = error.details["partition"].rpartition("-")
@@ -120,6 +115,18 @@ class SdkProgram:
             if error.fatal:
                 raise
             await asyncio.sleep(_RETRY_S)
+
+    async def _work(
+        self, incarnation: Incarnation, producer: AsyncProducer, consumer: AsyncConsumer | None
+    ) -> None:
+        taken = await consumer.getmany(timeout_ms=300) if consumer is not None else {}
+        if taken or consumer is None:
+            transaction = self._ledger.begin(incarnation)
+            for place, records in taken.items():
+                for record in records:
+                    transaction.inputs.append((tuple(place), record.offset))
+                    self._ledger.read(self.name, tuple(place), record.offset, record.value)
+            await self._run(transaction, producer, consumer)
 
     async def _run(
         self, transaction: Transaction, producer: AsyncProducer, consumer: AsyncConsumer | None
@@ -140,7 +147,7 @@ class SdkProgram:
                     await producer.send_offsets(consumer)
                     await asyncio.sleep(random.uniform(0, plan.work_s))
                 if random.random() < plan.abort_share:
-                    raise _Rollback
+                    raise Rollback
                 ledger.commit_requested(transaction)
         except MillstreamError as error:
             if not error.indeterminate:

@@ -17,6 +17,7 @@ from tests.simulation.world.transactions.programs import GROUP_ID, Instance, Pro
 from tests.simulation.world.transactions.readers import OffsetWatcher
 from tests.simulation.world.transactions.replicas import disagreements
 from tests.simulation.world.transactions.sdk_program import SdkProgram
+from tests.simulation.world.transactions.varied_program import VariedProgram
 from tests.simulation.world.transactions.verdict import Excuses, violations
 from tests.simulation.world.world import World
 
@@ -45,7 +46,7 @@ class Transactions:
     def _create(self, plan: ProgramPlan) -> Instance:
         stage, member = self._stage, plan.member
         if not plan.kafka:
-            return SdkProgram(stage, plan)
+            return (VariedProgram if self._plan.varies_calls else SdkProgram)(stage, plan)
         if member is None:
             return KafkaProgram(stage, plan)
         shared = (self._world, self._group, next(stage.numbers), member, stage.inputs)
