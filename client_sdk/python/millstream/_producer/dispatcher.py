@@ -117,10 +117,21 @@ class ProducerDispatcher:
 
     async def drain(self, timeout: float | None) -> None:
         """Wait for the buffered records, and fail those that take longer than ``timeout``."""
+        begun_ms = self._client.now_ms()
         try:
             await self.flush(timeout)
         except TimedOutError:
             self._sender.abandon_all()
+            return
+        if self._core.config.acks == 0:
+            # The requests are only written, and a broker discards those of a cancelled stream.
+            limit_s = self._core.config.request_timeout_ms / 1000
+            if timeout is not None:
+                limit_s = min(limit_s, timeout - (self._client.now_ms() - begun_ms) / 1000)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(limit_s):
+                    for stream in list(self._streams.values()):
+                        await stream.finish()
 
     def leave(self) -> None:
         """Fail all unsent records, because the event loop is closed."""

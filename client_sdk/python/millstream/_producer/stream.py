@@ -51,6 +51,11 @@ class ProduceStream:
         self._reason = self._reason or reason
         self._stream.cancel()
 
+    async def finish(self) -> None:
+        """Write no more requests, and wait until the broker has processed the earlier ones."""
+        await self._stream.done_writing()
+        await asyncio.wait((self._reading,))
+
     async def close(self) -> None:
         """Close the stream and stop its task without calling ``on_broken``."""
         self._on_broken = lambda stream, error: None

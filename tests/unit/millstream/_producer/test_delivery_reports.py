@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
-from millstream import AsyncProducer, Producer, PurgedError
+from millstream import AsyncProducer, Consumer, Producer, PurgedError, TopicPartition
 from millstream.compat import confluent
+from millstream.testing import Cluster
 from tests.fakes.broker import FakeCluster, Fault
 from tests.waiting import LIMIT_S, until, wait_until
 
@@ -203,3 +204,15 @@ def test_a_second_close_with_a_timeout_fails_the_records(cluster):
     first.join()
     assert is_done
     assert isinstance(receipt.exception(), PurgedError)
+
+
+@pytest.mark.slow
+def test_closing_loses_no_record_that_was_sent_without_acknowledgements():
+    with Cluster() as running:
+        servers, place = running.bootstrap_servers, TopicPartition("t", 0)
+        with Producer(bootstrap_servers=servers) as producer:
+            producer.send("t", b"waits until the new partition has a leader", partition=0)
+        with Producer(bootstrap_servers=servers, acks=0) as producer:
+            producer.send_many("t", [bytes(1_000)] * 3_000, partition=0)
+        with Consumer(bootstrap_servers=servers) as consumer:
+            wait_until(lambda: consumer.end_offsets([place]) == {place: 3_001})
