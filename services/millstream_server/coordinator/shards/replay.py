@@ -24,8 +24,11 @@ _RECORDS_PER_ITERATION = 2_000
 
 
 class ShardReplay:
-    """One replay, which resumes where it stopped if the log is temporarily unreachable. The fence
-    batch must already be stored."""
+    """One replay, which waits until the log is reachable. The fence batch must already be stored.
+
+    An interrupted replay never resumes. By then, or on another leader, compaction may have removed
+    the tombstone of a record that was already applied (invariant 64, missed deletions).
+    """
 
     def __init__(
         self,
@@ -49,8 +52,9 @@ class ShardReplay:
     async def run(self) -> None:
         """Replay the whole log.
 
-        Raises WriteRejected if a newer owner has written, LogUnavailable if the fence is missing,
-        and CorruptBatchError or a similar error for unreadable data.
+        Raises WriteRejected if a newer owner has written, LogUnavailable if the replay was
+        interrupted or the fence is missing, and CorruptBatchError or a similar error for unreadable
+        data.
         """
         backoff = Backoff(self._config.log_retry_ms, self._config.log_retry_ms_max)
         while True:
@@ -58,6 +62,8 @@ class ShardReplay:
                 await self._read_to_end()
                 break
             except LogUnavailable as error:
+                if self._offset:
+                    raise
                 _log.info(
                     self._kind.events.replay_retried,
                     shard=self._lease.shard,

@@ -10,6 +10,7 @@ from millstream_metadata.image import ShardLease
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator import groups
 from millstream_server.coordinator.shards.config import ShardConfig, ShardEvents, ShardKind
+from millstream_server.coordinator.shards.log_interfaces import LogUnavailable
 from millstream_server.coordinator.shards.runtime import ShardPhase, ShardRuntime
 from millstream_server.coordinator.shards.state_machine import RecordCodec, ShardResult
 from millstream_server.runtime.system.production import SystemClock
@@ -101,6 +102,25 @@ async def test_a_new_owner_replays_the_records_and_fences_the_former_owner(take)
     with pytest.raises(ServiceError, match="UNAVAILABLE"):
         await former.call(add(100))
     assert await owner.call(add(1)) == 6
+
+
+async def test_an_interrupted_replay_forgets_what_compaction_has_removed_since(
+    log, take, monkeypatch
+):
+    await (await take(1)).call(add(7))
+    read = log.read
+
+    async def read_until_compaction(offset):
+        async for chunk in read(offset):
+            yield chunk
+            if chunk.batches[0] is log.batches[1]:
+                break
+        del log.batches[1]  # It was deleted by a record that this replay has not seen.
+        monkeypatch.setattr(log, "read", read)
+        raise LogUnavailable("the leader has changed")
+
+    monkeypatch.setattr(log, "read", read_until_compaction)
+    assert (await take(2)).core.total_when_loaded == 0
 
 
 async def test_a_timer_stores_records_and_responds_to_a_held_request(take):
