@@ -21,8 +21,8 @@ from tools.campaigns.mutants.player import Player
 
 MUTANTS = all_mutants()
 SIMULATED = [mutant for mutant in MUTANTS if isinstance(mutant, SimulationMutant)]
-# The invariants of metadata, replication, producers, recovery, the archive, backups, queues
-# and sealed copies.
+# The invariants of metadata, replication, producers, recovery, the archive, backups, queues,
+# sealed copies and missed deletions.
 RULES = {
     *(str(number) for number in range(1, 23)),
     "34",
@@ -30,7 +30,7 @@ RULES = {
     "57",
     "58",
     "59",
-    *map(str, range(61, 64)),
+    *map(str, range(61, 65)),
 }
 # The mutants that every test run checks. If a change to the simulator alters the schedules, ``make
 # mutants ONLY=<name>`` prints a new seed.

@@ -9,7 +9,7 @@
         <name>.outline .parquet .search                   in place of a sealed segment's .log
         <offset>.producers  mark  compacted  evicted      its checkpoints
     <topic id, hex>-<partition>.<n>.deleted/              a deleted log that awaits removal
-    <topic id, hex>-<partition>.<n>.damaged/              a corrupt log, or its truncated part
+    <topic id, hex>-<partition>.<n>.damaged/              a log, or a part, kept for an operator
 
 An empty log is created without any sync. While a broker opens logs, it asks clients to back off for
 up to 2 s, because their retries would slow it down.

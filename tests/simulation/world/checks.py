@@ -1,6 +1,6 @@
 """Checks the state of all nodes against invariants that must hold at every moment.
 
-These are invariants 1, 2, 6, 9, 10, 16, 17, 19, 20 and 22 in docs/design/invariants.md.
+These are invariants 1, 2, 6, 9, 10, 16, 17, 19, 20, 22 and 64 in docs/design/invariants.md.
 The checks do not rely on production code to report its own violations.
 """
 
@@ -256,6 +256,8 @@ class Invariants:
         if start_offset and start_offset > self.start_offsets.get((state.topic, key[1]), 0):
             self.start_offsets[state.topic, key[1]] = start_offset
         if role is _FOLLOWING:
+            if replica.staleness is not None:
+                self._look_at_stale_log(machine, key, replica)
             if self._world.settings.has_sealing:
                 self.sealed_logs.note_follower(self._world, replica)
             if log.config.compacted:
@@ -267,6 +269,14 @@ class Invariants:
         if role is _LEADING:
             self._known[name, key] = replica
             self._look_at_leader(machine, key, replica)
+
+    def _look_at_stale_log(self, machine: BrokerMachine, key: LogKey, replica: Any) -> None:
+        """Check that a log that is about to be replaced cannot be elected (invariant 64)."""
+        self._world.count("stale_logs")
+        newest = self._newest and self._newest.partition(*key)
+        if newest and key not in self.excused and machine.node_id in (*newest.isr, *newest.elr):
+            text = f"{machine.host}: {replica.staleness}; {newest}"
+            raise Violation("stale-replica-electable", text)
 
     def _look_at_new_mark(
         self, name: str, key: LogKey, replica: Any, mark: tuple[int, int]

@@ -1,4 +1,5 @@
-"""Checks what compaction and replication have left in the files of every replica (invariant 30).
+"""Checks what compaction and replication have left in the files of every replica (invariants 30
+and 64).
 
 Records with a key have a history of their own: compaction may remove them, so readers ignore them.
 """
@@ -57,6 +58,26 @@ def missing_records(
                 f"{send.offset}, where the replica has {found!r:.80}; "
                 f"its newest record with that key is at {newest.get(key)}"
             )
+
+
+def differing_keys(replicas: Sequence[tuple[BrokerMachine, Any]]) -> Iterator[str]:
+    """Describes each key that has different values in the replicas of one partition. A key whose
+    tombstone is stored, or was removed, has no value. The logs must have no aborted records."""
+    end = max(replica.state.high_watermark for _, replica in replicas)
+    start = max(replica.log.start_offset for _, replica in replicas)
+    offsets = {
+        machine.host: {
+            one.key: None if one.value is None else one.offset
+            for one in stored_records(machine.disk, replica.log)
+            if one.key is not None and start <= one.offset < end
+        }
+        for machine, replica in replicas
+        if replica.log.written_end_offset == end
+    }
+    for key in sorted(set().union(*offsets.values())):
+        found = {host: own.get(key) for host, own in offsets.items()}
+        if len(set(found.values())) > 1:
+            yield f"the value of {key} is at these offsets: {found}"
 
 
 def _is_value_of(record: StoredRecord, send: Send, keyed: KeyedSends) -> bool:

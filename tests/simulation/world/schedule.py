@@ -23,7 +23,7 @@ from tests.simulation.world.backups.verdict import BackupVerdict
 from tests.simulation.world.branches import Branches
 from tests.simulation.world.checks import Invariants, Violation
 from tests.simulation.world.clients import Reader, Writer
-from tests.simulation.world.compacted_logs import KeyedSends, missing_records
+from tests.simulation.world.compacted_logs import KeyedSends, differing_keys, missing_records
 from tests.simulation.world.faults import FaultInjector
 from tests.simulation.world.groups import Groups
 from tests.simulation.world.kafka.findings import Findings
@@ -658,16 +658,24 @@ class _Schedule:
         sends: dict[Hashable, list[Send]] = defaultdict(list)
         for send in (*self.history.sends, *self._keyed.history.sends):
             sends[send.key].append(send)
+        compacted: dict[LogKey, list[tuple[Any, Any]]] = defaultdict(list)
         for machine in self._world.brokers:
             if not machine.serves or machine.host in self._invariants.corrupt_hosts:
                 continue
             for key, replica in machine.app.replicas.by_key.items():
-                own = sends[self._name_of(key)]
-                if not (own and replica.online and replica.log.config.compacted):
-                    continue
-                if key not in self._invariants.excused:
-                    for text in missing_records(machine, replica, own, self._keyed, excused):
-                        raise Violation("replica-lacks-record", text)
+                if sends[self._name_of(key)] and replica.online and replica.log.config.compacted:
+                    compacted[key].append((machine, replica))
+        # After other losses, a log that another broker has compacted may lack replaced values.
+        elects = any(fault.kind == "elect_unclean" for fault in self._plan.faults)
+        for key, replicas in compacted.items():
+            is_intact = key not in self._invariants.excused
+            if (is_intact or elects) and not self._plan.programs:
+                for text in differing_keys(replicas):
+                    raise Violation("replicas-differ-in-key", f"{self._name_of(key)}: {text}")
+            own = sends[self._name_of(key)]
+            for machine, replica in replicas if is_intact else ():
+                for text in missing_records(machine, replica, own, self._keyed, excused):
+                    raise Violation("replica-lacks-record", text)
 
     def _count_kept(self, excused: set[Send], deleted: set[Send]) -> None:
         read = {

@@ -23,6 +23,7 @@ from tests.simulation.world.backups.clone_plans import draw_clone_plan
 from tests.simulation.world.backups.plans import BACKUP_SCENES, with_backups
 from tests.simulation.world.branches import WANTED
 from tests.simulation.world.clock_jumps import with_clock_jumps
+from tests.simulation.world.deletion_scenes import DELETION_SCENES
 from tests.simulation.world.group_plan import draw_group_plan
 from tests.simulation.world.kafka.plans import with_kafka
 from tests.simulation.world.leader_plan import draw_leader_plan
@@ -67,6 +68,7 @@ _ALL_SCENES = (
     | BACKUP_SCENES
     | POLICY_SCENES
     | QUEUE_SCENES
+    | DELETION_SCENES
 )
 _COMPACTING = (0, 7, 8)
 _WITH_GROUPS = (11, 19)
@@ -86,7 +88,8 @@ _WITH_CLOCKS = 5
 # Of every 200 seeds.
 _WITH_POLICIES = (103, 108, 129, 148, 163, 188)
 _WITH_COPY_SCENES = (43, 44, 58, 81, 84, 123, 149, 164, 172)
-_WITH_VARIED_CALLS = (45, 52, 85, 90, 92, 98)
+_WITH_VARIED_CALLS = (52, 90, 92, 98, 130, 132)
+_WITH_DELETION_SCENES = (45, 85, 101, 125, 161, 185)
 _WITH_QUEUES, _WITH_QUEUE_SCENES = (28, 41, 68, 83, 121, 165, 168), (46, 86, 126, 166)
 
 
@@ -194,6 +197,9 @@ def _draw(seed: int) -> Plan:
         return draw_scene(name, seed, QUEUE_SCENES)
     if seed % 200 in _WITH_COPY_SCENES:
         return draw_copy_plan(seed)
+    if seed % 200 in _WITH_DELETION_SCENES:
+        name = list(DELETION_SCENES)[_WITH_DELETION_SCENES.index(seed % 200)]
+        return draw_scene(name, seed, DELETION_SCENES)
     if seed % 40 == _WITH_CLONES:
         return draw_clone_plan(seed)
     if seed % 40 == _WITH_SEALING_SCENE:

@@ -8,7 +8,8 @@ time. This matters because writes wait for all of them.
 
 Data is never removed just because the metadata lacks it. A log is set aside as deleted only if the
 broker has seen the deletion or the reassignment itself, and it then stays on the disk for a while,
-or if an erasure names its topic.
+or if an erasure names its topic. If a partition returns to a log that has missed deletions, the
+follower finds that log stale, and it is replaced.
 """
 
 import asyncio
@@ -33,6 +34,7 @@ from millstream_server.broker.replicas.writer_jobs import run_on_writer
 from millstream_server.broker.replication.followed_partitions import FollowedPartitions
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.broker.state.partition import Partition, Role
+from millstream_server.broker.state.staleness import Staleness
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.epochs import EpochEnd
@@ -250,11 +252,14 @@ class Reconciler:
             self._configure(replica, topic)
         if not isinstance(replica.log.failure, LogDamagedError):
             self._damage_met.pop(key, None)
+        staleness, replica.staleness = replica.staleness, None
         if self._may_truncate(key, state):
             replica = await self._truncate_corrupt(replica, topic, state)
         elif isinstance(replica.log.failure, LogDamagedError):
             if (replica := await self._repair(replica, topic, state)) is None:
                 return
+        elif staleness is not None and staleness.allows_replacing(state, self._node_id):
+            replica = await self._replace_stale(replica, topic, state, staleness)
         elif self._node_id in state.last_known_elr and state.leader_id is None:
             # The controller elects the longest log after all of the last ISR and ELR members have
             # reported (invariant 7, unclean restarts).
@@ -340,6 +345,29 @@ class Reconciler:
             "corrupt log moved aside, replicating from the leader", **self._log_fields(key)
         )
         return None if self._awaits_seed(topic, state) else await self._open(topic, state)
+
+    async def _replace_stale(
+        self, replica: Replica, topic: TopicState, state: PartitionState, staleness: Staleness
+    ) -> Replica:
+        """Set a stale log aside, and open an empty one (invariant 64, missed deletions)."""
+        key = (topic.topic_id, state.number)
+        is_kept = staleness.may_be_last_copy(state)
+        self._drop(replica)
+        # The new log has the same path, so no job of the old one may be left on the writer.
+        await run_on_writer(self._context.writer, replica.log, lambda: None)
+        await run_job(
+            self._upkeep, partial(self._context.directory.set_aside_log, *key, damaged=is_kept)
+        )
+        fields = {**self._log_fields(key), "reason": staleness.reason}
+        if is_kept:
+            _log.warning(
+                "stale log renamed to *.damaged because it may be the last copy of its records, "
+                "replicating from the leader; delete that folder once the partition is healthy",
+                **fields,
+            )
+        else:
+            _log.info("stale log moved to the trash, replicating from the leader", **fields)
+        return await self._open(topic, state)
 
     def _may_truncate(self, key: _Key, state: PartitionState) -> bool:
         """Return True if this replica was elected although the image listed its log as corrupt.
@@ -444,6 +472,10 @@ class Reconciler:
         replica.deliver(own.elect(state, log.end_offset, log.synced_end_offset))
         if any(trim.start_offset > log.start_offset for trim in state.trims):
             await run_on_writer(self._context.writer, log, partial(reapply_trims, log, state.trims))
+        if log.cleaner.checkpoint.horizon > log.end_offset:
+            # An unclean election has ended this replica's catch-up. New records get those offsets.
+            lower = partial(log.cleaner.set_horizon, log.end_offset)
+            await run_on_writer(self._context.writer, log, lower)
         begun: asyncio.Future[tuple[int | None, StorageError | None]] = (
             asyncio.get_running_loop().create_future()
         )

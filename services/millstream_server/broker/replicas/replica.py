@@ -24,6 +24,7 @@ from millstream_server.broker.state.appends import Append, Outcome
 from millstream_server.broker.state.finished_offsets import FinishedOffsets
 from millstream_server.broker.state.partition import Partition, Role
 from millstream_server.broker.state.record_times import timestamp_warning
+from millstream_server.broker.state.staleness import Staleness
 from millstream_server.storage.batches.timestamp_types import retyped
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.appends import IncomingBatch
@@ -118,6 +119,8 @@ class Replica:
         self.captures: dict[object, int] = {}
         # True while the writer may have a job that swaps in compacted segments.
         self.is_swapping_compacted = False
+        # Set when the follower finds its log stale, until the reconciler has looked at it.
+        self.staleness: Staleness | None = None
         self.counters = counters
         # True for internal topics.
         self.internal = False
@@ -413,6 +416,11 @@ class Replica:
             self.deliver(self.state.fail_waiting(waiting))
             self._on_log_failed(self)
         return failure
+
+    def note_stale(self, staleness: Staleness) -> None:
+        """Have the reconciler replace this follower's log."""
+        self.staleness = staleness
+        self._on_log_failed(self)
 
     def _client_error(self, error: BaseException) -> ServiceError:
         """Convert an error for clients. Corruption is reported as such only if the partition has

@@ -12,10 +12,13 @@ the round, and the next round starts from the log end offset. The phases are::
 If the log ends where a sealed segment of the leader begins, the leader ends the round. The follower
 copies the segment's files while it rests, and receives batches only if the files are unusable.
 
-A new replica may hold records whose marker the current leader has removed by compaction. So if a
-merged batch arrives while a transaction from before this leader epoch or this broker's restart is
-open, the follower truncates to the start of that transaction. If that start was deleted, or another
-transaction would reopen, it discards the whole log.
+Every push names the leader's compaction horizon. If this log may need a tombstone or a marker below
+that offset, it is stale, and the reconciler replaces it with an empty one.
+
+A leader of release 0.6.0 sends no horizon, and the horizon does not cover a transaction whose
+records were deleted. So if a merged batch arrives while a transaction from before this leader epoch
+or this broker's restart is open, the follower truncates to the start of that transaction. If that
+start was deleted, or another transaction would reopen, it discards the whole log.
 """
 
 import asyncio
@@ -39,8 +42,10 @@ from millstream_server.broker.replication.follower_rules import (
     check_truncation,
     continues,
     end_epoch,
+    horizon_to_continue,
     truncation_target,
 )
+from millstream_server.broker.state.staleness import Staleness
 from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.storage.batches.compacted_batches import may_hide_marker
 from millstream_server.storage.model.appends import AppendDone
@@ -314,6 +319,10 @@ class FollowedPartition:
             self._truncate(push.divergence)
         elif not size and push.HasField("evicted"):
             self._run_truncation(partial(self._skip_evicted, _evicted_part(push), push.producers))
+        elif (
+            push.compaction_horizon > self._end or self._log.cleaner.checkpoint.horizon > self._end
+        ) and not self._accepts_horizon(push.compaction_horizon):
+            lane.give_back(size)
         elif push.producers and self._lacks_producers():
             lane.give_back(size)
             self._run_truncation(
@@ -330,6 +339,28 @@ class FollowedPartition:
             # Without readers, the update can wait until the records are written.
             if not (size and self._unread) and self.phase is _BEGUN:
                 self._update_replica()
+
+    def _accepts_horizon(self, leader_horizon: int) -> bool:
+        """Return True if this log can take the records of a leader with this compaction horizon.
+        Otherwise end the round, and either save another horizon or have the log replaced."""
+        log = self._log
+        own = log.cleaner.checkpoint.horizon
+        is_empty = log.local_start_offset == self._end
+        horizon = horizon_to_continue(own, leader_horizon, self._end, is_empty=is_empty)
+        if horizon is None:
+            reason = (
+                f"the log ends at offset {self._end}, and the leader may have removed the "
+                f"tombstones and transaction markers below offset {leader_horizon}"
+            )
+            self._report_stale(reason, has_lost_records=False)
+        elif horizon != own:
+            self._run_truncation(partial(log.cleaner.set_horizon, horizon))
+        return horizon == own
+
+    def _report_stale(self, reason: str, *, has_lost_records: bool) -> None:
+        """End the round. If the log cannot be replaced yet, the next round reports it again."""
+        self._begin_later(_FAILURE_RETRY_S)
+        self.replica.note_stale(Staleness(self.leader_epoch, reason, has_lost_records))
 
     def _lacks_producers(self) -> bool:
         log = self._log
@@ -611,7 +642,23 @@ class FollowedPartition:
         log = self._log
         ends = log.start_offset, log.end_offset
         target = truncation_target(to.epoch, to.end_offset, log.epochs, *ends)
-        self._run_truncation(partial(log.truncate_to, target), target)
+        if self._has_compacted_from(target):
+            # An election has lost committed records. A truncation would not bring back the values
+            # that they have replaced or deleted here, or reopen the transactions that they ended.
+            reason = f"the leader lacks the compacted records from offset {target} on"
+            self._report_stale(reason, has_lost_records=True)
+        else:
+            self._run_truncation(partial(self._truncate_uncompacted, target), target)
+
+    def _has_compacted_from(self, offset: int) -> bool:
+        log = self._log
+        return offset < min(log.cleaner.checkpoint.irreversible_end, log.written_end_offset)
+
+    def _truncate_uncompacted(self, target: int) -> None:
+        """Truncate the log, unless a compaction has just passed the target. The next round then
+        finds the log stale. This runs on the writer thread."""
+        if not self._has_compacted_from(target):
+            self._log.truncate_to(target)
 
     def _undecidable_start(self, run: EpochRun) -> int | None:
         """Return the start of the oldest open transaction whose marker the leader may have removed.

@@ -1,6 +1,7 @@
 """Pure functions that decide whether a follower accepts a push, and where it truncates its log.
 
-They implement invariants 13 to 15 (epoch checks, divergence and truncation).
+They implement invariants 13 to 15 (epoch checks, divergence and truncation), and invariant 64
+(missed deletions).
 """
 
 from millstream_server.storage.model.epochs import EpochHistory
@@ -20,6 +21,16 @@ def continues(
     if previous_offset != end_offset:
         return False
     return previous_epoch is None or end_epoch is None or previous_epoch == end_epoch
+
+
+def horizon_to_continue(own: int, leader: int, end_offset: int, *, is_empty: bool) -> int | None:
+    """Return the compaction horizon that a log must have before it takes the leader's records.
+    Return None if the log is stale: it may have a record whose tombstone or marker the leader has
+    removed. ``own`` and ``leader`` are the horizons of the two logs."""
+    if leader <= end_offset:
+        # The remaining records arrive with all their tombstones, and with the values before them.
+        return min(own, end_offset)
+    return leader if is_empty or leader <= own else None
 
 
 def end_epoch(epochs: EpochHistory, start: int, end: int) -> int | None:

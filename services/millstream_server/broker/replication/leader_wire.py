@@ -24,6 +24,7 @@ def progress_entry(
     high_watermark: int,
     log_start_offset: int,
     producers: bytes = b"",
+    compaction_horizon: int = 0,
 ) -> tuple[bytes, ...]:
     """Encode an entry with the high watermark and the log start offset, but without records."""
     return _entry(
@@ -36,6 +37,7 @@ def progress_entry(
             log_start_offset=log_start_offset,
             previous_offset=transfer.next_offset,
             producers=producers,
+            compaction_horizon=compaction_horizon,
         ).SerializeToString()
     )
 
@@ -50,6 +52,7 @@ def push_entry(
     producers: bytes = b"",
     archived_end_offset: int = 0,
     begins_segment: bool = False,
+    compaction_horizon: int = 0,
 ) -> tuple[bytes, ...]:
     """Encode an entry with the records that start at ``transfer.next_offset``."""
     header = pb.ReplicatedPartition(
@@ -64,6 +67,7 @@ def push_entry(
         archived_end_offset=archived_end_offset,
         producers=producers,
         begins_segment=begins_segment,
+        compaction_horizon=compaction_horizon,
     ).SerializeToString()
     size = encode_varint(len(frames))
     length = len(header) + 1 + len(size) + len(frames)

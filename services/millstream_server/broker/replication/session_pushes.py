@@ -135,6 +135,8 @@ class FollowerCursor(PushedPartition):
             producers,
             archived,
             begins_segment=begins_segment,
+            # Taken after the read, so it covers any compaction that has changed these records.
+            compaction_horizon=log.cleaner.checkpoint.horizon,
         )
         transfer.pushed(run.next_offset)
         self.is_new = False
@@ -160,6 +162,7 @@ class FollowerCursor(PushedPartition):
                 producers=self._producers() if self.is_new else b"",
                 archived_end_offset=archived_end(self._pushes.context, self.replica),
                 sealed_end_offset=segment.name.end_offset,
+                compaction_horizon=log.cleaner.checkpoint.horizon,
             )
             self.session.offer_segment(self, sealed_entry(self.key, transfer, offer))
         return True
@@ -167,7 +170,10 @@ class FollowerCursor(PushedPartition):
     def progress(self) -> tuple[bytes, ...]:
         """Return an entry with the high watermark and the log start offset, but no records."""
         producers = self._producers() if self.is_new and self.transfer.next_offset else b""
-        return progress_entry(self.key, self.transfer, *self.take_progress(), producers)
+        horizon = self.replica.log.cleaner.checkpoint.horizon
+        return progress_entry(
+            self.key, self.transfer, *self.take_progress(), producers, compaction_horizon=horizon
+        )
 
     def _producers(self) -> bytes:
         """Return a snapshot of the producer state if the earlier records are not on this disk, so

@@ -1,16 +1,23 @@
 """The compaction checkpoint: the file ``compacted``, which records how far a log is compacted.
 
-The payload is JSON: ``{"end": offset, "rounds": [[offset, time], …], "tombstones": true}``. Each
-round states that the log was compacted below that offset at that time, in milliseconds since 1970.
-Tombstones are kept for ``delete.retention.ms`` from that time, so that consumers that have read a
-key also read its deletion. Without the checkpoint the whole log counts as uncompacted, which costs
-time but is safe.
+The payload is JSON::
+
+    {"end": offset, "rounds": [[offset, time], …], "tombstones": true,
+     "horizon": offset, "applied": offset}
+
+Each round states that the log was compacted below that offset at that time, in milliseconds since
+1970. Tombstones are kept for ``delete.retention.ms`` from that time, so that consumers that have
+read a key also read its deletion. Without the checkpoint the whole log counts as uncompacted.
+
+Releases up to 0.6.0 ignore ``horizon`` and ``applied``, and do not write them. Both then have the
+value of ``end``, because no completed compaction has read beyond that offset.
 """
 
 import json
 from collections.abc import Sequence
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_metadata.clock.timeline import Timeline
 from millstream_server.runtime.system.checkpoint import (
@@ -34,6 +41,26 @@ class CompactionCheckpoint(Struct, frozen=True):
     rounds: tuple[tuple[int, int], ...] = ()
     # True if tombstones or removable markers remain below ``end_offset``.
     has_tombstones: bool = False
+    # The compaction horizon. The log may lack the tombstones and markers below this offset, but it
+    # has no value that one of them deletes, and no undecided record of their transactions. The
+    # horizon is above the log end offset while a follower replicates a compacted log.
+    horizon: int = 0
+    # The records below this offset may have replaced older values. It exceeds ``end_offset`` while
+    # a compaction is swapping in its segments, or after it was interrupted.
+    applied_end: int = 0
+
+    @property
+    def irreversible_end(self) -> int:
+        """The lowest offset to which the log can be truncated without missing older values."""
+        return max(self.applied_end, self.horizon)
+
+    def covering(self, horizon: int, applied_end: int) -> "CompactionCheckpoint":
+        """Return this checkpoint with both offsets raised to at least these values."""
+        return replace(
+            self,
+            horizon=max(self.horizon, horizon),
+            applied_end=max(self.applied_end, applied_end),
+        )
 
     def tombstones_end(self, now: Timeline, retention_ms: int) -> int:
         """Return the offset below which tombstones may be removed."""
@@ -49,8 +76,9 @@ class CompactionCheckpoint(Struct, frozen=True):
         # Keep every second round. Some tombstones are then retained slightly longer.
         if len(rounds) >= _ROUNDS_MAX:
             rounds = rounds[::2]
-        return CompactionCheckpoint(
-            end_offset, (*rounds, (end_offset, now.wall_ms)), has_tombstones
+        rounds.append((end_offset, now.wall_ms))
+        return replace(
+            self, end_offset=end_offset, rounds=tuple(rounds), has_tombstones=has_tombstones
         )
 
 
@@ -65,7 +93,10 @@ def read_compacted(files: Files, folder: str) -> CompactionCheckpoint:
             return NOT_COMPACTED
         read = json.loads(payload)
         rounds: Sequence[tuple[int, int]] = [(int(end), int(time)) for end, time in read["rounds"]]
-        return CompactionCheckpoint(int(read["end"]), tuple(rounds), bool(read["tombstones"]))
+        end_offset = int(read["end"])
+        horizon, applied_end = (int(read.get(name, end_offset)) for name in ("horizon", "applied"))
+        has_tombstones = bool(read["tombstones"])
+        return CompactionCheckpoint(end_offset, tuple(rounds), has_tombstones, horizon, applied_end)
     except (CorruptCheckpointError, ValueError, KeyError, TypeError):
         return NOT_COMPACTED
 
@@ -76,11 +107,19 @@ def write_compacted(files: Files, folder: str, checkpoint: CompactionCheckpoint)
         "end": checkpoint.end_offset,
         "rounds": checkpoint.rounds,
         "tombstones": checkpoint.has_tombstones,
+        "horizon": checkpoint.horizon,
+        "applied": checkpoint.applied_end,
     }
     write_checkpoint(files, f"{folder}/{COMPACTED_FILE}", json.dumps(content).encode())
 
 
-def remove_compacted(files: Files, folder: str) -> None:
-    """Remove the checkpoint durably, before new records reuse the offsets that it covers. Raises
-    OSError."""
-    remove_checkpoint(files, f"{folder}/{COMPACTED_FILE}")
+def reset_compacted(files: Files, folder: str, old: CompactionCheckpoint) -> CompactionCheckpoint:
+    """Durably mark the log as uncompacted, before new records reuse the offsets that the checkpoint
+    covers. Return the new checkpoint. It keeps the horizon, because the remaining records still
+    lack the removed tombstones. Raises OSError."""
+    checkpoint = CompactionCheckpoint(horizon=old.horizon)
+    if checkpoint.horizon:
+        write_compacted(files, folder, checkpoint)
+    else:
+        remove_checkpoint(files, f"{folder}/{COMPACTED_FILE}")
+    return checkpoint

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator, Sequence, Set
 from contextlib import suppress
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream.record import BatchHeader, parse_header
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL, HEADER_BYTES
@@ -55,6 +56,10 @@ class Replacement(Struct, frozen=True):
     markers_end: int = 0
     # The temporary path and the final path of each other file of a sealed segment.
     companions: tuple[tuple[str, str], ...] = ()
+    # The new segment may lack the tombstones and markers below this offset.
+    horizon: int = 0
+    # It may lack the values that the records below this offset have replaced.
+    applied_end: int = 0
 
 
 class CompactionPlan(Struct, frozen=True):
@@ -168,13 +173,18 @@ class Compaction:
 
     @property
     def checkpoint(self) -> CompactionCheckpoint:
-        """The checkpoint to save when the compaction has finished."""
-        return self._plan.checkpoint.after(
+        """The checkpoint to save when the compaction has finished.
+
+        Its horizon advances even if nothing was removed. The log may have been restored, or
+        replicated from an older release, without its tombstones and without their horizon.
+        """
+        checkpoint = self._plan.checkpoint.after(
             self._end_offset,
             self._now,
             self._config.tombstone_retention_ms,
             has_tombstones=self._has_tombstones,
         )
+        return replace(checkpoint, horizon=self._plan.tombstones_end, applied_end=self._end_offset)
 
     def step(self) -> Replacement | None:
         """Work for a few milliseconds. If a replacement is returned, it must be swapped in before
@@ -314,7 +324,15 @@ class Compaction:
             return
         file.close()
         segment.store.size = segment.store.synced_size = segment.size
-        yield Replacement(group, segment, temporary_path, self.generation, self._markers_end)
+        yield Replacement(
+            group,
+            segment,
+            temporary_path,
+            self.generation,
+            self._markers_end,
+            horizon=self._plan.tombstones_end,
+            applied_end=self._end_offset,
+        )
 
     def _compact(self, compactor: BatchCompactor, batch: bytes, header: BatchHeader) -> list[bytes]:
         """Pass a batch to the compactor, and return the new batches that are complete."""

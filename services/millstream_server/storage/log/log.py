@@ -78,10 +78,10 @@ class Log(LogFiles):
         times = AppendTimes(path, lambda: range(self.local_start_offset, self.written_end_offset))
         self.writer = LogWriter(self)
         self._reader = LogReader(self)
-        self._cleaner = LogCleaner(self, times, state.compacted)
-        self.retention = LogRetention(self, self.writer, self._cleaner, times)
-        self.sealer = LogSealer(self, self.writer, self._cleaner, times)
-        self._truncation = LogTruncation(self, self._cleaner, times)
+        self.cleaner = LogCleaner(self, times, state.compacted)
+        self.retention = LogRetention(self, self.writer, self.cleaner, times)
+        self.sealer = LogSealer(self, self.writer, self.cleaner, times)
+        self._truncation = LogTruncation(self, self.cleaner, times)
         # The offset that the next staged record will get. Used on the event loop.
         self.end_offset, producers = self.written_state()
         # The producer state as of ``end_offset``. Used on the event loop.
@@ -299,7 +299,7 @@ class Log(LogFiles):
     def trim_producers(self) -> None:
         """Remove expired producers whose records were all deleted, evicted or compacted.
         ``DirectoryWriter`` calls this after each job of the log."""
-        start_offset, compacted_end = self.start_offset, self._cleaner.checkpoint.end_offset
+        start_offset, compacted_end = self.start_offset, self.cleaner.checkpoint.end_offset
         trimmed_at = self._trimmed_at
         if trimmed_at < start_offset or trimmed_at < compacted_end or trimmed_at < self.evicted_end:
             self._trimmed_at = gone_below = max(start_offset, compacted_end, self.evicted_end)
@@ -468,12 +468,12 @@ class Log(LogFiles):
         Raises StorageError.
         """
         end_offset = self.stable_offset(high_watermark)
-        return self._cleaner.plan(now, end_offset, all_in_sync=all_in_sync)
+        return self.cleaner.plan(now, end_offset, all_in_sync=all_in_sync)
 
     def compaction(self, plan: CompactionPlan, now: Timeline, keys_max: int) -> Compaction:
         """Create the compaction for a plan. ``keys_max`` limits its memory: if the log has more
         keys, only the part of the log that these keys cover is compacted."""
-        return self._cleaner.begin(plan, now, keys_max)
+        return self.cleaner.begin(plan, now, keys_max)
 
     def compact_some(self, compaction: Compaction) -> Replacement | None:
         """Run the next step of a compaction. Do not call this on the event loop.
@@ -482,17 +482,17 @@ class Log(LogFiles):
         LogChangedError if the records were deleted in the meantime, DiskFullError, and the log's
         ``failure``.
         """
-        return self._cleaner.step(compaction)
+        return self.cleaner.step(compaction)
 
     def replace_segments(self, done: Replacement) -> bool:
         """Durably swap in a rewritten segment, on the writer thread. Returns False if the old
         segments have changed in the meantime. The compaction cannot continue in that case."""
-        return self._cleaner.replace_segments(done)
+        return self.cleaner.replace_segments(done)
 
     def note_compacted(self, compaction: Compaction) -> None:
         """Save the compaction checkpoint after a compaction has finished, on the writer
         thread."""
-        self._cleaner.finish(compaction)
+        self.cleaner.finish(compaction)
 
     # -- truncation: writer thread ----------------------------------------------------------------
     def truncate_to(self, offset: int) -> int:

@@ -7,11 +7,12 @@ from collections.abc import Iterable
 from contextlib import suppress
 from threading import Lock
 
+from msgspec.structs import replace
+
 from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.checkpoints.compaction_checkpoint import (
-    NOT_COMPACTED,
     CompactionCheckpoint,
-    remove_compacted,
+    reset_compacted,
     write_compacted,
 )
 from millstream_server.storage.checkpoints.folder_checkpoints import COMPACTED_FORMAT, SEALED_FORMAT
@@ -45,7 +46,7 @@ class LogCleaner:
         self._times = times
         # Keeps ``discard`` from removing the files of a swap that is in progress.
         self._swap_lock = Lock()
-        # How far the log is compacted.
+        # How far the log is compacted. Any thread may read it.
         self.checkpoint = checkpoint
 
     def plan(self, now: Timeline, end_offset: int, *, all_in_sync: bool) -> CompactionPlan | None:
@@ -159,6 +160,10 @@ class LogCleaner:
                 directory.require_format(COMPACTED_FORMAT)
             directory.offsets.save()  # Recovery must not begin in the middle of a merged batch.
             if done.generation == files.generation:
+                # Followers must learn the horizon before they can receive the new segment.
+                checkpoint = self.checkpoint.covering(done.horizon, done.applied_end)
+                if checkpoint != self.checkpoint:
+                    self._save(checkpoint)
                 if done.markers_end:
                     self._forget_markers(done.markers_end)
                 directory.trash.take(files.segments.replace(done, files.lock))
@@ -193,20 +198,30 @@ class LogCleaner:
         files.check()
         if compaction.generation != files.generation:
             raise LogChangedError("the log was truncated during the compaction")
-        checkpoint = compaction.checkpoint
-        try:
-            write_compacted(files.directory.files, files.path, checkpoint)
-        except OSError as error:
-            raise files.error_for("writing the compaction checkpoint", error) from error
-        self.checkpoint = checkpoint
+        current = self.checkpoint
+        checkpoint = compaction.checkpoint.covering(current.horizon, current.applied_end)
+        self._save(checkpoint)
         with files.lock:
             files.written_producers.forget_below(
                 checkpoint.end_offset, files.config.producer_expiry_ms, files.directory.timeline()
             )
 
+    def set_horizon(self, offset: int) -> None:
+        """Durably change the compaction horizon. Raises StorageError."""
+        self._files.check()
+        self._save(replace(self.checkpoint, horizon=offset))
+
+    def _save(self, checkpoint: CompactionCheckpoint) -> None:
+        files = self._files
+        try:
+            write_compacted(files.directory.files, files.path, checkpoint)
+        except OSError as error:
+            raise files.error_for("writing the compaction checkpoint", error) from error
+        self.checkpoint = checkpoint
+
     def invalidate_from(self, offset: int) -> None:
-        """Remove the checkpoint if it extends above ``offset``. New records will reuse those
+        """Reset the checkpoint if it extends above ``offset``. New records will reuse those
         offsets after a truncation, and must not count as compacted. Raises OSError."""
         if offset < self.checkpoint.end_offset:
-            remove_compacted(self._files.directory.files, self._files.path)
-            self.checkpoint = NOT_COMPACTED
+            files = self._files
+            self.checkpoint = reset_compacted(files.directory.files, files.path, self.checkpoint)

@@ -38,7 +38,7 @@ from millstream_server.storage.checkpoints.compaction_checkpoint import (
     COMPACTED_FILE,
     NOT_COMPACTED,
     read_compacted,
-    remove_compacted,
+    reset_compacted,
 )
 from millstream_server.storage.checkpoints.eviction_checkpoint import (
     EVICTED_FILE,
@@ -546,8 +546,7 @@ class LogRecovery:
                 segment.finish()
                 segment.store.retire()
         if self._compacted.end_offset > self._end_offset:
-            remove_compacted(self._files, self._folder)
-            self._compacted = NOT_COMPACTED
+            self._compacted = reset_compacted(self._files, self._folder, self._compacted)
         active = self._segments[-1]
         active.take_plain_name()
         active.store.open_for_writing()

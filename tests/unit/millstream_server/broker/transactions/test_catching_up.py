@@ -10,6 +10,7 @@ from millstream_server.storage.model.errors import LogDamagedError
 from millstream_server.storage.model.markers import is_marker
 from tests.fakes.broker_node import BrokerNode, produce_request, with_config
 from tests.fakes.compacting import keyed_batch
+from tests.fakes.older_leaders import send_no_horizon
 from tests.fakes.scripted_joins import PRODUCER_ID, in_transaction, produce, write_marker
 from tests.fakes.transactional_logs import batches_of, committed_rows, transactional
 from tests.waiting import until
@@ -22,9 +23,15 @@ async def caught_up(start_broker, metadata, leader):
     metadata.change_partition("logs", 0, replicas=(1, 2))
     follower = await start_broker(2)
     key, end = (metadata.image.topic_ids["logs"], 0), leader.replica("logs").log.end_offset
-    await until(lambda: key in follower.app.replicas.by_key)
-    await until(lambda: follower.replica("logs").state.high_watermark == end)
+    replicas = follower.app.replicas.by_key  # It has no entry while a stale log is replaced.
+    await until(lambda: key in replicas and replicas[key].state.high_watermark == end)
     return follower
+
+
+@pytest.fixture(params=["this release", "0.6.0"])
+def leader_release(request, monkeypatch):
+    if request.param == "0.6.0":
+        send_no_horizon(monkeypatch)
 
 
 @pytest.mark.parametrize("start_offset", [1, 2], ids=["partly deleted", "wholly deleted"])
@@ -47,6 +54,7 @@ async def test_a_new_follower_learns_of_an_open_transaction_whose_start_was_dele
     assert committed_rows(replica.log) == [(2, b"key", b"plain")]
 
 
+@pytest.mark.usefixtures("leader_release")
 @pytest.mark.parametrize("overlaps", [False, True], ids=["alone", "overlapping"])
 @pytest.mark.parametrize("committed", [True, False], ids=["committed", "aborted"])
 async def test_a_follower_needs_no_marker_that_the_leader_has_removed(
@@ -91,6 +99,7 @@ async def test_a_follower_needs_no_marker_that_the_leader_has_removed(
 
 
 @pytest.mark.parametrize("start_offset", [1, 2], ids=["partly deleted", "wholly deleted"])
+@pytest.mark.usefixtures("leader_release")
 async def test_a_follower_forgets_a_deleted_transaction_whose_marker_the_leader_has_removed(
     start_broker, metadata, start_offset
 ):

@@ -1,0 +1,90 @@
+"""A log knows below which offset it may lack tombstones (invariant 64, missed deletions)."""
+
+import pytest
+
+from millstream_server.runtime.system.checkpoint import write_checkpoint
+from millstream_server.storage.model.config import LogConfig
+from tests.fakes.compacting import compact, keyed_batch, rows_of
+from tests.fakes.storage import Appender
+
+CONFIG = LogConfig(
+    preallocate_bytes=0,
+    segment_bytes=2000,
+    compacted=True,
+    dirty_ratio_min=0,
+    tombstone_retention_ms=0,
+)
+TOMBSTONE = (2, b"a", None)
+
+
+def append(appender: Appender, key: bytes, value: bytes | None) -> None:
+    appender.append(keyed_batch([(key, value)]))
+    appender.append(keyed_batch([(None, b"x" * 1900)]))
+    appender.log.flush()
+
+
+@pytest.fixture
+def appender() -> Appender:
+    """A log whose next compaction removes a tombstone."""
+    appender = Appender(config=CONFIG)
+    for key, value in ((b"a", b"1"), (b"a", None), (b"b", b"1")):
+        append(appender, key, value)
+    assert compact(appender)
+    return appender
+
+
+def stored_horizon(appender: Appender) -> int:
+    horizon = Appender(appender.files, config=CONFIG).log.cleaner.checkpoint.horizon
+    assert horizon == appender.log.cleaner.checkpoint.horizon
+    return horizon
+
+
+def test_the_horizon_stays_while_a_replica_is_outside_the_isr(appender):
+    append(appender, b"b", b"2")
+    assert compact(appender, all_in_sync=False)
+    assert TOMBSTONE in rows_of(appender.log)
+    assert stored_horizon(appender) == 0
+
+
+def test_the_horizon_is_stored_before_a_tombstone_is_removed(appender, monkeypatch):
+    monkeypatch.setattr(appender.log, "note_compacted", lambda _: None)  # The broker crashes.
+    compact(appender)
+    assert TOMBSTONE not in rows_of(appender.log)
+    assert stored_horizon(appender) > TOMBSTONE[0]
+
+
+def test_an_interrupted_compaction_has_stored_which_records_replaced_values(appender, monkeypatch):
+    append(appender, b"b", b"2")
+    monkeypatch.setattr(appender.log, "note_compacted", lambda _: None)
+    compact(appender, all_in_sync=False)
+    assert [row for row in rows_of(appender.log) if row[1] == b"b"] == [(6, b"b", b"2")]
+    assert Appender(appender.files, config=CONFIG).log.cleaner.checkpoint.irreversible_end > 6
+
+
+def test_the_horizon_of_a_log_without_tombstones_advances_too():
+    appender = Appender(config=CONFIG)
+    for key in (b"a", b"b", b"c"):
+        append(appender, key, b"1")
+        compacted_end = appender.log.cleaner.checkpoint.end_offset
+        compact(appender)
+    assert stored_horizon(appender) == compacted_end > 0
+
+
+def test_a_compaction_keeps_a_horizon_that_was_adopted_meanwhile(appender):
+    compact(appender, between=lambda: appender.log.cleaner.set_horizon(100))
+    assert stored_horizon(appender) == 100
+
+
+def test_a_truncation_keeps_the_horizon(appender):
+    compact(appender)
+    horizon = appender.log.cleaner.checkpoint.horizon
+    appender.log.truncate_to(3)
+    assert appender.log.cleaner.checkpoint.end_offset == 0
+    assert stored_horizon(appender) == horizon > 0
+
+
+def test_a_checkpoint_of_release_0_6_0_has_its_horizon_at_its_end(appender):
+    payload = b'{"end": 4, "rounds": [[4, 10000]], "tombstones": false}'
+    write_checkpoint(appender.files, f"{appender.log.path}/compacted", payload)
+    checkpoint = Appender(appender.files, config=CONFIG).log.cleaner.checkpoint
+    assert (checkpoint.horizon, checkpoint.applied_end) == (4, 4)
