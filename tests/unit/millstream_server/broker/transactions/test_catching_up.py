@@ -126,6 +126,7 @@ async def test_a_follower_forgets_a_deleted_transaction_whose_marker_the_leader_
     await until(lambda: not any(is_marker(header) for header, _ in batches_of(log)))
 
     replica = (await caught_up(start_broker, metadata, leader)).replica("logs")
+    await until(lambda: replica.log.start_offset == start_offset)
     assert replica.last_stable_offset == log.end_offset
     assert committed_rows(replica.log) == committed_rows(log)
 
