@@ -1,6 +1,6 @@
 """Checks the state of all nodes against invariants that must hold at every moment.
 
-These are invariants 1, 2, 6, 9, 10, 16, 17, 19, 20, 22 and 64 in docs/design/invariants.md.
+These are invariants 1, 2, 6, 9, 10, 16, 17, 19, 20, 22, 30 and 64 in docs/design/invariants.md.
 The checks do not rely on production code to report its own violations.
 """
 
@@ -411,7 +411,13 @@ class Invariants:
 
     def _look_at_compacted_log(self, machine: BrokerMachine, replica: Any) -> None:
         """Check that offsets are contiguous. Compaction and sealing make the batches differ between
-        replicas, but not the offsets that they cover."""
+        replicas, but not the offsets that they cover. Only committed records may have replaced
+        older values (invariant 30)."""
+        log = replica.log
+        applied_end = log.cleaner.checkpoint.applied_end
+        if applied_end > self._watermarks.get(log.key, 0) and log.key not in self.excused:
+            text = f"{machine.host} has compacted up to {applied_end}: {replica.state}"
+            raise Violation("uncommitted-compacted", text)
         scan = LogScan()
         scan.take(machine.disk, replica.log)
         for before, batch in pairwise(scan.batches):
