@@ -18,6 +18,18 @@ _CONTROL_BYTES = bytes({*range(0x20), 0x7F} - set(b"\t\n\v\f\r\x1b"))
 # Log lines that only look like a schema's prefix: the zeros that a truncated file leaves (no schema
 # has the id 0), text after one or two stray zeros, and big-endian UTF-16.
 _TEXT_AFTER_ZERO = re.compile(rb"\0(?:\0{4}|[\0 -~][ -~]{3}|[ -~]\0[ -~]\0)")
+# After three or four zeros, text also reads as a realistic id, and Avro or JSON can be printable
+# too. Only the usual start of a log line proves that it is text.
+_LINE_AFTER_ZEROS = re.compile(
+    rb"""\0+ (?:\x1b\[[\d;]*m)* (?:
+        \[? (?: \d{4}[-/]\d\d[-/]\d\d | \d\d:\d\d:\d\d | TRACE|DEBUG|INFO|WARN|ERROR|FATAL )
+        | (?:<\d{1,3}>)? [A-Z][a-z]{2}\ [ \d]\d\ \d\d:
+        | \d{1,3}(?:\.\d{1,3}){3}\ -
+        | (?:time|ts|level)=
+        | \{"[\w@]+":
+    )""",
+    re.VERBOSE,
+)
 _RESERVED_NAMES = frozenset(name.encode() for name in RESERVED_HEADERS)
 
 
@@ -25,8 +37,8 @@ def is_binary(data: bytes, *, is_log_topic: bool) -> bool:
     """True if the bytes alone show that they are binary. A log line may have any stray bytes, so in
     a log topic only a schema's prefix counts. Bytes above 127 may be text in any encoding."""
     if not is_log_topic:
-        return len(data.translate(None, _CONTROL_BYTES)) < len(data)
-    return len(data) >= PREFIX_BYTES and not data[0] and not _TEXT_AFTER_ZERO.match(data)
+        return _has_control_bytes(data)
+    return len(data) >= PREFIX_BYTES and not data[0] and not _is_text_after_zeros(data)
 
 
 def is_binary_key(key: bytes, header_names: Container[bytes], *, is_log_topic: bool) -> bool:
@@ -43,3 +55,16 @@ def is_binary_header(name: bytes, value: bytes, *, is_log_topic: bool) -> bool:
     """True if a header's value is binary. A reserved header either has a form that masks skip, or
     is free text, such as the error of a dead letter."""
     return name not in _RESERVED_NAMES and is_binary(value, is_log_topic=is_log_topic)
+
+
+def _has_control_bytes(data: bytes) -> bool:
+    return len(data.translate(None, _CONTROL_BYTES)) < len(data)
+
+
+def _is_text_after_zeros(data: bytes) -> bool:
+    """True if the zeros at the start are stray bytes before a log line, and not a prefix."""
+    if _TEXT_AFTER_ZERO.match(data) or _LINE_AFTER_ZEROS.match(data):
+        return True
+    # After one or two zeros, text would be an id above half a million, with a payload of text too.
+    text = data[:2].lstrip(b"\0") + data[2:]
+    return not _has_control_bytes(text) and text.decode(errors="ignore").encode() == text

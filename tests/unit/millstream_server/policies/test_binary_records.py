@@ -93,6 +93,42 @@ def test_a_log_line_with_stray_bytes_or_in_another_encoding_is_masked(store, lin
     assert store((None, line % EMAIL, []), is_log_topic=True) == (None, line % MASKED, [])
 
 
+@pytest.mark.parametrize("zeros", range(1, 7))
+@pytest.mark.parametrize(
+    "start",
+    [
+        b"2027-01-04T17:00:00Z",
+        b"[2027/01/04 17:00:00]",
+        b"17:00:00.123",
+        b"Jan  4 17:00:00 web",
+        b"<14>Jan  4 17:00:00",
+        b"10.0.0.7 - -",
+        b"ERROR",
+        b"\x1b[31m[WARN]\x1b[0m",
+        b"level=info",
+        b'{"@timestamp":1}',
+    ],
+)
+def test_a_log_line_with_a_usual_start_is_text_after_any_number_of_zeros(start, zeros):
+    assert not is_binary(bytes(zeros) + start + b" mail " + EMAIL, is_log_topic=True)
+
+
+@pytest.mark.parametrize("zeros", [1, 2])
+@pytest.mark.parametrize("start", ["café", "日本語", "a\tb"])
+def test_any_utf_8_text_is_text_after_one_or_two_zeros(start, zeros):
+    assert not is_binary(bytes(zeros) + start.encode() + b" " + EMAIL, is_log_topic=True)
+
+
+@pytest.mark.parametrize(
+    "payload",
+    [b"&annabel@example.com", b'{"to":"bo@shop.org"}', b"<2027-01-04 mailing bo@shop.org"],
+    ids=["Avro", "JSON", "Avro with a log line"],
+)
+def test_a_printable_payload_is_binary_after_the_prefix_of_any_small_id(payload):
+    for schema_id in range(1, 2**16):
+        assert is_binary(b"\0" + schema_id.to_bytes(4) + payload, is_log_topic=True), schema_id
+
+
 @pytest.mark.parametrize("text", [b"\x1b[31m%s\x1b[0m\r\n\t", "café %s".encode("latin-1")])
 def test_text_with_colors_or_in_another_encoding_is_masked_in_any_topic(store, text):
     assert store((None, text % EMAIL, [])) == (None, text % MASKED, [])
