@@ -15,6 +15,9 @@ VALUE_SCHEMA_NAME = VALUE_SCHEMA_HEADER.encode()
 
 # All control bytes but whitespace, and the escape that begins a terminal's colors.
 _CONTROL_BYTES = bytes({*range(0x20), 0x7F} - set(b"\t\n\v\f\r\x1b"))
+# These are control bytes in Latin-1, and begin no character in UTF-8. They begin a small map or
+# array in MessagePack, whose strings need no other control byte.
+_LEADING_CONTROL = re.compile(rb"[\x80-\x9f]")
 # Log lines that only look like a schema's prefix: the zeros that a truncated file leaves (no schema
 # has the id 0), text after one or two stray zeros, and big-endian UTF-16.
 _TEXT_AFTER_ZERO = re.compile(rb"\0(?:\0{4}|[\0 -~][ -~]{3}|[ -~]\0[ -~]\0)")
@@ -35,9 +38,9 @@ _RESERVED_NAMES = frozenset(name.encode() for name in RESERVED_HEADERS)
 
 def is_binary(data: bytes, *, is_log_topic: bool) -> bool:
     """True if the bytes alone show that they are binary. A log line may have any stray bytes, so in
-    a log topic only a schema's prefix counts. Bytes above 127 may be text in any encoding."""
+    a log topic only a schema's prefix counts. Most bytes above 127 may be text in some encoding."""
     if not is_log_topic:
-        return _has_control_bytes(data)
+        return _has_control_bytes(data) or _LEADING_CONTROL.match(data) is not None
     return len(data) >= PREFIX_BYTES and not data[0] and not _is_text_after_zeros(data)
 
 

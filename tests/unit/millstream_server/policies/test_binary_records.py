@@ -57,6 +57,13 @@ def test_only_control_bytes_other_than_whitespace_and_escape_are_binary(byte):
     assert not is_binary(b"text %c text" % byte, is_log_topic=True)
 
 
+def test_a_messagepack_map_of_strings_is_binary_outside_of_log_topics():
+    packed = b"\x81\xa5email\xafann@example.com"
+    assert is_binary(packed, is_log_topic=False)
+    assert not is_binary(packed, is_log_topic=True)
+    assert not is_binary("Émile: ann@example.com".encode("latin-1"), is_log_topic=False)
+
+
 @pytest.mark.parametrize("schema_id", [1, 65, 100_001, 0x6A00_13F7])
 def test_a_schemas_prefix_is_binary_even_in_a_log_topic(schema_id):
     assert is_binary(b"\0" + schema_id.to_bytes(4) + b'{"a":1}', is_log_topic=True)
