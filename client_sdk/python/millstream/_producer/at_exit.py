@@ -14,7 +14,7 @@ from millstream._loggers import get_logger
 
 _log = get_logger("millstream")
 # How long an exiting program waits while no record is being delivered.
-_STALL_TIMEOUT_S = 5.0
+STALL_TIMEOUT_S = 5.0
 
 
 class ExitAware(Protocol):
@@ -57,7 +57,7 @@ def send_the_last(left: int, flush: Callable[[float], int]) -> int:
     )
     before = left + 1
     while 0 < left < before:
-        before, left = left, flush(_STALL_TIMEOUT_S)
+        before, left = left, flush(STALL_TIMEOUT_S)
     if left:
         _log.error("records that were not delivered: %d", left)
     return left
@@ -75,7 +75,7 @@ def give_up_the_last(left: int) -> None:
 def abort_the_last(abort: Callable[[float], None]) -> None:
     """Abort the transaction that is still open at exit, and log a warning."""
     _log.warning("the program is exiting with an open transaction; aborting it")
-    abort(_STALL_TIMEOUT_S)
+    abort(STALL_TIMEOUT_S)
 
 
 def give_up_the_transaction() -> None:

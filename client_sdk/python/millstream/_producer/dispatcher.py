@@ -123,15 +123,21 @@ class ProducerDispatcher:
         except TimedOutError:
             self._sender.abandon_all()
             return
+        limit_s = self._core.config.request_timeout_ms / 1000
+        if timeout is not None:
+            limit_s = min(limit_s, timeout - (self._client.now_ms() - begun_ms) / 1000)
         if self._core.config.acks == 0:
-            # The requests are only written, and a broker discards those of a cancelled stream.
-            limit_s = self._core.config.request_timeout_ms / 1000
-            if timeout is not None:
-                limit_s = min(limit_s, timeout - (self._client.now_ms() - begun_ms) / 1000)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(limit_s):
-                    for stream in list(self._streams.values()):
-                        await stream.finish()
+            await self.finish_streams(limit_s)
+
+    async def finish_streams(self, timeout: float) -> None:
+        """Wait up to ``timeout`` seconds until the brokers have processed all written requests.
+
+        With acks=0 no response shows this, and a broker discards a cancelled stream's requests.
+        """
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout):
+                for stream in list(self._streams.values()):
+                    await stream.finish()
 
     def leave(self) -> None:
         """Fail all unsent records, because the event loop is closed."""

@@ -24,7 +24,7 @@ from millstream._client.transaction_input import GroupOffsets, OffsetsInput, Tra
 from millstream._client.unsupported_names import UnsupportedProducerNames
 from millstream._errors import InvalidTransactionStateError, MillstreamError, TimedOutError
 from millstream._fetch.records import ConsumerRecord
-from millstream._producer.at_exit import abort_the_last, send_the_last, watch_exit
+from millstream._producer.at_exit import STALL_TIMEOUT_S, abort_the_last, send_the_last, watch_exit
 from millstream._producer.batch import Batch, DeliveryCallback, RecordMetadata
 from millstream._producer.callbacks import DueCallbacks
 from millstream._producer.core import ProducerCore
@@ -123,6 +123,8 @@ class Producer(UnsupportedProducerNames):
                 abort_the_last(lambda timeout: self._thread.run(self._transactions.abort(timeout)))
             elif left:
                 self._thread.may_rest = not send_the_last(left, self.flush)
+            if self._config.acks == 0 and self._thread.may_rest:
+                self._thread.run(self._dispatcher.finish_streams(STALL_TIMEOUT_S))
 
     def __enter__(self) -> Self:
         """Return the producer, which is already connected."""

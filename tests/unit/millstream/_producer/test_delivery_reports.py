@@ -216,3 +216,15 @@ def test_closing_loses_no_record_that_was_sent_without_acknowledgements():
             producer.send_many("t", [bytes(1_000)] * 3_000, partition=0)
         with Consumer(bootstrap_servers=servers) as consumer:
             wait_until(lambda: consumer.end_offsets([place]) == {place: 3_001})
+
+
+def test_an_exiting_program_waits_until_the_broker_has_read_records_without_acknowledgements(
+    cluster,
+):
+    with Producer(bootstrap_servers=cluster.bootstrap, acks=0) as producer:
+        producer.send_many("t", [bytes(1_000)] * 1_000)
+        producer.flush()
+        producer.on_exit()
+        assert len(cluster.values("t")) == 1_000
+        producer.send("t", b"from a later exit handler")
+    assert len(cluster.values("t")) == 1_001
