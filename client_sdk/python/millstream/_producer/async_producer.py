@@ -162,7 +162,7 @@ class AsyncProducer(UnsupportedProducerNames):
         """
         if delay is not None:
             headers = await self._delayed(topic, headers, delay)
-        elif headers is not None:
+        if headers is not None:
             headers = reusable(headers)
         # CPython calls a function in a local variable faster than one in an instance attribute.
         loop_runs, append = self._loop_runs, self._core.append

@@ -166,7 +166,7 @@ class Producer(UnsupportedProducerNames):
         """
         if delay is not None:
             headers = self._delayed(topic, headers, delay)
-        elif headers is not None:
+        if headers is not None:
             headers = reusable(headers)
         # CPython calls a function in a local variable faster than one in an instance attribute.
         append = self._core.append

@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 import pytest
@@ -44,8 +45,11 @@ def test_send_many_raises_the_stop_iteration_of_a_serializer(cluster):
         producer.send_many("t", [iter([b"a"]), iter([]), iter([b"c"])])
 
 
+@pytest.mark.parametrize("delay", [None, 0])
 @pytest.mark.parametrize("is_blocking", [False, True])
-async def test_a_send_that_waits_for_memory_keeps_headers_from_an_iterator(cluster, is_blocking):
+async def test_a_send_that_waits_for_memory_keeps_headers_from_an_iterator(
+    cluster, is_blocking, delay
+):
     respond = hold_responses(cluster)
     options = {"bootstrap_servers": cluster.bootstrap, "buffer_memory": 16_384, "batch_size": 1_024}
     producer = Producer(**options) if is_blocking else AsyncProducer(**options)
@@ -56,7 +60,8 @@ async def test_a_send_that_waits_for_memory_keeps_headers_from_an_iterator(clust
     if not is_blocking:
         await producer.start()
     await call(producer.send, "t", bytes(16_384))
-    waiting = asyncio.create_task(call(producer.send, "t", b"v", None, iter([("name", b"1")])))
+    send = partial(producer.send, headers=iter([("name", b"1")]), delay=delay)
+    waiting = asyncio.create_task(call(send, "t", b"v"))
     await until(lambda: producer._dispatcher.memory_waiters)
     respond.set()
     await waiting
