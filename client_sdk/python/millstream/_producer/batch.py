@@ -411,6 +411,7 @@ class Batch:
         self.seen = True
         made = copy(self)
         made.bytes = 0
+        made.drop()
         return made
 
     def add_waiter(self, waiter: "Callable[[Batch], object]") -> None:

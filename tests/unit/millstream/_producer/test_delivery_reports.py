@@ -110,6 +110,16 @@ def test_flush_reports_a_record_that_fails_while_its_request_is_in_flight(cluste
         assert (producer.flush().failed, len(errors)) == (0, 1)
 
 
+def test_the_pending_callback_of_a_purged_request_does_not_keep_its_records(cluster):
+    respond = hold_responses(cluster)
+    with Producer(bootstrap_servers=cluster.bootstrap) as producer:
+        producer.produce("t", b"v", on_delivery=lambda *_: None)
+        wait_until(lambda: cluster.values("t"))
+        producer.purge()
+        respond.set()
+        assert [due.batch.payload for due in producer._due] == [b""]
+
+
 def test_a_callback_that_raises_stop_iteration_does_not_skip_the_others(cluster, caplog):
     offsets = []
 
