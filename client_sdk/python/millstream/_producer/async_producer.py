@@ -17,7 +17,7 @@ from millstream._client.options import ProducerOptions
 from millstream._client.retry import Random
 from millstream._client.transaction_input import OffsetsInput, TransactionInput
 from millstream._client.unsupported_names import UnsupportedProducerNames
-from millstream._errors import InvalidTransactionStateError, MillstreamError
+from millstream._errors import InvalidTransactionStateError, MillstreamError, UnknownPartitionError
 from millstream._fetch.records import ConsumerRecord
 from millstream._producer.at_exit import give_up_the_last, give_up_the_transaction, watch_exit
 from millstream._producer.batch import Batch, DeliveryCallback, RecordMetadata
@@ -168,7 +168,10 @@ class AsyncProducer(UnsupportedProducerNames):
         loop_runs, append = self._loop_runs, self._core.append
         if not loop_runs():
             self._check()
-        place = append(topic, value, key, headers, partition, timestamp_ms)
+        try:
+            place = append(topic, value, key, headers, partition, timestamp_ms)
+        except UnknownPartitionError:
+            place = None
         if place is None:
             place = await self._append_later(topic, value, key, headers, partition, timestamp_ms)
         receipt = AsyncReceipt(place)
@@ -251,6 +254,7 @@ class AsyncProducer(UnsupportedProducerNames):
         transaction = self._core.transaction_number
         while done < len(values):
             self._check()
+            await self._find_partition(topic, partition)
             self._core.check_same_transaction(transaction)
             readiness = self._accumulator.readiness
             taken = self._accumulator.intake.append_many(
@@ -444,13 +448,26 @@ class AsyncProducer(UnsupportedProducerNames):
         self._dispatcher.check()
         self._client.check_usable()
 
-    async def _append_later(self, topic: str, *record: Any) -> Place:
+    async def _find_partition(self, topic: str, partition: int | None) -> None:
+        if partition is not None and self._dispatcher.lacks_partition(topic, partition):
+            await self._on_own_loop(self._dispatcher.find_partition(topic, partition))
+
+    async def _append_later(
+        self,
+        topic: str,
+        value: Any,
+        key: Any,
+        headers: HeadersInput,
+        partition: int | None,
+        timestamp_ms: int | None,
+    ) -> Place:
         deadline_ms = self._client.now_ms() + self._config.max_block_ms
         transaction = self._core.transaction_number
         while True:
+            await self._find_partition(topic, partition)
             self._core.check_same_transaction(transaction)
             readiness = self._accumulator.readiness
-            place = self._core.append(topic, *record)
+            place = self._core.append(topic, value, key, headers, partition, timestamp_ms)
             if place is not None:
                 return place
             await self._on_own_loop(self._dispatcher.make_ready(topic, deadline_ms, readiness))

@@ -15,6 +15,7 @@ from millstream._client.async_client import AsyncClient
 from millstream._client.cluster import ClusterChange
 from millstream._client.fork import fork_error, watch_forks
 from millstream._client.retry import is_denial
+from millstream._client.topic_lookup import TopicLookup
 from millstream._client.watch import OVERDUE_MS
 from millstream._errors import (
     ClientClosedError,
@@ -174,6 +175,29 @@ class ProducerDispatcher:
         """
         info = await self._client.topic(topic, timeout_ms=max(0, timeout_ms), create=True)
         self._accumulator.add_topic(info)
+
+    def lacks_partition(self, topic: str, partition: int) -> bool:
+        """Return True if a topic's metadata ends before this partition. This is thread-safe."""
+        queues = self._accumulator.topics.get(topic)
+        return queues is not None and partition >= len(queues.partitions)
+
+    async def find_partition(self, topic: str, partition: int) -> None:
+        """Wait for a partition that exists, but that the watch has not reported yet.
+
+        This also returns if there is no such partition, or after max.block.ms. The next append then
+        raises UnknownPartitionError.
+        """
+        client = self._client
+        limit_ms = max(1, self._core.config.max_block_ms)
+        deadline_ms = client.now_ms() + limit_ms
+        request = TopicLookup(client.cluster, topic).describe_request(create=False)
+        with suppress(MillstreamError):
+            described = await client.call(methods.DESCRIBE_TOPICS, request, timeout_ms=limit_ms)
+            if any(partition < len(one.partitions) for one in described.topics):
+                await client.wait_until(
+                    lambda: None if self.lacks_partition(topic, partition) else True,
+                    deadline_ms - client.now_ms(),
+                )
 
     async def make_ready(self, topic: str, deadline_ms: int, readiness: Readiness) -> None:
         """Wait until a failed append can be retried: for the topic's metadata, or for buffer

@@ -22,7 +22,12 @@ from millstream._client.options import ProducerOptions
 from millstream._client.retry import Random
 from millstream._client.transaction_input import GroupOffsets, OffsetsInput, TransactionInput
 from millstream._client.unsupported_names import UnsupportedProducerNames
-from millstream._errors import InvalidTransactionStateError, MillstreamError, TimedOutError
+from millstream._errors import (
+    InvalidTransactionStateError,
+    MillstreamError,
+    TimedOutError,
+    UnknownPartitionError,
+)
 from millstream._fetch.records import ConsumerRecord
 from millstream._producer.at_exit import STALL_TIMEOUT_S, abort_the_last, send_the_last, watch_exit
 from millstream._producer.batch import Batch, DeliveryCallback, RecordMetadata
@@ -170,7 +175,10 @@ class Producer(UnsupportedProducerNames):
             headers = reusable(headers)
         # CPython calls a function in a local variable faster than one in an instance attribute.
         append = self._core.append
-        place = append(topic, value, key, headers, partition, timestamp_ms)
+        try:
+            place = append(topic, value, key, headers, partition, timestamp_ms)
+        except UnknownPartitionError:
+            place = None
         if place is None:
             place = self._append_later(topic, value, key, headers, partition, timestamp_ms)
         return Receipt(place)
@@ -215,7 +223,11 @@ class Producer(UnsupportedProducerNames):
         if headers is not None:
             headers = reusable(headers)
         append = self._core.append
-        if append(topic, value, key, headers, partition, timestamp, on_delivery) is None:
+        try:
+            place = append(topic, value, key, headers, partition, timestamp, on_delivery)
+        except UnknownPartitionError:
+            place = None
+        if place is None:
             self._produce_later(topic, value, key, headers, partition, timestamp, on_delivery)
 
     def send_many(
@@ -260,6 +272,7 @@ class Producer(UnsupportedProducerNames):
         transaction = self._core.transaction_number
         while done < len(values):
             self._dispatcher.check()
+            self._find_partition(topic, partition)
             self._core.check_same_transaction(transaction)
             readiness = self._accumulator.readiness
             taken = self._accumulator.intake.append_many(
@@ -484,25 +497,41 @@ class Producer(UnsupportedProducerNames):
             self._core.check_same_transaction(transaction)
         return self._delays.add_header(headers, delay_ms) if delay_ms else headers
 
-    def _append_later(self, topic: str, *record: Any) -> Place:
+    def _find_partition(self, topic: str, partition: int | None) -> None:
+        if partition is not None and self._dispatcher.lacks_partition(topic, partition):
+            self._thread.run(self._dispatcher.find_partition(topic, partition))
+
+    def _append_later(
+        self,
+        topic: str,
+        value: Any,
+        key: Any,
+        headers: HeadersInput,
+        partition: int | None,
+        timestamp_ms: int | None,
+    ) -> Place:
         deadline_ms = self._now_ms() + self._config.max_block_ms
         transaction = self._core.transaction_number
         while True:
+            self._find_partition(topic, partition)
             self._core.check_same_transaction(transaction)
             readiness = self._accumulator.readiness
-            place = self._core.append(topic, *record)
+            place = self._core.append(topic, value, key, headers, partition, timestamp_ms)
             if place is not None:
                 return place
             self._thread.run(self._dispatcher.make_ready(topic, deadline_ms, readiness))
 
-    def _produce_later(self, topic: str, *record: Any) -> Place:
+    def _produce_later(
+        self, topic: str, value: Any, key: Any, headers: Any, partition: int | None, *rest: Any
+    ) -> Place:
         """Append a record once its topic is known, but do not wait for buffer.memory."""
         transaction = self._core.transaction_number
         while True:
             self._dispatcher.check()
+            self._find_partition(topic, partition)
             self._core.check_same_transaction(transaction)
             readiness = self._accumulator.readiness
-            place = self._core.append(topic, *record)
+            place = self._core.append(topic, value, key, headers, partition, *rest)
             if place is not None:
                 return place
             if topic not in self._accumulator.topics:

@@ -175,7 +175,7 @@ def _produce(produce: Function) -> Function:
         span, headers = _start_one(topic, headers)
         record = topic, value, key, headers, partition, timestamp, on_delivery or callback
         with _failing(span):
-            place = self._core.append(*record) or self._produce_later(*record)
+            place = self._produce_later(*record)
         _end_after_one(span, place)
 
     return wrapper

@@ -8,7 +8,14 @@ from typing import Any
 
 import pytest
 
-from millstream import AsyncProducer, Consumer, Producer, PurgedError, TopicPartition
+from millstream import (
+    AsyncProducer,
+    Consumer,
+    Producer,
+    PurgedError,
+    TopicPartition,
+    UnknownPartitionError,
+)
 from millstream.compat import confluent
 from millstream.testing import Cluster
 from tests.fakes.broker import FakeCluster, Fault
@@ -86,6 +93,39 @@ def test_a_first_send_succeeds_if_another_thread_finds_the_topic_meanwhile(
         monkeypatch.setattr(producer._accumulator, "queues_of", find_after_the_last_miss)
         getattr(producer, method)("t", [b"v"] if method == "send_many" else b"v")
     assert cluster.values("t") == [b"v"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "method"),
+    [
+        *((Producer, method) for method in ("send", "produce", "send_many")),
+        *((AsyncProducer, method) for method in ("send", "send_many")),
+    ],
+)
+async def test_a_send_finds_a_partition_that_the_watch_has_not_reported_yet(
+    cluster, monkeypatch, kind, method
+):
+    producer = kind(bootstrap_servers=cluster.bootstrap)
+
+    async def call(name: str, *arguments: Any, **options: Any) -> Any:
+        run = partial(getattr(producer, name), *arguments, **options)
+        return await (asyncio.to_thread(run) if kind is Producer else run())
+
+    if kind is AsyncProducer:
+        await producer.start()
+    await call("partitions_for", "t")
+    value = [b"v"] if method == "send_many" else b"v"
+    with monkeypatch.context() as silent:
+        silent.setattr(cluster, "bump", lambda: None)
+        cluster.add_partitions("t", 2)
+    asyncio.get_running_loop().call_later(0.05, cluster.bump)
+    try:
+        await call(method, "t", value, partition=1)
+        with pytest.raises(UnknownPartitionError, match="0 to 1, not 2"):
+            await call(method, "t", value, partition=2)
+    finally:
+        await call("close")
+    assert cluster.values("t", 1) == [b"v"]
 
 
 # ---- results
