@@ -95,6 +95,7 @@ class QueueSession:
         self.is_stopping = False
         self.is_hurried = False
         self.is_closed = False
+        self._has_disconnected = False
 
     # ---- from any thread, and from signal handlers
 
@@ -217,7 +218,13 @@ class QueueSession:
                 task.cancel()
             await self._client.close()
             await asyncio.gather(*tasks, return_exceptions=True)
+            self._has_disconnected = True
             self._waiters.close()
+
+    async def wait_until_closed(self, timeout_ms: int | None) -> None:
+        """Wait for another caller's ``close``, by default for up to request.timeout.ms."""
+        limit_ms = self._client.config.request_timeout_ms if timeout_ms is None else timeout_ms
+        await self._wait(lambda: self._has_disconnected, self.now_ms() + limit_ms)
 
     async def _leave(self, timeout_ms: int) -> None:
         member = self.member

@@ -504,3 +504,17 @@ def test_a_worker_starts_although_it_may_not_recreate_the_dead_letter_topic(serv
     server.faults["ConfigureQueue"].append(PermissionDeniedError("no CREATE"))
     with server.blocking():
         assert "cannot recreate the dead-letter topic 'deleted': no CREATE" in caplog.text
+
+
+def test_a_second_thread_that_closes_waits_until_the_outcomes_are_reported(server):
+    server.add(0)
+    with server.blocking() as queue:
+        (job,) = queue.receive(1, LIMIT_S)
+        server.faults["Acknowledge"].extend([UnavailableError("down")] * 2)
+        job.accept()
+        first = threading.Thread(target=queue.close)
+        first.start()
+        wait_until(lambda: queue._session.is_closed)
+    accepted = server.offsets(ACCEPT)
+    first.join()
+    assert accepted == [0]
