@@ -119,7 +119,8 @@ class Replica:
         self.captures: dict[object, int] = {}
         # True while the writer may have a job that swaps in compacted segments.
         self.is_swapping_compacted = False
-        # Set when the follower finds its log stale, until the reconciler has looked at it.
+        # Set when the follower finds its log stale, until the reconciler has seen this or the log
+        # is truncated.
         self.staleness: Staleness | None = None
         self.counters = counters
         # True for internal topics.

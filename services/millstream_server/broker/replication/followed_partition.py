@@ -717,6 +717,8 @@ class FollowedPartition:
                 self.replica.note_failure(apart)
                 return
         self._rest()
+        # The changed log may catch up and join the ISR, and must not be replaced then.
+        self.replica.staleness = None
         self.phase = Phase.TRUNCATING
         generation = self._generation
         before = self._log.end_offset

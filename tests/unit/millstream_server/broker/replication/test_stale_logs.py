@@ -172,6 +172,25 @@ async def test_a_replica_that_is_elected_in_its_catch_up_lowers_its_horizon(
     assert follower.replica("logs").log.cleaner.checkpoint.horizon == 1
 
 
+async def test_a_log_that_was_reset_after_it_was_found_stale_is_not_replaced(
+    leader, follower, metadata
+):
+    """The leader may already be adding this replica to the ISR, on the basis of the new records."""
+    await begin_catch_up(leader, metadata, 10)
+    replica = follower.replica("logs")
+    metadata.change_node(1, fenced=True)  # A fenced broker replaces no log.
+    metadata.change_partition("logs", 0, leader_epoch=3)
+    await leader.push(await begin_in(leader, 3), compaction_horizon=11)
+    await leader.push(await begin_in(leader, 3), reason="OFFSET_OUT_OF_RANGE", log_start_offset=20)
+    await leader.push(await begin_in(leader, 3), leader_frame(b"b", base_offset=20))
+    await leader.reported(21)
+
+    metadata.change_node(1, fenced=False)
+    metadata.change_partition("logs", 0)
+    assert (await begin_in(leader, 3)).end_offset == 21
+    assert follower.replica("logs") is replica
+
+
 @pytest.mark.parametrize(
     ("own", "leader", "is_empty", "expected"),
     [
