@@ -472,10 +472,6 @@ class Reconciler:
         replica.deliver(own.elect(state, log.end_offset, log.synced_end_offset))
         if any(trim.start_offset > log.start_offset for trim in state.trims):
             await run_on_writer(self._context.writer, log, partial(reapply_trims, log, state.trims))
-        if log.cleaner.checkpoint.horizon > log.end_offset:
-            # An unclean election has ended this replica's catch-up. New records get those offsets.
-            lower = partial(log.cleaner.set_horizon, log.end_offset)
-            await run_on_writer(self._context.writer, log, lower)
         begun: asyncio.Future[tuple[int | None, StorageError | None]] = (
             asyncio.get_running_loop().create_future()
         )
@@ -489,6 +485,11 @@ class Reconciler:
         if error is not None:
             raise error
         assert start_offset is not None
+        # Only now has the writer finished the follower's jobs, which may store a horizon.
+        if log.cleaner.checkpoint.horizon > log.end_offset:
+            # An unclean election has ended this replica's catch-up. New records get those offsets.
+            lower = partial(log.cleaner.set_horizon, log.end_offset)
+            await run_on_writer(self._context.writer, log, lower)
         ends = log.end_offset, log.synced_end_offset
         markers = [
             producer.marker.offset for producer in log.producers.transactional() if producer.marker

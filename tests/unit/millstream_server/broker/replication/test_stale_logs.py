@@ -1,19 +1,21 @@
 """A replica that has missed a deletion replaces its log (invariant 64, missed deletions)."""
 
 from pathlib import Path
+from threading import Event
 
 import pytest
 
 from millstream_metadata.image import OFFSETS_TOPIC, PartitionState
 from millstream_server.broker.internal_log import InternalLog
 from millstream_server.broker.replication.follower_rules import horizon_to_continue
+from millstream_server.broker.state.partition import Role
 from millstream_server.broker.state.staleness import Staleness
 from millstream_server.storage.leftovers import set_aside_folders
 from tests.fakes.broker_node import BrokerNode, produce_request, with_config
 from tests.fakes.compacting import keyed_batch, rows_of
 from tests.fakes.scripted_joins import produce
 from tests.fakes.scripted_leader import leader_frame
-from tests.waiting import until
+from tests.waiting import LIMIT_S, until
 
 COMPACTED = {
     "cleanup.policy": "compact",
@@ -170,6 +172,29 @@ async def test_a_replica_that_is_elected_in_its_catch_up_lowers_its_horizon(
     metadata.change_partition("logs", 0, leader_id=1, leader_epoch=3, isr=(1,), recovering=True)
     await follower.until_leading("logs")
     assert follower.replica("logs").log.cleaner.checkpoint.horizon == 1
+
+
+async def test_a_replica_that_is_elected_while_it_stores_a_horizon_lowers_it(
+    leader, follower, metadata, monkeypatch
+):
+    metadata.change_partition("logs", 0, leader_epoch=2, isr=(2,))
+    begun = await begin_in(leader, 2)
+    replica, storing, elected = follower.replica("logs"), Event(), Event()
+    set_horizon = replica.log.cleaner.set_horizon
+
+    def set_slowly(offset: int) -> None:
+        storing.set()
+        elected.wait(LIMIT_S)
+        set_horizon(offset)
+
+    monkeypatch.setattr(replica.log.cleaner, "set_horizon", set_slowly)
+    await leader.push(begun, compaction_horizon=10)
+    await until(storing.is_set)
+    metadata.change_partition("logs", 0, leader_id=1, leader_epoch=3, isr=(1,), recovering=True)
+    await until(lambda: replica.state.role is Role.STARTING)
+    elected.set()
+    await follower.until_leading("logs")
+    assert replica.log.cleaner.checkpoint.horizon == 0
 
 
 async def test_a_log_that_was_reset_after_it_was_found_stale_is_not_replaced(
