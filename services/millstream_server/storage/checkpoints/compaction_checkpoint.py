@@ -54,6 +54,11 @@ class CompactionCheckpoint(Struct, frozen=True):
         """The lowest offset to which the log can be truncated without missing older values."""
         return max(self.applied_end, self.horizon)
 
+    def extends_above(self, offset: int) -> bool:
+        """Return True if a compaction, even an interrupted one, has used records from this offset
+        on. The checkpoint must then be reset before new records get those offsets."""
+        return offset < max(self.end_offset, self.applied_end)
+
     def covering(self, horizon: int, applied_end: int) -> "CompactionCheckpoint":
         """Return this checkpoint with both offsets raised to at least these values."""
         return replace(

@@ -222,6 +222,6 @@ class LogCleaner:
     def invalidate_from(self, offset: int) -> None:
         """Reset the checkpoint if it extends above ``offset``. New records will reuse those
         offsets after a truncation, and must not count as compacted. Raises OSError."""
-        if offset < self.checkpoint.end_offset:
+        if self.checkpoint.extends_above(offset):
             files = self._files
             self.checkpoint = reset_compacted(files.directory.files, files.path, self.checkpoint)

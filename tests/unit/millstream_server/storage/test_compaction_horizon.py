@@ -3,6 +3,7 @@
 import pytest
 
 from millstream_server.runtime.system.checkpoint import write_checkpoint
+from millstream_server.storage.checkpoints.compaction_checkpoint import write_compacted
 from millstream_server.storage.model.config import LogConfig
 from tests.fakes.compacting import compact, keyed_batch, rows_of
 from tests.fakes.storage import Appender
@@ -81,6 +82,24 @@ def test_a_truncation_keeps_the_horizon(appender):
     appender.log.truncate_to(3)
     assert appender.log.cleaner.checkpoint.end_offset == 0
     assert stored_horizon(appender) == horizon > 0
+
+
+def test_a_truncation_resets_the_checkpoint_of_an_interrupted_compaction(appender, monkeypatch):
+    """Otherwise the log would count as stale when it next truncates uncommitted records."""
+    log = appender.log
+    append(appender, b"b", b"2")
+    monkeypatch.setattr(log, "note_compacted", lambda _: None)
+    compact(appender, all_in_sync=False)
+    log.truncate_to(log.cleaner.checkpoint.end_offset)
+    assert log.cleaner.checkpoint.irreversible_end <= log.end_offset
+
+
+def test_recovery_resets_the_checkpoint_of_an_interrupted_compaction_above_the_log(appender):
+    log = appender.log
+    interrupted = log.cleaner.checkpoint.covering(0, log.end_offset + 1)
+    write_compacted(appender.files, log.path, interrupted)
+    log = Appender(appender.files, config=CONFIG).log
+    assert log.cleaner.checkpoint.irreversible_end <= log.end_offset
 
 
 def test_a_checkpoint_of_release_0_6_0_has_its_horizon_at_its_end(appender):
