@@ -42,6 +42,7 @@ from millstream import (
 )
 from tests.checker.clients.notes import IDEMPOTENT, PLAIN, Notes
 from tests.checker.clients.queue_clients import JobWriter, Worker
+from tests.checker.clients.reads import read_somehow
 from tests.checker.clients.role import Client
 from tests.checker.clients.transactional_clients import Processor, Transactor
 
@@ -50,7 +51,6 @@ _OUTSTANDING_MAX = 2_000
 _COMMIT_S = 0.5
 _ENDS_S = 1.0
 _LOOKUP_MS = 1_000
-_POLL_MS = 100
 _FINAL_S = 300.0
 # How long a reader that was told to stop may take to catch up.
 _DRAIN_S = 30.0
@@ -254,9 +254,7 @@ class Member(Client):
             consumer.subscribe(sorted({one.topic for one in self.partitions}), listener=listener)
             committed_s = time.monotonic()
             while not (self.flags.stopping or self.flags.rejoining):
-                for place, records in consumer.getmany(timeout_ms=_POLL_MS).items():
-                    _note_records(notes, place, records)
-                    given[place] = records[-1].offset + 1
+                _take_records(consumer, notes, given)
                 notes.flush()
                 if time.monotonic() - committed_s > _COMMIT_S:
                     committed_s = time.monotonic()
@@ -300,24 +298,21 @@ def _has_reached(consumer: Consumer, ends: dict[TopicPartition, int]) -> bool:
 
 
 def _take_records(consumer: Consumer, notes: Notes, positions: dict[TopicPartition, int]) -> None:
-    for place, records in consumer.getmany(timeout_ms=_POLL_MS).items():
-        _note_records(notes, place, records)
-        positions[place] = records[-1].offset + 1
-
-
-def _note_records(notes: Notes, place: TopicPartition, records: Any) -> None:
-    words = [f"{record.offset}={record.value.decode()}" for record in records]
-    notes.note("p", place.topic, place.partition, *words)
+    for place, records in read_somehow(consumer):
+        words = [f"{offset}={value.decode()}" for offset, value in records]
+        notes.note("p", place.topic, place.partition, *words)
+        positions[place] = records[-1][0] + 1
 
 
 def _commit(consumer: Consumer, notes: Notes, given: dict[TopicPartition, int]) -> None:
+    """Let the consumer commit its positions, which are at least the ``given`` offsets."""
     if not given:
         return
     notes.flush()
     positions = dict(given)
     begun_ns = time.monotonic_ns()
     try:
-        consumer.commit(positions, timeout_ms=5_000)
+        consumer.commit(timeout_ms=5_000)
     except MillstreamError as error:
         notes.note("x", f"commit:{error.code}")
         return
