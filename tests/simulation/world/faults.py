@@ -11,7 +11,7 @@ from tests.simulation.world.backups.erasures import Erasures
 from tests.simulation.world.clock_jumps import ClockFaults
 from tests.simulation.world.disk_faults import DiskFaults
 from tests.simulation.world.group_faults import GroupFaults
-from tests.simulation.world.groups import Groups
+from tests.simulation.world.members import RestartedProgram
 from tests.simulation.world.network_faults import NetworkFaults
 from tests.simulation.world.nodes import BrokerMachine, Machine
 from tests.simulation.world.plan import Fault, Plan
@@ -46,14 +46,14 @@ class FaultInjector:
         plan: Plan,
         operator: Operator,
         promises: Promises,
-        groups: Groups,
+        members: Sequence[RestartedProgram],
         programs: Sequence[Program],
         queue: Queue,
     ) -> None:
         self._world = world
         self._network = NetworkFaults(world)
         self.disks = DiskFaults(world, plan.topics, promises, self.boot)
-        self._groups = GroupFaults(world, [*groups.members, *queue.workers], self.boot)
+        self._groups = GroupFaults(world, [*members, *queue.workers], self.boot)
         self._queue = QueueFaults(world, queue, self.strike)
         self._transactions = TransactionFaults(world, programs, operator)
         self._archive = ArchiveFaults(world, plan.topics, operator, self.strike)

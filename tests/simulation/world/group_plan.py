@@ -4,7 +4,7 @@ members and coordinators crash, hang and return."""
 from dataclasses import replace
 from random import Random
 
-from tests.simulation.world.plan import Fault, MemberPlan, Plan, draw_plan
+from tests.simulation.world.plan import ConsumerPlan, Fault, MemberPlan, Plan, draw_plan
 
 # Additional fault classes, in the same format as ``plan.CLASSES``.
 GROUP_CLASSES: dict[str, tuple[float, float]] = {
@@ -16,21 +16,57 @@ GROUP_CLASSES: dict[str, tuple[float, float]] = {
     "pause_coordinator": (0.5, 6.0),
     "stop_coordinator": (0.4, 2.0),
 }
+# The share of the schedules that wait for offsets to expire, which takes a simulated minute.
+_EXPIRING = 0.12
 
 
 def draw_group_plan(seed: int, *, faults: bool = True) -> Plan:
-    """The schedule of a seed."""
+    """The schedule of a seed. The random programs count as faults, since they hang and fail."""
     plan = draw_plan(seed, faults=faults, replication_factor=3)
     random = Random(f"{seed}/groups")
+    added = _faults(random, plan, GROUP_CLASSES) if faults else []
+    coordinators = random.choice((2, 2, 3))
+    members = tuple(_member(random) for _ in range(random.choice((2, 3, 4))))
     # Records must stay until the group has read them.
-    kept = tuple(fault for fault in plan.faults if fault.kind != "delete_records")
-    return replace(
-        plan,
-        faults=tuple(sorted((*kept, *_faults(random, plan)), key=lambda one: one.at))
-        if faults
-        else (),
-        coordinators=random.choice((2, 2, 3)),
-        members=tuple(_member(random) for _ in range(random.choice((2, 3, 4)))),
+    kept = [fault for fault in plan.faults if fault.kind != "delete_records"]
+    plan = replace(plan, coordinators=coordinators, members=members)
+    plan = _with_faults(plan, [*kept, *_aimed(added, range(len(members)))])
+    return _with_consumers(plan) if faults else plan
+
+
+def _with_consumers(plan: Plan) -> Plan:
+    """Add random programs, with faults of their own."""
+    random = Random(f"{plan.seed}/consumers")
+    shared = [_consumer(random, is_alone=False) for _ in range(random.choice((2, 3)))]
+    consumers = (*shared, _consumer(random, is_alone=True))
+    classes = {kind: limits for kind, limits in GROUP_CLASSES.items() if "member" in kind}
+    first = len(plan.members)
+    added = _aimed(_faults(random, plan, classes)[::2], range(first, first + len(consumers)))
+    plan = replace(plan, consumers=consumers, expires_offsets=random.random() < _EXPIRING)
+    return _with_faults(plan, [*plan.faults, *added])
+
+
+def _with_faults(plan: Plan, faults: list[Fault]) -> Plan:
+    return plan.with_faults(tuple(sorted(faults, key=lambda one: one.at)))
+
+
+def _aimed(faults: list[Fault], programs: range) -> list[Fault]:
+    """Make the faults of members select one of these programs."""
+    return [
+        replace(one, first=programs[one.first % len(programs)]) if "member" in one.kind else one
+        for one in faults
+    ]
+
+
+def _consumer(random: Random, *, is_alone: bool) -> ConsumerPlan:
+    return ConsumerPlan(
+        is_alone=is_alone,
+        auto_commit=random.random() < 0.65,
+        auto_commit_interval_ms=random.choice((100, 300, 4_000)),
+        session_timeout_ms=random.choice((1_500, 3_000)),
+        max_poll_interval_ms=random.choice((1_500, 10_000)),
+        max_poll_records=random.choice((5, 500)),
+        is_static=random.random() < 0.2,
     )
 
 
@@ -45,8 +81,8 @@ def _member(random: Random) -> MemberPlan:
     )
 
 
-def _faults(random: Random, plan: Plan) -> list[Fault]:
-    kinds = [kind for kind, (chance, _) in GROUP_CLASSES.items() if random.random() < chance]
+def _faults(random: Random, plan: Plan, classes: dict[str, tuple[float, float]]) -> list[Fault]:
+    kinds = [kind for kind, (chance, _) in classes.items() if random.random() < chance]
     found: list[Fault] = []
     at = random.uniform(2.5, 4.0)
     while kinds and at < plan.lasts_s:
@@ -58,7 +94,7 @@ def _faults(random: Random, plan: Plan) -> list[Fault]:
                 random.randrange(60),
                 random.randrange(60),
                 random.random(),
-                random.uniform(0, GROUP_CLASSES[kind][1]),
+                random.uniform(0, classes[kind][1]),
             )
         )
         at += random.expovariate(1.0)

@@ -563,6 +563,12 @@ class Settings:
         self.broker = replace(self.broker, retention_interval_ms=_RETENTION_MS)
         self.coordinator = replace(self.coordinator, expiry_interval_ms=_RETENTION_MS)
 
+    def expire_offsets(self) -> None:
+        """Give committed offsets the shortest possible retention."""
+        self.coordinator = replace(
+            self.coordinator, offsets_retention_minutes=1, expiry_interval_ms=_RETENTION_MS
+        )
+
     def expect_protected_topics(self) -> None:
         """Report the finished jobs, and delete them, several times within any fault."""
         self.broker = replace(self.broker, retention_interval_ms=_RETENTION_MS)

@@ -137,6 +137,20 @@ class MemberPlan:
 
 
 @dataclass(frozen=True, slots=True)
+class ConsumerPlan:
+    """The settings of a consumer that random programs use."""
+
+    # True if it has a group of its own, and usually assigns partitions to itself.
+    is_alone: bool
+    auto_commit: bool
+    auto_commit_interval_ms: int = 300
+    session_timeout_ms: int = 3_000
+    max_poll_interval_ms: int = 10_000
+    max_poll_records: int = 500
+    is_static: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class ProgramPlan:
     """A program with a transactional id."""
 
@@ -223,6 +237,10 @@ class Plan:
     # Group coordinators, and members of a group that reads all topics.
     coordinators: int = 0
     members: tuple[MemberPlan, ...] = ()
+    # Consumers of other groups, which make random calls.
+    consumers: tuple[ConsumerPlan, ...] = ()
+    # True if unused offsets expire after a minute, and the schedule waits for that.
+    expires_offsets: bool = False
     # True if the nodes have Kafka ports, and each partition has Kafka readers too.
     kafka: bool = False
     # Transactional programs, and the coordinators' settings for them. With None, no id expires.

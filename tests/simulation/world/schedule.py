@@ -24,6 +24,7 @@ from tests.simulation.world.branches import Branches
 from tests.simulation.world.checks import Invariants, Violation
 from tests.simulation.world.clients import Reader, Writer
 from tests.simulation.world.compacted_logs import KeyedSends, differing_keys, missing_records
+from tests.simulation.world.consumers.workload import Consumers
 from tests.simulation.world.faults import FaultInjector
 from tests.simulation.world.groups import Groups
 from tests.simulation.world.kafka.findings import Findings
@@ -32,6 +33,7 @@ from tests.simulation.world.kafka.writer import KafkaWriter
 from tests.simulation.world.logs_on_disk import LogKey
 from tests.simulation.world.loop import Deadlock
 from tests.simulation.world.plan import SLOW_SYNC_S, Fault, Plan, TopicPlan, WriterPlan
+from tests.simulation.world.process import Process
 from tests.simulation.world.promises import Promises
 from tests.simulation.world.queues.workload import Queue
 from tests.simulation.world.quorum import QuorumFaults
@@ -171,6 +173,7 @@ class _Schedule:
         self._operator = Operator(world)
         self._promises = Promises(world, plan.topics)
         self._groups = Groups(world, plan, self._findings)
+        self._consumers = Consumers(world, plan)
         self._transactions = Transactions(world, plan, self._invariants, self._findings)
         self._queue = Queue(world, plan)
         self._injector = FaultInjector(
@@ -178,7 +181,7 @@ class _Schedule:
             plan,
             self._operator,
             self._promises,
-            self._groups,
+            [*self._groups.members, *self._consumers.hosts],
             self._transactions.programs,
             self._queue,
         )
@@ -189,6 +192,8 @@ class _Schedule:
         self._unreplicated = {one.name for one in plan.topics if one.replication_factor == 1}
         if plan.has_wrong_clocks:
             world.settings.expect_wrong_clocks()
+        if plan.expires_offsets:
+            world.settings.expire_offsets()
         if plan.queue and plan.queue.is_protected:
             world.settings.expect_protected_topics()
         world.network.delay_s = plan.delay_s
@@ -202,7 +207,7 @@ class _Schedule:
     def run(self) -> Report:
         """Run the whole schedule."""
         world, report = self._world, self._report
-        world.loop.after_event = self._invariants.after_event
+        world.loop.after_event = self._after_event
         world.broker_observers.append(lambda _: self._excuse())
         world.broker_observers.append(self._invariants.broker_starts)
         try:
@@ -215,6 +220,7 @@ class _Schedule:
         report.violations += self._groups.found
         lossy = {self._name_of(key) for key in self._invariants.excused}
         report.violations += self._findings.violations(lossy)
+        report.violations += self._consumers.violations(lossy)
         report.violations += self._queue.violations(lossy)
         report.violations += world.errors()
         report.events, report.trace = world.loop.events, world.loop.trace
@@ -226,6 +232,10 @@ class _Schedule:
         report.branches = self._branches.counts()
         report.story = self._injector.story
         return report
+
+    def _after_event(self, process: Process | None) -> None:
+        self._invariants.after_event(process)
+        self._consumers.after_event(process)
 
     # The phases of a schedule
 
@@ -269,6 +279,7 @@ class _Schedule:
         for client in (*self._writers, *self._readers):
             client.start()
         self._groups.start()
+        self._consumers.start()
         self._transactions.start()
         self._queue.start()
 
@@ -355,6 +366,7 @@ class _Schedule:
             self._until(is_current, _STABLE_S, "backup-stuck")
         if backup.awaits_cleanup if backup else self._plan.tiering:
             self._until(lambda: not self._garbage(), _STABLE_S, "garbage-stays")
+        self._consumers.run_without_faults()
         # A request of the operator can outlast the faults, and may have just moved a leader.
         self._until(self._settled, _DRAIN_S, "not-settled")
         self._read_again()
@@ -365,6 +377,8 @@ class _Schedule:
         )
         ends = {(reader.topic, reader.partition): reader.until or 0 for reader in self._readers}
         self._until(lambda: self._groups.finished(ends), _DRAIN_S, "group-stuck")
+        self._until(lambda: self._consumers.finished(ends), _DRAIN_S, "consumers-stuck")
+        self._consumers.outlast_retention()
 
     def _garbage(self) -> list[str]:
         return [key for key in self._archive.garbage() if not self._points.keeps(key)]
@@ -545,7 +559,8 @@ class _Schedule:
             lines.append(str(self._injector.erasures))
         if self._plan.has_policies:
             lines.append(str(self._injector.policies))
-        return "\n    ".join([*lines, str(self._groups), str(self._transactions), str(self._queue)])
+        workloads = (self._groups, self._consumers, self._transactions, self._queue)
+        return "\n    ".join([*lines, *map(str, workloads)])
 
     def _leader_of(self, topic: str, partition: int) -> Any:
         """Return the leader replica according to the newest image, or None if it is not serving
@@ -621,6 +636,7 @@ class _Schedule:
         for send in self.history.sends:
             if send.outcome is Outcome.OK and send not in excused:
                 self._groups.look_for(send)
+                self._consumers.note_record(send)
         if not self._plan.sealing:  # ``SealedLogs`` has compared every record.
             self._check_compacted_logs(lambda send: self._promises.excuses(keys[send.key], send))
         outdone = {self._name_of(key) for key in self._invariants.excused}

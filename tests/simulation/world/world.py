@@ -7,9 +7,11 @@ from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from random import Random
 from typing import Any
+from unittest.mock import patch
 
 import structlog
 
+from millstream._client.clock import Real
 from millstream_server.coordinator.transactions.config import TransactionConfig
 from millstream_server.storage.model.errors import StorageError
 from tests.simulation.world.archive.store import SimArchive
@@ -213,7 +215,9 @@ def simulation(make: Callable[[], World]) -> Generator[World, None, None]:
     levels_before = {name: logging.getLogger(name).level for name in levels}
     _set_levels(levels)
     try:
-        yield world
+        # An iteration over a consumer reads this clock directly.
+        with patch.object(Real, "monotonic", staticmethod(world.loop.time)):
+            yield world
     finally:
         world.close()
         gc.unfreeze()

@@ -1,0 +1,1 @@
+"""Random programs that use every call of the SDK's consumer, and the checks of its contract."""

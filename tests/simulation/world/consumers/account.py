@@ -1,0 +1,164 @@
+"""Follows one consumer's positions from its program's calls, by the contract in ``groups.md``.
+
+The account tells the ledger which commits are allowed or due, and checks each delivery
+(invariant 64, delivery):
+
+- ``record-of-other-partition``: the partition is assigned, and not revoked or lost.
+- ``record-while-paused``: the partition is not paused.
+- ``record-out-of-turn``: the record is the next one after the last delivered record or seek.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
+
+from tests.simulation.world.consumers.ledger import DueCommit, Ledger, Seek
+from tests.simulation.world.consumers.targets import Target
+from tests.simulation.world.group_history import Place
+
+
+@dataclass
+class _Reading:
+    """A partition from its assignment on. It is kept until the next assignment, because ``commit``
+    includes a revoked partition until the consumer has released it."""
+
+    position: Target
+    processed: Target
+    is_assigned: bool = False
+    is_paused: bool = False
+    seek: Seek | None = None
+    # True if no record has arrived since the last seek.
+    awaits_seek: bool = False
+    due: list[DueCommit] = field(default_factory=list)
+
+
+class Account:
+    """The positions of one consumer, as its program knows them."""
+
+    def __init__(self, name: str, ledger: Ledger, *, auto_commit: bool) -> None:
+        self.name = name
+        self.ledger = ledger
+        self.is_member = True
+        self._auto_commit = auto_commit
+        self._readings: dict[Place, _Reading] = {}
+
+    @property
+    def places(self) -> list[Place]:
+        """The partitions that the program knows to be assigned."""
+        return sorted(place for place, reading in self._readings.items() if reading.is_assigned)
+
+    def _of(self, place: Place) -> _Reading:
+        if place not in self._readings:
+            start = self.ledger.committed_target(place)
+            self._readings[place] = _Reading(start, start)
+        return self._readings[place]
+
+    # Assignments
+
+    def assigned(self, places: Iterable[Place]) -> None:
+        """Record a call of ``on_assign``, or of ``assign`` with new partitions."""
+        for place in places:
+            before = self._readings.pop(place, None)
+            reading = self._of(place)
+            reading.is_assigned = True
+            self.ledger.owners.assigned(self.name, place, self.ledger.now_s())
+            if not self.is_member:
+                self.ledger.set_self_assigned(place, True)
+            elif before is not None and before.awaits_seek:
+                # The listener is notified late, so the seek may belong to this assignment already.
+                reading.position = reading.processed = Target.looked_up()
+                reading.seek = before.seek
+
+    def revoked(self, places: Iterable[Place]) -> None:
+        """Record that partitions were revoked or unassigned."""
+        self.lost(places)
+        for place in places:
+            self._of(place).awaits_seek = False
+
+    def lost(self, places: Iterable[Place]) -> None:
+        """Record that partitions were lost."""
+        for place in places:
+            self._of(place).is_assigned = False
+            self.ledger.set_self_assigned(place, False)
+
+    def set_paused(self, place: Place, is_paused: bool) -> None:
+        """Record a call of ``pause`` or ``resume``."""
+        self._of(place).is_paused = is_paused
+
+    # Positions
+
+    def sought(self, place: Place, target: Target) -> None:
+        """Record a seek, which declares everything before its target processed."""
+        reading = self._of(place)
+        reading.position = reading.processed = target
+        reading.seek = Seek(self.name, self.ledger.now_s(), self.is_member)
+        reading.awaits_seek = True
+        for due in reading.due:
+            self.ledger.waive(due)
+        reading.due.clear()
+        if self._auto_commit:
+            self.ledger.allow(place, target, reading.seek)
+
+    def asks_for_more(self) -> None:
+        """Record the start of a call that may count the delivered records as processed. If it
+        fails or is cancelled, it may not have got that far."""
+        if self._auto_commit:
+            self.commits_positions()
+
+    def all_processed(self) -> None:
+        """Record that the delivered records certainly count as processed."""
+        for reading in self._readings.values():
+            reading.processed = reading.position
+
+    def returned(self, offsets: Mapping[Place, list[int]], assignment: Collection[Place]) -> None:
+        """Check the records that a call has just returned, with the result of ``assignment()``."""
+        self.all_processed()
+        for place, delivered in offsets.items():
+            self._check_delivery(place, delivered, is_listed=place in assignment)
+            self.ledger.received(self.name, place, delivered)
+
+    def _check_delivery(self, place: Place, offsets: list[int], *, is_listed: bool) -> None:
+        reading, ledger = self._of(place), self.ledger
+        text = f"{self.name} received the offsets {offsets[0]} to {offsets[-1]}"
+        if not (reading.is_assigned and is_listed):
+            ledger.note("record-of-other-partition", place, f"{text}, which it does not own")
+        elif reading.is_paused:
+            ledger.note("record-while-paused", place, text)
+        for offset in offsets:
+            position = reading.position
+            if offset != position.low or not position.is_resolved:
+                text = f"{self.name} received offset {offset} at position {position}"
+                ledger.check("record-out-of-turn", place, offset, [position], text)
+            position.resolve(offset)
+            reading.position = Target.at(offset + 1)
+        reading.awaits_seek = False
+
+    # Commits
+
+    def commits_positions(self) -> None:
+        """Record a call of ``commit`` without offsets."""
+        for place, reading in self._readings.items():
+            self.ledger.allow(place, reading.position, reading.seek)
+
+    def commits(self, place: Place, offset: int) -> None:
+        """Record a call of ``commit`` with an offset."""
+        self.ledger.allow(place, Target.at(offset), self._of(place).seek)
+
+    def expect_positions(self, places: Iterable[Place], reason: str) -> list[DueCommit]:
+        """Begin to wait for a commit of the positions."""
+        return self._expect(places, reason, processed=False)
+
+    def expect_processed(self, places: Iterable[Place], reason: str) -> list[DueCommit]:
+        """Begin to wait for an automatic commit, if one must succeed now."""
+        is_due = self._auto_commit and self.ledger.is_calm
+        return self._expect(places, reason, processed=True) if is_due else []
+
+    def _expect(self, places: Iterable[Place], reason: str, *, processed: bool) -> list[DueCommit]:
+        found = []
+        for place in sorted(places):
+            reading = self._of(place)
+            low = reading.processed if processed else reading.position
+            if reading.is_assigned and low.is_resolved:
+                due = self.ledger.expect(place, low, reading.position, f"{self.name} {reason}")
+                reading.due = [*(one for one in reading.due if not one.is_met), due]
+                found.append(due)
+        return found
