@@ -28,6 +28,9 @@ class _Reading:
     seek: Seek | None = None
     # True if no record has arrived since the last seek.
     awaits_seek: bool = False
+    # The highest offset that the program has committed by name since the last seek, if that may be
+    # ahead of the position. Lower commits are rejected until the position has passed it.
+    committed_ahead: int = 0
     due: list[DueCommit] = field(default_factory=list)
 
 
@@ -92,11 +95,15 @@ class Account:
         reading.position = reading.processed = target
         reading.seek = Seek(self.name, self.ledger.now_s(), self.is_member)
         reading.awaits_seek = True
+        reading.committed_ahead = 0
+        self._waive_due(reading)
+        if self._auto_commit:
+            self.ledger.allow(place, target, reading.seek)
+
+    def _waive_due(self, reading: _Reading) -> None:
         for due in reading.due:
             self.ledger.waive(due)
         reading.due.clear()
-        if self._auto_commit:
-            self.ledger.allow(place, target, reading.seek)
 
     def asks_for_more(self) -> None:
         """Record the start of a call that may count the delivered records as processed. If it
@@ -141,7 +148,11 @@ class Account:
 
     def commits(self, place: Place, offset: int) -> None:
         """Record a call of ``commit`` with an offset."""
-        self.ledger.allow(place, Target.at(offset), self._of(place).seek)
+        reading = self._of(place)
+        self.ledger.allow(place, Target.at(offset), reading.seek)
+        if offset > reading.position.low:
+            reading.committed_ahead = max(reading.committed_ahead, offset)
+            self._waive_due(reading)
 
     def expect_positions(self, places: Iterable[Place], reason: str) -> list[DueCommit]:
         """Begin to wait for a commit of the positions."""
@@ -158,7 +169,8 @@ class Account:
             reading = self._of(place)
             low = reading.processed if processed else reading.position
             if reading.is_assigned and low.is_resolved:
-                due = self.ledger.expect(place, low, reading.position, f"{self.name} {reason}")
+                target = Target(low.low, max(reading.position.high, reading.committed_ahead))
+                due = self.ledger.expect(place, target, f"{self.name} {reason}")
                 reading.due = [*(one for one in reading.due if not one.is_met), due]
                 found.append(due)
         return found

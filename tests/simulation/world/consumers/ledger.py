@@ -109,9 +109,9 @@ class Ledger:
         """Record that a consumer begins or stops reading a partition without being a member."""
         self._partitions[place].self_assigned_at_s = self.now_s() if is_assigned else None
 
-    def expect(self, place: Place, low: Target, high: Target, reason: str) -> DueCommit:
+    def expect(self, place: Place, target: Target, reason: str) -> DueCommit:
         """Begin to wait for a commit. Pass the result to ``check_due`` or ``waive``."""
-        due = DueCommit(place, Target(low.low, high.high), reason)
+        due = DueCommit(place, target, reason)
         known = self._partitions[place]
         known.due.append(due)
         self._meet_due(known)
@@ -182,7 +182,7 @@ class Ledger:
         self._note(name, place, text, [])
 
     def _note(self, name: str, place: Place, text: str, unless_empty: list[range]) -> None:
-        text = f"{self.name} {place} at {self.now_s():.3f} s: {text}"
+        text = f"{self.name} {tuple(place)} at {self.now_s():.3f} s: {text}"
         self._findings.append(_Finding(name, place, text, unless_empty))
 
     def violations(

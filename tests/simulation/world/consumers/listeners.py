@@ -7,7 +7,7 @@ from random import Random
 from millstream import RebalanceListener, TopicPartition
 from tests.simulation.world.consumers.account import Account
 
-_SLOW_S = 0.8
+SLOW_S = 0.8
 _FAILURES = 0.05
 
 
@@ -16,9 +16,17 @@ class ListenerError(Exception):
 
 
 class PlainListener(RebalanceListener):
-    """Records each event in the account, and calls ``move`` to seek or pause."""
+    """Records each event in the account, and calls ``move`` to seek or pause. ``revoking`` receives
+    the revoked partitions before the account does."""
 
-    def __init__(self, account: Account, random: Random, move: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        account: Account,
+        random: Random,
+        revoking: Callable[[list[TopicPartition]], None],
+        move: Callable[[], None],
+    ) -> None:
+        self._revoking = revoking
         self._account = account
         self._random = random
         self._move = move
@@ -32,6 +40,7 @@ class PlainListener(RebalanceListener):
 
     def on_revoke(self, partitions: list[TopicPartition]) -> Awaitable[None] | None:
         """See ``RebalanceListener``."""
+        self._revoking(partitions)
         self._account.revoked(partitions)
         return self._react() if self.is_active else None
 
@@ -55,15 +64,16 @@ class WaitingListener(PlainListener):
         self,
         account: Account,
         random: Random,
+        revoking: Callable[[list[TopicPartition]], None],
         move: Callable[[], None],
         commit: Callable[[], Awaitable[None]],
     ) -> None:
-        super().__init__(account, random, move)
+        super().__init__(account, random, revoking, move)
         self._commit = commit
 
     async def _react(self) -> None:
         if self._random.random() < 0.3:
-            await asyncio.sleep(self._random.uniform(0, _SLOW_S))
+            await asyncio.sleep(self._random.uniform(0, SLOW_S))
         if self._random.random() < 0.7:
             await self._commit()
         super()._react()

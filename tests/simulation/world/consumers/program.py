@@ -12,7 +12,12 @@ from millstream import AsyncConsumer, LogTruncatedError, MillstreamError, TopicP
 from tests.simulation.world.consumers.account import Account
 from tests.simulation.world.consumers.commits import Commits
 from tests.simulation.world.consumers.ledger import DueCommit
-from tests.simulation.world.consumers.listeners import ListenerError, PlainListener, WaitingListener
+from tests.simulation.world.consumers.listeners import (
+    SLOW_S,
+    ListenerError,
+    PlainListener,
+    WaitingListener,
+)
 from tests.simulation.world.consumers.moves import Moves
 from tests.simulation.world.consumers.reads import Offsets, Reads
 from tests.simulation.world.group_history import Place
@@ -58,14 +63,18 @@ class RandomProgram:
         self._moves = Moves(consumer, account, self._reads, random)
         self._commits = Commits(consumer, account, self._reads, random)
         self._listener = (
-            PlainListener(account, random, self._move)
+            PlainListener(account, random, self._revoking, self._move)
             if random.random() < 0.3
-            else WaitingListener(account, random, self._move, self._commit)
+            else WaitingListener(
+                account, random, self._revoking, self._move, self._commit_in_listener
+            )
         )
         self._weights: dict[str, float] = {}
         self._move_share = random.choice((0.0, 0.1, 0.3))
         self._commit_share = random.choice((0.0, 0.0, 0.2) if plan.auto_commit else (0.2, 0.7))
         self._has_failed = False
+        # The commits that revocations have made due, each with its deadline.
+        self._due_at_revocations: list[tuple[float, DueCommit]] = []
         self.last_error = ""
 
     def _draw(self, names: Iterable[str]) -> str:
@@ -131,7 +140,9 @@ class RandomProgram:
         if ending != "exception":
             self._account.asks_for_more()
             self._account.all_processed()
-        return [] if ending == "hasty_close" else self._expect_at_end(f"has ended by {ending}")
+        if ending == "hasty_close":
+            return []
+        return self._expect_release(self._consumer.assignment(), f"has ended by {ending}")
 
     async def _close(self, ending: str) -> None:
         if ending == "exception":
@@ -141,10 +152,15 @@ class RandomProgram:
         elif ending != "exit":
             await self._consumer.close(0.01 if ending == "hasty_close" else None)
 
-    def _expect_at_end(self, reason: str) -> list[DueCommit]:
+    def _expect_release(self, places: Iterable[Place], reason: str) -> list[DueCommit]:
         if self._account.is_member and self._plan.max_poll_interval_ms < _PATIENT_MS:
             return []
-        return self._account.expect_processed(self._consumer.assignment(), reason)
+        return self._account.expect_processed(places, reason)
+
+    def _revoking(self, places: list[TopicPartition]) -> None:
+        deadline_s = self._world.loop.now + SLOW_S + _COMMIT_S
+        expected = self._expect_release(places, "has released the partition")
+        self._due_at_revocations += [(deadline_s, due) for due in expected]
 
     async def _finish(self, is_leaving: Callable[[], bool]) -> None:
         """Read everything. Commit only new positions, so that unused offsets can expire."""
@@ -166,6 +182,8 @@ class RandomProgram:
 
     async def _step(self) -> None:
         await self._read()
+        while self._due_at_revocations and self._due_at_revocations[0][0] < self._world.loop.now:
+            self._account.ledger.check_due(self._due_at_revocations.pop(0)[1])
         if self._chance(0.06):
             self._choose_partitions(as_member=self._account.is_member)
         elif self._chance(0.02):
@@ -181,6 +199,13 @@ class RandomProgram:
             await self._commit()
         if self._chance(self._move_share):
             self._move()
+        if self._chance(self._move_share / 2):
+            await self._hurry()
+
+    async def _hurry(self) -> None:
+        """Make several calls, each while the requests of the earlier ones are still in flight."""
+        for _ in range(self._random.randint(2, 5)):
+            await self._interfere(within_s=self._random.choice((0.0, 0.01)))
 
     async def _hang(self) -> None:
         """Hang until the processed records must have been committed, by the commit interval or
@@ -205,6 +230,13 @@ class RandomProgram:
         with self._surviving_errors():
             await self._commits.all[self._draw(self._commits.all)]()
 
+    async def _commit_in_listener(self) -> None:
+        if self._chance(0.5):
+            await self._commit()
+            return
+        with self._surviving_errors():
+            await self._commits.commit()
+
     # Subscriptions
 
     def _choose_partitions(self, *, as_member: bool, everything: bool = False) -> None:
@@ -228,9 +260,11 @@ class RandomProgram:
         account = self._account
         account.asks_for_more()
         account.all_processed()
-        expected = self._expect_at_end("has unsubscribed")
-        await (self._consumer.unsubscribe() if account.is_member else self._consumer.unassign())
+        expected = self._expect_release(self._consumer.assignment(), "has unsubscribed")
+        with suppress(ListenerError):
+            await (self._consumer.unsubscribe() if account.is_member else self._consumer.unassign())
         account.revoked(account.places)
+        self._due_at_revocations.clear()
         for due in expected:
             account.ledger.check_due(due)
 
@@ -242,7 +276,7 @@ class RandomProgram:
         if self._chance(0.15):
             await self._iterate(patience_s)
             return
-        beside = self._process.spawn(self._interfere()) if self._chance(0.25) else None
+        beside = self._process.spawn(self._interfere(0.5)) if self._chance(0.25) else None
         if self._chance(0.5):
             with suppress(TimeoutError):
                 async with asyncio.timeout(patience_s):
@@ -268,12 +302,12 @@ class RandomProgram:
         self._account.returned(offsets, self._consumer.assignment())
         self._world.count("program_records", sum(map(len, offsets.values())))
 
-    async def _interfere(self) -> None:
-        await asyncio.sleep(self._random.uniform(0, 0.5))
-        name = self._draw(("commit_from_task", "move_from_task", "subscribe_from_task"))
-        if name == "commit_from_task":
+    async def _interfere(self, within_s: float) -> None:
+        await asyncio.sleep(self._random.uniform(0, within_s))
+        name = self._draw(("interfering_commit", "interfering_move", "interfering_subscription"))
+        if name == "interfering_commit":
             await self._commit()
-        elif name == "move_from_task":
+        elif name == "interfering_move":
             self._move()
         else:
             self._choose_partitions(as_member=self._account.is_member)
