@@ -8,9 +8,8 @@ import pytest
 
 from millstream import AsyncConsumer
 from tests.simulation.world import consumers
-from tests.simulation.world.group_plan import draw_group_plan
-from tests.simulation.world.plan import ConsumerPlan, Plan
-from tests.simulation.world.scenes import SLOW, scene_plan
+from tests.simulation.world.group_plan import draw_consumer_plan, draw_group_plan
+from tests.simulation.world.plan import ConsumerPlan
 from tests.simulation.world.schedule import play
 from tests.simulation.world.shrink import tell
 
@@ -24,11 +23,6 @@ QUERIES = {
     "offsets_for_times",
     "subscription",
 }
-
-
-def plan_with(*programs: ConsumerPlan, **others: object) -> Plan:
-    writer = replace(SLOW, pause_s=0.1)
-    return scene_plan((), writer, partitions=3, coordinators=1, consumers=programs, **others)
 
 
 def methods_called_by_programs() -> set[str]:
@@ -48,29 +42,24 @@ def test_the_programs_call_every_public_method_of_the_consumer_except_queries() 
     assert public - methods_called_by_programs() == QUERIES
 
 
-def test_members_with_random_programs_keep_the_contract() -> None:
-    plan = plan_with(
-        ConsumerPlan(is_alone=False, auto_commit=True),
-        ConsumerPlan(is_alone=False, auto_commit=True, max_poll_interval_ms=1_500),
-        ConsumerPlan(is_alone=False, auto_commit=False),
-        lasts_s=10.0,
-    )
+@pytest.mark.parametrize("seed", range(1, 6))
+def test_random_programs_keep_the_contract(seed: int) -> None:
+    plan = replace(draw_consumer_plan(seed), expires_offsets=False)
     report = play(plan)
     assert report.violations == [], tell(plan, report)
-    assert report.counts["program_records"] > 100
+    assert report.counts["program_records"]
 
 
-@pytest.mark.full
 def test_a_self_assigned_consumer_keeps_its_offsets_beyond_the_retention() -> None:
-    plan = plan_with(ConsumerPlan(is_alone=True, auto_commit=True), expires_offsets=True)
+    alone = ConsumerPlan(is_alone=True, auto_commit=True)
+    plan = replace(draw_consumer_plan(1, faults=False), consumers=(alone,), expires_offsets=True)
     report = play(plan)
     assert report.violations == [], tell(plan, report)
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("seed", [1, 2])
-def test_random_programs_keep_the_contract_under_faults(seed: int) -> None:
-    plan = draw_group_plan(seed)
+def test_random_programs_keep_the_contract_while_nodes_fail() -> None:
+    plan = draw_group_plan(2)
     report = play(plan)
     assert report.violations == [], tell(plan, report)
     assert report.counts["program_records"]

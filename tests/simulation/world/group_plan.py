@@ -5,6 +5,7 @@ from dataclasses import replace
 from random import Random
 
 from tests.simulation.world.plan import ConsumerPlan, Fault, MemberPlan, Plan, draw_plan
+from tests.simulation.world.scenes import SLOW, scene_plan
 
 # Additional fault classes, in the same format as ``plan.CLASSES``.
 GROUP_CLASSES: dict[str, tuple[float, float]] = {
@@ -31,6 +32,13 @@ def draw_group_plan(seed: int, *, faults: bool = True) -> Plan:
     kept = [fault for fault in plan.faults if fault.kind != "delete_records"]
     plan = replace(plan, coordinators=coordinators, members=members)
     plan = _with_faults(plan, [*kept, *_aimed(added, range(len(members)))])
+    return _with_consumers(plan) if faults else plan
+
+
+def draw_consumer_plan(seed: int, *, faults: bool = True) -> Plan:
+    """A short schedule in which only the random programs read and fail."""
+    writer = replace(SLOW, pause_s=0.1)
+    plan = replace(scene_plan((), writer, partitions=3, coordinators=1, lasts_s=8.0), seed=seed)
     return _with_consumers(plan) if faults else plan
 
 

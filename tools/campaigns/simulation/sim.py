@@ -7,7 +7,8 @@ Variables, in addition to those of ``simulated.py``:
 - FAULTS=0: runs the schedules without faults.
 - SCHEDULES: runs only ``groups``, ``kafka``, ``kafka-groups``, ``transactions``, ``sealing``,
   ``copies``, ``archive``, ``backups``, ``clones``, ``policies``, ``queues``, ``clocks``, ``calls``,
-  or one scene from a ``scenes.py`` or ``*plans.py`` below ``tests/simulation/world``.
+  ``consumers``, or one scene from a ``scenes.py`` or ``*plans.py`` below
+  ``tests/simulation/world``.
 
 To replay a failing seed, set FIRST_SEED to it and SEEDS to 1.
 """
@@ -24,7 +25,7 @@ from tests.simulation.world.backups.plans import BACKUP_SCENES, with_backups
 from tests.simulation.world.branches import WANTED
 from tests.simulation.world.clock_jumps import with_clock_jumps
 from tests.simulation.world.deletion_scenes import DELETION_SCENES
-from tests.simulation.world.group_plan import draw_group_plan
+from tests.simulation.world.group_plan import draw_consumer_plan, draw_group_plan
 from tests.simulation.world.kafka.plans import with_kafka
 from tests.simulation.world.leader_plan import draw_leader_plan
 from tests.simulation.world.plan import CLASSES, Plan, draw_plan, with_compaction
@@ -46,6 +47,7 @@ from tools.figures import integer, print_result
 _SEEDS_FOR_ALL = 200
 _KINDS = (
     "groups",
+    "consumers",
     "kafka",
     "kafka-groups",
     "transactions",
@@ -140,6 +142,8 @@ def schedules_of(kind: str, *, faults: bool, replicas: int = 0) -> Callable[[int
     """Return the function that draws the schedule of a seed, for a value of SCHEDULES."""
     if kind == "groups":
         return partial(draw_group_plan, faults=faults)
+    if kind == "consumers":
+        return partial(draw_consumer_plan, faults=faults)
     if kind == "clocks":
         return _draw_with_clock_jumps if faults else partial(draw_plan, faults=False)
     if kind == "copies":

@@ -128,8 +128,8 @@ class RandomProgram:
                     ending = self._draw(_ENDINGS)
                     expected = await self._begin_to_close(ending)
                     await self._close(ending)
-            for due in expected:
-                self._account.ledger.check_due(due)
+        for due in expected:
+            self._account.ledger.check_due(due)
         self._account.revoked(self._account.places)
 
     async def _begin_to_close(self, ending: str) -> list[DueCommit]:
