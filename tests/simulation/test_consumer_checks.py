@@ -30,8 +30,8 @@ def receive(account: Account, offsets: range) -> None:
 
 
 def commit(account: Account, offset: int) -> None:
-    account.commits(PLACE, offset)
-    account.ledger.changed(PLACE, offset)
+    with account.committing({PLACE: offset}):
+        account.ledger.changed(PLACE, offset)
 
 
 def found(ledger: Ledger) -> list[str]:
@@ -47,8 +47,8 @@ def test_an_automatic_commit_may_not_include_the_last_list(ledger, offset, names
 
 @pytest.mark.parametrize(("offset", "names"), [(5, []), (6, ["commit-unasked"])])
 def test_a_plain_commit_may_include_only_delivered_records(ledger, offset, names):
-    reader(ledger, range(5), auto_commit=False).commits_positions()
-    ledger.changed(PLACE, offset)
+    with reader(ledger, range(5), auto_commit=False).committing():
+        ledger.changed(PLACE, offset)
     assert found(ledger) == names
 
 

@@ -8,7 +8,8 @@ The account tells the ledger which commits are allowed or due, and checks each d
 - ``record-out-of-turn``: the record is the next one after the last delivered record or seek.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Generator, Iterable, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from tests.simulation.world.consumers.ledger import DueCommit, Ledger, Seek
@@ -43,6 +44,8 @@ class Account:
         self.is_member = True
         self._auto_commit = auto_commit
         self._readings: dict[Place, _Reading] = {}
+        # The offsets of each pending call of ``commit``, or None for the positions.
+        self._commit_calls: list[Mapping[Place, int] | None] = []
 
     @property
     def places(self) -> list[Place]:
@@ -99,6 +102,7 @@ class Account:
         self._waive_due(reading)
         if self._auto_commit:
             self.ledger.allow(place, target, reading.seek)
+        self._allow_pending_commits()
 
     def _waive_due(self, reading: _Reading) -> None:
         for due in reading.due:
@@ -109,7 +113,7 @@ class Account:
         """Record the start of a call that may count the delivered records as processed. If it
         fails or is cancelled, it may not have got that far."""
         if self._auto_commit:
-            self.commits_positions()
+            self._allow_positions()
 
     def all_processed(self) -> None:
         """Record that the delivered records certainly count as processed."""
@@ -122,6 +126,7 @@ class Account:
         for place, delivered in offsets.items():
             self._check_delivery(place, delivered, is_listed=place in assignment)
             self.ledger.received(self.name, place, delivered)
+        self._allow_pending_commits()
 
     def _check_delivery(self, place: Place, offsets: list[int], *, is_listed: bool) -> None:
         reading, ledger = self._of(place), self.ledger
@@ -138,16 +143,34 @@ class Account:
             position.resolve(offset)
             reading.position = Target.at(offset + 1)
         reading.awaits_seek = False
+        for due in reading.due:
+            due.target.high = max(due.target.high, reading.position.high)
 
     # Commits
 
-    def commits_positions(self) -> None:
-        """Record a call of ``commit`` without offsets."""
+    @contextmanager
+    def committing(self, offsets: Mapping[Place, int] | None = None) -> Generator[None, None, None]:
+        """Record a call of ``commit``. It takes effect at any moment before it returns, while other
+        tasks may read and seek."""
+        self._commit_calls.append(offsets)
+        self._allow_pending_commits()
+        try:
+            yield
+        finally:
+            self._commit_calls.remove(offsets)
+
+    def _allow_pending_commits(self) -> None:
+        for offsets in self._commit_calls:
+            if offsets is None:
+                self._allow_positions()
+            for place, offset in (offsets or {}).items():
+                self._allow_offset(place, offset)
+
+    def _allow_positions(self) -> None:
         for place, reading in self._readings.items():
             self.ledger.allow(place, reading.position, reading.seek)
 
-    def commits(self, place: Place, offset: int) -> None:
-        """Record a call of ``commit`` with an offset."""
+    def _allow_offset(self, place: Place, offset: int) -> None:
         reading = self._of(place)
         self.ledger.allow(place, Target.at(offset), reading.seek)
         if offset > reading.position.low:

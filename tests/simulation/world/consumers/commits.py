@@ -29,10 +29,10 @@ class Commits:
         """Commit the positions. If the coordinator responds, it must have accepted those that are
         behind the committed offset because of a seek."""
         account, ledger = self._account, self._account.ledger
-        account.commits_positions()
         expected = account.expect_positions(self._consumer.assignment(), "has called commit()")
         try:
-            await self._consumer.commit(timeout_ms=self._random.choice((None, 1_000)))
+            with account.committing():
+                await self._consumer.commit(timeout_ms=self._random.choice((None, 1_000)))
         except InvalidCommitOffsetError:
             # Under faults, a late commit of the former owner may have overtaken this one.
             for due in expected if ledger.is_calm else ():
@@ -47,8 +47,8 @@ class Commits:
                 ledger.waive(due)
 
     async def _commit_asynchronous(self) -> None:
-        self._account.commits_positions()
-        await self._consumer.commit(asynchronous=True)
+        with self._account.committing():
+            await self._consumer.commit(asynchronous=True)
 
     def _places(self) -> list[TopicPartition]:
         return [TopicPartition(*one) for one in self._account.places if one in self._reads.records]
@@ -58,16 +58,18 @@ class Commits:
         if places := self._places():
             place = self._random.choice(places)
             record = self._reads.records[place]
-            self._account.commits(place, record.offset + 1)
-            if self._random.random() < 0.5:
-                await self._consumer.commit(record)
-            else:
-                await self._consumer.commit(message=record, asynchronous=True)
+            with self._account.committing({place: record.offset + 1}):
+                if self._random.random() < 0.5:
+                    await self._consumer.commit(record)
+                else:
+                    await self._consumer.commit(message=record, asynchronous=True)
 
     async def _commit_offsets(self) -> None:
-        offsets = {}
-        for place in self._places():
-            offset = max(0, self._reads.records[place].offset + 1 - self._random.choice((0, 0, 3)))
-            self._account.commits(place, offset)
-            offsets[place] = OffsetAndMetadata(offset, "note")
-        await self._consumer.commit(offsets)
+        offsets = {
+            place: max(0, self._reads.records[place].offset + 1 - self._random.choice((0, 0, 3)))
+            for place in self._places()
+        }
+        with self._account.committing(offsets):
+            await self._consumer.commit(
+                {place: OffsetAndMetadata(offset, "note") for place, offset in offsets.items()}
+            )
