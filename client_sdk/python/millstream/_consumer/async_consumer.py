@@ -183,22 +183,29 @@ class AsyncConsumer(UnsupportedConsumerNames):
         limit_ms = self._config.request_timeout_ms if timeout_ms is None else timeout_ms
         if processed:
             core.delivery.mark_processed()
+        # The listener's exception is raised last. Otherwise the member would keep partitions that
+        # it no longer reads.
+        failures: list[BaseException] = []
         if self._handling is not None:
             handled, _ = await asyncio.wait((self._handling,), timeout=limit_ms / 1000)
-            for task in handled:
-                task.result()  # Raise the listener's exception, if there is one.
+            failures += filter(None, (task.exception() for task in handled))
         if core.auto_commit.is_enabled:
             await self._wait(lambda: not core.commits.awaits_seek, min(limit_ms, _LEAVE_MS_MAX))
         names = list(core.fetcher.partitions)
         event = core.revoke_all()
         if event is not None:
-            await self._call_listener(event)
+            try:
+                await self._call_listener(event)
+            except Exception as error:  # noqa: BLE001 - raised below
+                failures.append(error)
         core.commit_processed(names, self._now_ms())
         self._pump()
         await self._wait(lambda: not core.commits.pending(), limit_ms)
         core.forget_subscription(self._now_ms())
         self._pump()
         await self._wait(lambda: core.left, min(limit_ms, _LEAVE_MS_MAX))
+        if failures:
+            raise failures[0]
 
     async def __aenter__(self) -> Self:
         await self.start()

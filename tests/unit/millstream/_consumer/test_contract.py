@@ -122,6 +122,21 @@ def test_a_commit_in_on_revoke_leaves_out_the_records_of_the_pending_call(orders
             assert returned == [(kept.partition, offset) for offset in range(25)]
 
 
+def test_a_failing_listener_does_not_stop_unsubscribe_halfway(orders):
+    class Failing(RebalanceListener):
+        def on_revoke(self, partitions):
+            raise KeyError
+
+    orders.fill(10)
+    with orders.consumer(listener=Failing()) as consumer:
+        consumer.consume(4, LIMIT_S)
+        with pytest.raises(KeyError):
+            consumer.unsubscribe()
+        assert orders.committed() == 4
+        consumer.subscribe([orders.name])
+        assert offsets_of(consumer.consume(6, LIMIT_S)) == list(range(4, 10))
+
+
 def test_closing_from_another_thread_commits_nothing_of_the_pending_call(orders):
     orders.fill(10)
     with orders.consumer() as consumer, ThreadPoolExecutor(1) as thread:
