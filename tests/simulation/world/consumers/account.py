@@ -1,7 +1,7 @@
 """Follows one consumer's positions from its program's calls, by the contract in ``groups.md``.
 
 The account tells the ledger which commits are allowed or due, and checks each delivery
-(invariant 64, delivery):
+(invariant 65, delivery):
 
 - ``record-of-other-partition``: the partition is assigned, and not revoked or lost.
 - ``record-while-paused``: the partition is not paused.

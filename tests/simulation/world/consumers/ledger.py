@@ -1,12 +1,12 @@
 """Compares the offsets that a coordinator stores for a group with what its programs allowed.
 
 - ``commit-unasked``: an offset is stored only if a program asked to commit it, or if a program with
-  automatic commits had processed exactly the records before it (invariant 65, commits).
+  automatic commits had processed exactly the records before it (invariant 66, commits).
 - ``lowered-without-seek``: an offset decreases only after a seek of the partition's owner
   (invariant 29, committed offsets).
 - ``processed-not-committed``, ``replay-not-committed``: a commit that is due reaches the
-  coordinator (invariant 66, automatic commits).
-- ``offset-expired``: the offset of a partition that is being read is not deleted (invariant 67).
+  coordinator (invariant 67, automatic commits).
+- ``offset-expired``: the offset of a partition that is being read is not deleted (invariant 68).
 """
 
 from collections import defaultdict
