@@ -52,6 +52,15 @@ class Account:
         """The partitions that the program knows to be assigned."""
         return sorted(place for place, reading in self._readings.items() if reading.is_assigned)
 
+    @property
+    def awaits_auto_commit(self) -> bool:
+        """True if an automatic commit must change an offset now."""
+        processed = {place: self._of(place).processed for place in self.places}
+        return (self._auto_commit and self.ledger.is_calm) and any(
+            target.is_resolved and target.low != self.ledger.stored(place)
+            for place, target in processed.items()
+        )
+
     def _of(self, place: Place) -> _Reading:
         if place not in self._readings:
             start = self.ledger.committed_target(place)

@@ -192,7 +192,7 @@ class RandomProgram:
 
     async def _work(self) -> None:
         """Process the records that a call has returned."""
-        if self._chance(0.12 if self._account.ledger.is_calm else 0.03):
+        if self._chance(0.25 if self._account.awaits_auto_commit else 0.03):
             await self._hang()
         await asyncio.sleep(self._random.uniform(0.005, self._random.choice((0.02, 0.3))))
         if self._chance(self._commit_share):
