@@ -30,7 +30,9 @@ _RETRY_S = 0.2
 _PATIENCE_S = (0.0, 0.02, 0.3, 1.2, 3.0, 3.0)
 # The longest time that a commit takes without faults, also with a slow disk.
 _COMMIT_S = 2.0
-# A member with a shorter poll interval may be fenced during a slow listener, and cannot commit.
+# The longest delay of a message without faults.
+_IN_FLIGHT_S = 0.1
+# A poll interval that outlasts any listener.
 _PATIENT_MS = 5_000
 _ENDINGS = ("close", "hasty_close", "stop", "exit", "exception", "close_from_task")
 
@@ -73,6 +75,7 @@ class RandomProgram:
         self._move_share = random.choice((0.0, 0.1, 0.3))
         self._commit_share = random.choice((0.0, 0.0, 0.2) if plan.auto_commit else (0.2, 0.7))
         self._has_failed = False
+        self._revoked_at_s = 0.0
         # The commits that revocations have made due, each with its deadline.
         self._due_at_revocations: list[tuple[float, DueCommit]] = []
         self.last_error = ""
@@ -152,13 +155,17 @@ class RandomProgram:
         elif ending != "exit":
             await self._consumer.close(0.01 if ending == "hasty_close" else None)
 
+    @property
+    def _is_hasty(self) -> bool:
+        """True if the member may be fenced during a slow listener, and then cannot commit."""
+        return self._account.is_member and self._plan.max_poll_interval_ms < _PATIENT_MS
+
     def _expect_release(self, places: Iterable[Place], reason: str) -> list[DueCommit]:
-        if self._account.is_member and self._plan.max_poll_interval_ms < _PATIENT_MS:
-            return []
-        return self._account.expect_processed(places, reason)
+        return [] if self._is_hasty else self._account.expect_processed(places, reason)
 
     def _revoking(self, places: list[TopicPartition]) -> None:
-        deadline_s = self._world.loop.now + SLOW_S + _COMMIT_S
+        self._revoked_at_s = self._world.loop.now
+        deadline_s = self._revoked_at_s + SLOW_S + _COMMIT_S
         expected = self._expect_release(places, "has released the partition")
         self._due_at_revocations += [(deadline_s, due) for due in expected]
 
@@ -217,9 +224,19 @@ class RandomProgram:
             limit_ms = min(limit_ms, plan.max_poll_interval_ms)
         expected = account.expect_processed(self._consumer.assignment(), "hangs")
         self._world.count("commits_due_in_hangs", sum(not due.is_met for due in expected))
+        self._process.call_in(_IN_FLIGHT_S, self._waive_if_releasing, expected)
         await asyncio.sleep(limit_ms / 1000 + _COMMIT_S)
         for due in expected:
             account.ledger.check_due(due)
+
+    def _waive_if_releasing(self, expected: list[DueCommit]) -> None:
+        """The time to release a partition counts from its revocation, not from the last poll. It
+        may run out before the last commit, and then the member loses all its partitions."""
+        is_unreported = not self._consumer.assignment().issuperset(self._account.places)
+        is_recent = self._world.loop.now - self._revoked_at_s < SLOW_S + _COMMIT_S
+        if self._is_hasty and (is_unreported or is_recent):
+            for due in expected:
+                self._account.ledger.waive(due)
 
     def _move(self) -> None:
         places = sorted(self._consumer.assignment().intersection(self._places))
