@@ -516,7 +516,7 @@ class AsyncConsumer(UnsupportedConsumerNames):
     def _seek_to(
         self, partitions: Iterable[TopicPartition], position: broker_service_pb2.Position | None
     ) -> None:
-        for name in tuple(partitions) or tuple(self._core.assignment()):
+        for name in tuple(partitions) or sorted(self._core.assignment()):
             self._core.seek_to(name, position, self._now_ms())
         self._pump()
 
